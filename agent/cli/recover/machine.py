@@ -39,23 +39,29 @@ from agent.wiring.status_client import announce_record, ask_for_view
 
 @dataclass
 class ThisMachine:
-    """Its files last until `cleanup` is closed."""
+    """Builds the tools of `recover`, and reads what depends on the machine: its files, logins and routes.
+
+    The simulation replaces these methods. Files that they create last until `cleanup` is closed.
+    """
 
     args: argparse.Namespace
     clients: Wiring
     cleanup: ExitStack
 
+    # ---- tools -------------------------------------------------------------------------------------------------------
     @cached_property
     def sources(self) -> Sources:
+        """The opener of files, folders and members. `--cacert`, `--cert` and `--key` apply only to its etcd client."""
         clients = self.clients
         tls = tls_files(self.args)
         enter = self.cleanup.enter_context
         etcd = enter(closing(EtcdClient(tls, login=login(clients.settings)))) if tls else clients.etcd
-        replays = replay_etcd(clients.settings)
-        files = enter(ExitStack())
-        return Sources(clients.data_root, replays, etcd, clients.store, clients.me.instance, files)
+        replay_program = replay_etcd(clients.settings)
+        files = enter(ExitStack())  # a stack of its own, so that a download that does not fit can be deleted early
+        return Sources(clients.data_root, replay_program, etcd, clients.store, clients.me.instance, files)
 
     def replay(self, point: Point) -> ReplayedPoint:
+        """Replay the log archive up to this point, in a temporary etcd."""
         return self.cleanup.enter_context(replay_with(self.clients, point))
 
     def databases(self) -> Databases:
@@ -63,10 +69,14 @@ class ThisMachine:
         return Databases(self.clients.archive_tasks(scratch), self.clients.etcd.snapshot)
 
     def stopper(self, who: str) -> WriteStopper:
-        on = self.clients
-        return WriteStopper(on.bucket, on.chunks, on.etcd, on.clock, on.policy, who, console.note)
+        """Return the procedure that stops a live cluster's writes. `who` is the operator, whom its hold names."""
+        clients = self.clients
+        return WriteStopper(
+            clients.bucket, clients.chunks, clients.etcd, clients.clock, clients.policy, who, console.note
+        )
 
     def name_subject(self) -> None:
+        """Print which cluster, account and region are about to change."""
         confirming.name_subject(self.clients.settings)
 
     # ---- logins and credentials --------------------------------------------------------------------------------------
@@ -75,51 +85,65 @@ class ThisMachine:
         return access_of_the_agents(self.args, self.clients.settings, on_an_instance=self.clients.me is not OPERATOR)
 
     def read_replaced(self, report: RecoveryReport, trusted: Wiring) -> Replaced | None:
+        """Return the users and roles of the cluster to replace, or None if there is no such cluster."""
         database = self.clients.settings.etcd.data_root / "data" / "member" / "snap" / "db"
         return AccountReader(database, self.clients.etcd.snapshot, trusted.store.inspect)(report)
 
     def expiring(self) -> Sequence[Expiring]:
-        """Return the operator's credentials that may end soon, of both sites in a planned move."""
+        """Return the operator's AWS credentials that may expire soon. A planned move needs those of both sites."""
         clients = self.clients
         old_profile = self.args.old_profile
         sessions = [self.clients.aws]
         if self.args.planned and old_profile not in ("", clients.settings.aws.profile):
             sessions.append(clients.session_elsewhere(AwsOptions(old_profile, clients.aws.region)))
-        return [found for session in sessions if (found := session.expiring(clients.clock.sleep))]
+        return [ending for session in sessions if (ending := session.expiring(clients.clock.sleep))]
 
     # ---- the network -------------------------------------------------------------------------------------------------
 
     def with_answers(self, report: RecoveryReport, exclude: Collection[InstanceId]) -> RecoveryReport:
-        """Return the report with what the agents say, or with the reason why they cannot be asked."""
-        report = with_agents(with_reach(report, self.why_unreachable), self.ask_agent)
+        """Return the report with what the agents say, or with the reason why they cannot be asked.
+
+        The agents of the instances in `exclude` are also asked whether the rescue of their data fails.
+        """
+        report = with_reach(report, self.why_unreachable)
+        report = with_agents(report, self.ask_agent)
         return with_rescues(report, self.ask_agent, exclude)
 
     def ask_agent(self, address: str) -> AgentAnswer:
         return ask_for_view(self.clients.settings, address, own_address=self.clients.me.private_ip)
 
     def announce(self, addresses: Sequence[str]) -> None:
+        """Tell these agents to look for a new record, which they would otherwise read only after minutes."""
         announce_record(self.clients.settings, addresses, own_address=self.clients.me.private_ip)
 
     def why_unreachable(self, fleet: Fleet) -> str:
+        """Return why this machine cannot ask the members, and where to run the command instead. "": it can."""
         why = reachability.why_unreachable(self.clients, fleet) if is_outside(self.clients) else ""
         return why and f"{why}. {reachability.run_it_there(self.clients, 'To ask the members, run')}"
 
     def elsewhere(self, report: RecoveryReport, source: Source | None) -> Elsewhere | None:
+        """Return what a plan must know of a machine outside the fleet, or None on one of the fleet's instances."""
         clients = self.clients
         if report.own_fleet.find(clients.me.instance) is not None:
             return None
+
+        # A refused connection shows that no etcd runs there. A timeout shows nothing: it may be a security group's.
         urls = filter(None, unmanaged_to_check(report, source).values())
         refusing = frozenset(url for url in urls if reachability.listens(url, clients.settings) is False)
+
+        # With `--cluster`, `settings.named` is set, and the flag alone does not accept that writes go on unseen.
         accepts_loss = self.args.replace_living_cluster and clients.settings.named is None
         return Elsewhere(reachability.run_it_there(clients), refusing, accepts_loss)
 
 
 def access_of_the_agents(args: argparse.Namespace, settings: Settings, *, on_an_instance: bool) -> Access:
-    """On an instance, a login from `--set` is only this command's. With `--from-copy` it is the old site's."""
-    is_own = on_an_instance or getattr(args, "from_copy", None)
-    shared = [setting for setting in args.settings if not (is_own and setting.startswith("auth."))]
+    """Return the login and the KMS key that the agents have, which may not be those that this command runs with."""
+    # A login from `--set` may be only for this command: on an instance it overrides the agent's own, and with
+    # `--from-copy` it is meant for the old site.
+    login_is_not_the_agents = on_an_instance or getattr(args, "from_copy", None)
+    shared = [setting for setting in args.settings if not (login_is_not_the_agents and setting.startswith("auth."))]
     if shared != args.settings:  # only a second load shows the values that those flags replaced
-        again = {key: value for key, value in vars(args).items() if key in ("config", "cluster", "profile", "region")}
-        settings = load_settings(argparse.Namespace(**{**again, "settings": shared}))
+        origin = {key: value for key, value in vars(args).items() if key in ("config", "cluster", "profile", "region")}
+        settings = load_settings(argparse.Namespace(**{**origin, "settings": shared}))
     logs_in = bool(settings.auth.user) or settings.tls.mode in ("ca", "files")
     return Access(logs_in, settings.storage.kms_key_id, credentials_of(settings) if on_an_instance else None)

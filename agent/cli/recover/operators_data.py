@@ -1,8 +1,10 @@
 """Makes a database in a working folder out of what an operator names: a data directory, or the bytes of a file.
 
 - The original is only read. A data directory is refused while its etcd runs, and no etcd can open it meanwhile.
-- A data directory is rescued as by the agents, but also if its database is ahead of its raft log.
-- A database has no checksums. Without etcd's digest, all its pages are read, and a temporary etcd must start on it.
+- A data directory gets the agents' rescue: the rest of its raft log is applied to a copy of its database. Unlike the
+  agents, this also accepts a database that is ahead of its raft log.
+- A database has no checksums of its own. So all its pages are checked. A file that lacks the digest of etcd's snapshots
+  must also let a temporary etcd start.
 """
 
 from __future__ import annotations
@@ -15,7 +17,7 @@ import shlex
 import tempfile
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from itertools import chain
 from pathlib import Path
@@ -42,10 +44,10 @@ from agent.system import durable_files
 
 PIECE_BYTES = 1 << 20
 MEMBER_PARTS = ("snap", "wal")
-MAX_NAMED = 3
+MAX_NAMED = 3  # paths that an error suggests
 BACKUP_NAME = re.compile(r"snapshot|^on-demand-|^Full-|(^|\.)(db|zip|t?gz|zst)$")
 """How other tools name the files in their folders of backups."""
-LAST_WITH_V2_STORE = "3.6"
+LAST_WITH_V2_STORE = "3.6"  # the last line of etcd whose data directory is searched for data of the v2 API
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,14 +56,14 @@ class Copy:
 
     path: Path
     kind: ImportKind
-    original: bolt.Contents
-    end: LogEnd  # the last raft entry that it has
-    cluster_id: ClusterId | None = None  # None: a database does not name it
+    original: bolt.Contents  # what the original database had, before any raft entry was applied to the copy
+    end: LogEnd  # the last raft entry that the copy has
+    cluster_id: ClusterId | None = None  # None: unknown, because only the raft log or a running member names it
     identity: Identity | None = None  # from the agent's file beside a data directory
-    members: tuple[Member, ...] = ()  # of the cluster that it was taken out of; none for a snapshot, which is a backup
-    has_v2_data: bool = False  # the original, and not the copy
-    may_be_truncated: bool = False  # the raft log, which lacks the database's last entry
-    doubt: str = ""  # why it may differ from the member's data
+    members: tuple[Member, ...] = ()  # those that may still run. A snapshot file is only a backup, and names none
+    has_v2_data: bool = False  # the original has data of the v2 API, which the copy lacks
+    may_be_truncated: bool = False  # the original's raft log lacks its database's last entry, and perhaps later ones
+    doubt: str = ""  # why the copy may differ from the member's data; "": no reason is known
 
 
 # ---- finding it -----------------------------------------------------------------------------------------------------
@@ -72,6 +74,7 @@ def find_path(text: str, data_root: Path | None) -> Path | None:
     typed = Path(text.removeprefix("file://"))
     with suppress(RuntimeError):  # no such user
         typed = typed.expanduser()
+
     entries = [data_root / quarantine.NAME / text.removeprefix(f"{quarantine.NAME}/")] if data_root else []
     for path in (typed, *entries) if text else ():
         with refusing(f"looking for {path}"):
@@ -81,6 +84,7 @@ def find_path(text: str, data_root: Path | None) -> Path | None:
 
 
 def _exists(path: Path) -> bool:
+    """Return whether the path exists. A lack of permission raises OSError, so that it is not taken for "no"."""
     try:
         path.stat()
     except OSError as error:
@@ -93,22 +97,27 @@ def _exists(path: Path) -> bool:
 def member_folder(folder: Path) -> Path:
     """Return the folder that has `snap/` and `wal/`: this one, one below it, or its parent. Raise Refused."""
     with refusing(f"reading {folder}"):
-        found = _member_folder_at(folder) or (_member_folder_at(folder.parent) if folder.name in MEMBER_PARTS else None)
-        if found is not None:
-            return found
-        others = sorted(str(path) for path in folder.iterdir() if _has_data(path))
+        member = _member_folder_at(folder) or (
+            _member_folder_at(folder.parent) if folder.name in MEMBER_PARTS else None
+        )
+        if member is not None:
+            return member
+        candidates = sorted(str(path) for path in folder.iterdir() if _has_data(path))
+
     hint = "name the folder that has member/snap and member/wal, an entry of quarantine/, or a file"
-    if others:
-        hint = f"name one of the {len(others)} in it, such as {' or '.join(others[-MAX_NAMED:])}"
+    if candidates:
+        hint = f"name one of the {len(candidates)} in it, such as {' or '.join(candidates[-MAX_NAMED:])}"
     raise Refused(f"{folder} is not a data directory of etcd, or is an empty one: {hint}", UnknownReason.MALFORMED)
 
 
 def _member_folder_at(folder: Path) -> Path | None:
+    """Return the member's folder, if `folder` is a data directory, an agent's data root, or that folder itself."""
     places = (folder / "member", folder / "data" / "member", folder)
     return next((path for path in places if _exists(path / "wal") or _exists(path / "snap" / "db")), None)
 
 
 def _has_data(path: Path) -> bool:
+    """Return whether this looks like a backup file or a data directory, and so is worth suggesting."""
     with suppress(OSError):
         return bool(BACKUP_NAME.search(path.name)) if path.is_file() else _member_folder_at(path) is not None
     return False
@@ -122,7 +131,7 @@ def size_of_database(member: Path) -> int:
 
 @contextmanager
 def not_in_use(database: Path) -> Iterator[None]:
-    """Raise Refused if an etcd has the database open. One that starts waits for the end of the block."""
+    """Raise Refused if an etcd has the database open. An etcd that starts meanwhile waits for the end of the block."""
     with ExitStack() as locked:
         with refusing(f"reading {database}"), suppress(FileNotFoundError):
             try:
@@ -139,16 +148,22 @@ def not_in_use(database: Path) -> Iterator[None]:
 
 
 def copy_file(what: str, pieces: Iterable[bytes], folder: Path, etcd: ReplayEtcd) -> Copy:
-    """Write a snapshot or a bare database to the folder, and check it. Raise Refused if etcd cannot use it."""
+    """Write a snapshot or a bare database to the folder, and check it. Raise Refused if etcd cannot use it.
+
+    `what` is the file's path or URL, for messages.
+    """
     path = folder / "copy.db"
     with _reading(what, "name a data directory, a `db` file, or a file from `etcdctl snapshot save`"):
         rest = iter(pieces)
-        refuse_other_format(what, first := next(rest, b""))
+        first = next(rest, b"")
+        refuse_other_format(what, first)
         _write(chain([first], rest), path)
+
         contents = _checked(path)
         has_digest = _has_digest(path)
         members = () if has_digest else bolt.members(path)
         if not has_digest:
+            # No digest shows that this file is whole. So etcd must start on a copy of it, which is then discarded.
             _require_version(what, contents, etcd)
             with _applying(what):
                 require_room(folder, path.stat().st_size)
@@ -183,6 +198,7 @@ def _checked(path: Path) -> bolt.Contents:
 
 def _has_digest(path: Path) -> bool:
     """Return whether the file ends in etcd's digest. Raise Damage if that is wrong, or the size fits no database."""
+    # A database consists of whole pages. A snapshot has 32 more bytes, its digest, and etcd tells the two apart so too.
     if path.stat().st_size % SECTOR == 0:
         return False
     digest = SnapshotDigest()
@@ -198,38 +214,49 @@ def _has_digest(path: Path) -> bool:
 
 def copy_member(member: Path, folder: Path, etcd: ReplayEtcd) -> Copy:
     """Copy the database of a stopped member, and apply the rest of its raft log. Raise Refused if that fails."""
-    own = member / "snap" / "db"
-    without_log = f". `--from {shlex.quote(str(own))}` does without the log"
+    database = member / "snap" / "db"
+    without_log = f". `--from {shlex.quote(str(database))}` does without the log"
     with (
-        not_in_use(own),
+        not_in_use(database),
         _reading(str(member), "use another member's data", without_log),
         _as_data_directory(member, folder) as view,
     ):
-        found = rescuable.read(view)
-        log, contents = found.log, found.database.contents
-        if not found.end.index:
+        data = rescuable.read(view)
+        log, contents = data.log, data.database.contents
+        if not data.end.index:
             raise Refused(f"{member} was never sent any data: use another member's", UnknownReason.MALFORMED)
+
         _require_version(str(member), contents, etcd)
         has_v2 = not is_newer_minor(contents.cluster_version or "", LAST_WITH_V2_STORE) and has_any_v2_data(view, log)
-        members: tuple[Member, ...] = ()
-        if found.database.index:
-            _checked(found.database.path)
-            members = bolt.members(found.database.path)
-        with _applying(str(member)):
-            made = rescued_database(found, folder, etcd)
 
-    kind = ImportKind.DATA_DIRECTORY
-    identity = _identity_beside(member, log)
-    copy = Copy(made.path, kind, contents, found.end, log.cluster_id, identity, members, has_v2)
-    return replace(copy, may_be_truncated=found.may_be_truncated, doubt=made.doubt)
+        # Index 0 means that the database is missing or empty, so there is nothing to check. The log is applied in full.
+        members: tuple[Member, ...] = ()
+        if data.database.index:
+            _checked(data.database.path)
+            members = bolt.members(data.database.path)
+
+        with _applying(str(member)):
+            rescued = rescued_database(data, folder, etcd)
+
+    return Copy(
+        path=rescued.path,
+        kind=ImportKind.DATA_DIRECTORY,
+        original=contents,
+        end=data.end,
+        identity=_identity_beside(member, log),
+        cluster_id=log.cluster_id,
+        members=members,
+        has_v2_data=has_v2,
+        may_be_truncated=data.may_be_truncated,
+        doubt=rescued.doubt,
+    )
 
 
 @contextmanager
 def _as_data_directory(member: Path, folder: Path) -> Iterator[Path]:
-    """Provide a folder with a link `member`, because the original may have been renamed.
-
-    It is in the working folder, unless that is on the data volume, where root follows no link.
-    """
+    """Provide a folder in which a link named `member` leads to the member's folder, which may have been renamed."""
+    # Test whether links work in the working folder. Below the data root, a command of root follows no link
+    # (`agent.system.links`). The test's link is deleted with the working folder.
     (folder / "itself").symlink_to(".")
     place = folder if (folder / "itself").exists() else "/tmp"  # noqa: S108 - for a private folder
     with tempfile.TemporaryDirectory(prefix="etcd-asg-agent-", dir=place) as name:
@@ -240,8 +267,8 @@ def _as_data_directory(member: Path, folder: Path) -> Iterator[Path]:
 def _identity_beside(member: Path, log: wal.Log) -> Identity | None:
     """Return the agent's identity file of this data, if there is a readable one."""
     with suppress(OSError, Unavailable):
-        found = identity_file.read(member.parent.parent / "identity.json")
-        return found if found is not None and found.cluster_id == log.cluster_id else None
+        identity = identity_file.read(member.parent.parent / "identity.json")
+        return identity if identity is not None and identity.cluster_id == log.cluster_id else None
     return None
 
 
@@ -249,6 +276,7 @@ def _identity_beside(member: Path, log: wal.Log) -> Identity | None:
 
 
 def _require_version(what: str, contents: bolt.Contents, etcd: ReplayEtcd) -> None:
+    """Raise Refused if the data is of a newer minor version than the etcd on this machine."""
     needed = contents.cluster_version or ""
     installed = EtcdBinary(etcd.binary).version()
     if is_newer_minor(needed, installed):
@@ -258,7 +286,10 @@ def _require_version(what: str, contents: bolt.Contents, etcd: ReplayEtcd) -> No
 
 @contextmanager
 def refusing(doing: str) -> Iterator[None]:
-    """Raise an OSError as Refused. The owner of etcd's files is right, so the hint is not to change it."""
+    """Raise an OSError as Refused, as `durable_files.refusing` does, but with other advice for a lack of permission.
+
+    etcd's files must keep their owner. So the advice is to run the command as another user, and not to change them.
+    """
     with durable_files.refusing(doing):
         try:
             yield
@@ -269,6 +300,7 @@ def refusing(doing: str) -> Iterator[None]:
 
 @contextmanager
 def _reading(what: str, hint: str, if_in_the_log: str = "") -> Iterator[None]:
+    """Raise damage as Refused, with the `hint`. `if_in_the_log` is added to it if only the raft log is damaged."""
     try:
         with refusing(f"copying {what}"):
             yield
@@ -279,6 +311,7 @@ def _reading(what: str, hint: str, if_in_the_log: str = "") -> Iterator[None]:
 
 @contextmanager
 def _applying(what: str) -> Iterator[None]:
+    """Add to a refusal that it came from a temporary etcd."""
     try:
         yield
     except Refused as refused:

@@ -25,7 +25,10 @@ STARTS_LATER = "the next generation starts only after `hold off`"
 
 
 def holds_in_force(report: RecoveryReport, hold: Hold | None, *, tags_too: bool) -> tuple[str, ...]:
-    """Return what keeps the agents from going on. A plan with initial members names the tags itself."""
+    """Return a line for the bucket's hold and, with `tags_too`, for each hold tag. These keep the agents from going on.
+
+    A plan with initial members needs no `tags_too`, because its own warnings name the tags.
+    """
     tags = cluster_holds(report.fleet, has_generation=report.head is not None) if tags_too else []
     return (
         *(() if hold is None else (f"{STARTS_LATER}: the cluster is {hold}",)),
@@ -62,7 +65,7 @@ def print_refusal(clients: Wiring, report: RecoveryReport, request: Request, ref
 def print_result(
     report: RecoveryReport, plan: RecoveryPlan, request: Request, message: str, wrote: tuple[str, ...], *, ok: bool
 ) -> int:
-    """Return the exit code."""
+    """Print the message and the keys that the command `wrote`. Return the exit code, which is 0 if `ok`."""
     if request.as_json:
         console.result(result_as_json(report, plan, wrote, message))
     else:
@@ -73,6 +76,7 @@ def print_result(
 def result_as_json(
     report: RecoveryReport, plan: RecoveryPlan | None, wrote: tuple[str, ...], message: str
 ) -> dict[str, Any]:
+    """Return the output of `--json`. Scripts read its keys, so some keep older words than the code has."""
     life, why = liveness_of(report)
     return {
         "cluster": report.policy.cluster,
@@ -99,6 +103,7 @@ def _report_as_json(filed: FiledReport, report: RecoveryReport) -> dict[str, Any
 
 
 def _plan_as_json(plan: RecoveryPlan) -> dict[str, Any]:
+    source_manifest = None if plan.source is None else plan.source.manifest
     return {
         "generation": plan.generation,
         "founders": dict(plan.initial_members),
@@ -110,5 +115,5 @@ def _plan_as_json(plan: RecoveryPlan) -> dict[str, Any]:
         "stops_writes": plan.stops is not None,
         "only_saves": bool(plan.stop_first),
         "locks": plan.locks,
-        "copy": plan.source and plan.source.manifest and plan.terms.copy_as_json(plan.source.manifest),
+        "copy": source_manifest and plan.terms.copy_as_json(source_manifest),  # None, except with `--from-copy`
     }

@@ -1,8 +1,13 @@
 """The steps with which `recover` keeps a return to older data from bringing a lock back.
 
-1. For the plan, the source is compared with the present. `agent.cli.recover.plan.locks` says what a lock is.
-2. At a prompt the locks are kept unless the operator declines. Otherwise only `--keep-locks` and `--keep` keep keys.
-3. Once a live cluster is stopped, the present is read again, and merged with the source into an ordinary snapshot.
+`agent.cli.recover.plan.locks` says what a lock is, and why an old one is dangerous. The steps, in their order:
+
+1. `LockReader.read` compares the source with the cluster's present state, for the plan.
+2. At a prompt, `Locks.by_default` proposes to keep the locks, and `Locks.chosen` asks. Without a prompt, only
+   `--keep-locks` and `--keep` keep keys. `Locks.in_plan` adds the result to the plan.
+3. Once a live cluster is stopped, `Locks.stored` reads the present again, merges the kept keys into the source, and
+   uploads that as an ordinary snapshot.
+4. `Locks.in_record` makes that snapshot the source in the new record.
 """
 
 from __future__ import annotations
@@ -73,39 +78,49 @@ def keep_of(args: argparse.Namespace) -> Keep:
 
 @dataclass(frozen=True, slots=True)
 class Merger:
-    """Merges one source with the last state of the newest generation. Methods raise CallError."""
+    """Merges one source with the last state of the newest generation. Methods raise CallError.
+
+    Their parameter `last` says where that state is (see `_last_state`).
+    """
 
     files: Databases
-    database: Path  # the source's
+    database: Path  # the source's database
     report: RecoveryReport
 
     def store(self, keep: Keep, like: Manifest, last: End | None) -> Merged:
+        """Upload the merged snapshot. `like` is the source's manifest."""
         with _last_state(self.files, self.report, last) as final:
             like = replace(like, kept_from=_generation(self.report))
             return self.files.store_merged(self.database, final, keep, like)
 
     def has_all(self, keys: Collection[bytes], last: End) -> bool:
+        """Return whether all these keys still exist in the last state."""
         with _last_state(self.files, self.report, last) as final:
             return self.files.has_all(final, keys)
 
 
 @dataclass(frozen=True, slots=True)
 class Locks:
-    """What is known of the locks, and what is kept."""
+    """What is known of the locks, and what is kept. Each step of the module's list returns a new value."""
 
     keep: Keep = Keep()  # noqa: RUF009 - it is frozen
-    compared: Comparison | None = None  # None: unknown, or the source does not go back
+
+    # The result of step 1.
+    compared: Comparison | None = None  # None: unknown, or the source is not older than the present
     notes: tuple[str, ...] = ()  # warnings about what is unknown
-    failed_replay: Unknown | None = None  # why a member gave the present, although the log archive is in use
+    failed_replay: Unknown | None = None  # why the log archive could not give the present, so that a member did
     is_own_past: bool = False  # the source is known to be an earlier state of this cluster
-    is_in_doubt: bool = False  # the present may be later than what was read
-    source: str = ""  # the option that names it
-    obstacle: str = ""  # why no key can be kept
-    merger: Merger | None = None
+    is_in_doubt: bool = False  # the cluster may have later locks than those that were read
+    source: str = ""  # the option that names the source, such as "--at 812", for advice
+    obstacle: str = ""  # why a merge would fail, so that no key can be kept; "": no reason is known
+    merger: Merger | None = None  # set together with `compared`
+
+    # The result of step 3.
     merged: Merged | None = None
 
     def in_plan(self, plan: RecoveryPlan, report: RecoveryReport) -> RecoveryPlan:
-        """Return the plan with the lines on locks."""
+        """Return the plan with the lines on locks added."""
+        # A stop refuses only puts. If the cluster keeps its quorum, a client can still release a lock after the merge.
         takes_deletes = plan.stops is not None and deletes_go_on(report, plan.stops)
         returning = (MAY_RETURN,) if self.keep and takes_deletes else ()
         warnings = (*plan.warnings, *returning, *self._warnings())
@@ -115,11 +130,10 @@ class Locks:
 
     @property
     def no_archive(self) -> str | None:
-        """Why a stop cannot use the log archive, or None.
-
-        A fault of this machine, such as a missing etcd, matters only for kept keys: the undo can run on another.
-        """
+        """Why a stop of the cluster cannot use the log archive, or None if nothing here rules that out."""
         failed = self.failed_replay
+        # A fault of this machine, such as a missing etcd, is no fault of the archive. It matters only if keys are kept,
+        # because their merge runs here. An undo can run on another machine.
         if failed is None or (failed.why in TRANSIENT_REASONS and not self.keep):
             return None
         return f"its replay failed: {failed.detail}"
@@ -135,6 +149,7 @@ class Locks:
         yield from self.notes
 
     def _advice(self, compared: Comparison) -> str:
+        """Return how the operator can keep the locks from going back."""
         if self.obstacle:
             return f"they cannot be kept ({self.obstacle}). To be safe, {BY_HAND}"
         keeps = (
@@ -145,13 +160,19 @@ class Locks:
         return f"if the source is an earlier state of this cluster, {keeps}"
 
     def by_default(self) -> Locks:
-        """Return the safe way, if there are locks to ask about."""
+        """Return this value with the locks kept, if a prompt should propose that. Otherwise return it unchanged.
+
+        The default is never to put this cluster's locks into data that may be another cluster's.
+        """
         if self.compared is None or not self.is_own_past or self.obstacle or not self.compared.locks():
             return self
         return replace(self, keep=replace(self.keep, locks=True))
 
     def chosen(self, asked: Locks, prompt: Callable[[str], str], write: Callable[[Iterable[str]], None]) -> Locks:
-        """Return this default, or else what the flags `asked` for, if the operator declines it."""
+        """Ask whether to accept this default. Return it, or else `asked`, which keeps only what the flags ask for.
+
+        There is no question if both keep the same keys. After a "no", `write` prints which locks go back.
+        """
         if self.compared is None or self.compared.kept(self.keep) == self.compared.kept(asked.keep):
             return self
         if prompt(f"\n{QUESTION_IN_DOUBT if self.is_in_doubt else QUESTION}").lower() not in ("n", "no"):
@@ -160,7 +181,7 @@ class Locks:
         return asked
 
     def stored(self, source: Source, last: End | None) -> Locks:
-        """Store the source with the kept keys as of this end, if any are kept. Raise CallError."""
+        """Upload the source with the kept keys as of `last`, and return this value with `merged`. Raise CallError."""
         if not self.keep:
             return self
         assert self.merger is not None
@@ -168,17 +189,18 @@ class Locks:
         return replace(self, merged=self.merger.store(self.keep, source.stored, last))
 
     def is_outdated(self, last: End) -> bool:
-        """Return whether a key that `stored` has kept is deleted as of this end. Raise CallError."""
+        """Return whether a key that `stored` has kept is deleted as of `last`. Raise CallError."""
         assert self.merger is not None
         assert self.merged is not None
         return not self.merger.has_all(self.merged.held, last)
 
     def in_record(self, record: GenerationRecord) -> GenerationRecord:
-        """Return the record with the snapshot that `stored` has made."""
+        """Return the record with the merged snapshot as its source, and a note of what was kept."""
         if not self.keep:
             return record
         assert self.merged is not None
         assert record.seed is not None
+
         stored = self.merged.manifest
         seed = replace(record.seed, manifest=stored.name.manifest_key, revision=stored.name.revision)
         locks = self.keep.locks
@@ -197,10 +219,12 @@ class LockReader:
     yes: bool = False  # no prompt will offer to keep the locks
 
     def read(self, report: RecoveryReport, source: Source, database: Path | None) -> Locks:
-        """Return what the flags ask for. `database` is the source's, if it is on this machine already.
+        """Compare the source with the present. The result keeps what the flags ask for, and no more.
 
-        Raise Refused if they ask to keep keys, and that is impossible.
+        `database` is the source's database, if it is on this machine already. If the comparison fails, the result
+        only has a warning. But if the flags ask to keep keys, that failure raises Refused.
         """
+        # Kept keys would be outdated if a cluster that this machine cannot stop went on writing.
         if self.keep and (unstopped := why_not_from_here(report)):
             raise Refused(unstopped)
         if report.head is None and not report.answers and not self.keep:  # it replaces nothing
@@ -216,11 +240,14 @@ class LockReader:
             return Locks(notes=(unknown,))
 
     def _compared(self, report: RecoveryReport, source: Source, database: Path | None) -> Locks:
+        """Return the result of the comparison. Raise CallError with the reason why there is none, for `read`."""
         if report.head is None:
             raise Refused("the bucket has no record of a cluster")
+        # Only a file in S3 that was too large to download is neither on this machine nor a snapshot in the bucket.
         if database is None and source.stored is None:
             raise Refused("the file does not fit into TMPDIR")
 
+        # With `--yes` and nothing to keep, the list of locks is only a warning. That must not delay a recovery.
         only_warns = self.yes and not self.keep
         if only_warns and (why := present_state.why_not_compared(report, source)) is not None:
             ways = "--dry-run without --yes shows it, and --keep-locks keeps them"
@@ -228,23 +255,26 @@ class LockReader:
 
         files = self.databases()
         with ExitStack() as reading:
-            present, failed_replay = _present(files, reading, report, source)
-            revision = files.revision(present)
+            present_file, failed_replay = _present(files, reading, report, source)
+            revision = files.revision(present_file)
+            # A source that is as new as the present has the newest locks itself. Nothing is kept then, whatever the
+            # flags say, and the doubts are about the source's own locks.
             if not present_state.goes_back(report, source, revision):
                 unused = (NOTHING_LATER,) if self.keep else ()
                 return Locks(notes=(*unused, *present_state.doubts(report, source.revision)))
+
             if database is None:
                 assert source.stored is not None
                 database = self.cleanup.enter_context(files.of_snapshot(source.stored))
-            compared = files.compare(database, present, self.keep)
-            obstacle = "" if only_warns else self._obstacle(files, database, present, compared)
+            compared = files.compare(database, present_file, self.keep)
+            obstacle = "" if only_warns else self._obstacle(files, database, present_file, compared)
 
         doubts = tuple(present_state.doubts(report, revision))
         return Locks(
-            self.keep,
-            compared,
-            doubts,
-            failed_replay,
+            keep=self.keep,
+            compared=compared,
+            notes=doubts,
+            failed_replay=failed_replay,
             is_own_past=present_state.generation_of_source(source) is not None,
             is_in_doubt=bool(doubts),
             source=source.option,
@@ -253,7 +283,10 @@ class LockReader:
         )
 
     def _obstacle(self, files: Databases, source: Path, present: Path, compared: Comparison) -> str:
-        """Return why a merge would fail, while the cluster still runs. Raise CallError if the flags ask for one."""
+        """Return why a merge would fail, or "". If the flags ask for a merge, raise CallError instead.
+
+        This finds the failure while the cluster still runs, and not after its stop.
+        """
         try:
             if self.keep or compared.locks():
                 files.check_merge(source, present, compared, self.keep or Keep(locks=True))
@@ -270,6 +303,11 @@ def _generation(report: RecoveryReport) -> GenerationNumber:
 
 
 def _last_state(files: Databases, report: RecoveryReport, last: End | None) -> AbstractContextManager[Path]:
+    """Provide the newest generation's last state as a database.
+
+    `last` is the member that has applied the last entry, or the chunk of the log archive that ends with it. None means
+    that there is no chunk, so a snapshot is the last state.
+    """
     if isinstance(last, Applied):
         return files.of_member(last.url, last.status.db_size_bytes)
     if last is None and (seed := present_state.seed_as_present(report)) is not None:
@@ -282,22 +320,24 @@ def _present(
 ) -> tuple[Path, Unknown | None]:
     """Return the newest state that can be read, and the cause if a replay of the log archive failed.
 
-    The archive comes first even if a member answers. That tries what must work once the cluster is stopped.
+    The file lasts until `reading` is closed.
     """
     members = living_cluster(report)
     if members is None:
         return reading.enter_context(_last_state(files, report, report.last_chunk)), None
 
-    failed = None
-    if why_the_end_is_not_kept(report, 0) is None:
+    # Try the log archive even though a member answers. Step 3 will need it while the cluster is stopped, so a failure
+    # should show before the stop.
+    failed_replay = None
+    if why_the_end_is_not_kept(report, revision=0) is None:  # the revision only fills in a message
         try:
             archived = reading.enter_context(_last_state(files, report, report.last_chunk))
             if not present_state.is_behind(report, files.revision(archived)):
                 return archived, None
         except (Refused, Unavailable) as trouble:
-            if source.needs_archive:  # its stop waits for the archive
+            if source.needs_archive:  # the stop for `--at` cannot do without the archive
                 raise Refused(f"{trouble}. Fix that, or use `snapshot take --at` and --from") from trouble
-            failed = trouble.unknown
-        reading.close()
+            failed_replay = trouble.unknown
+        reading.close()  # deletes the replay's files
 
-    return reading.enter_context(files.of_member(members.via, present_state.present_bytes(report))), failed
+    return reading.enter_context(files.of_member(members.via, present_state.present_bytes(report))), failed_replay

@@ -12,6 +12,7 @@ from agent.model.etcd.key_state import KeyState
 from agent.model.units import counted
 from agent.system.quoting import abridged, as_json
 
+# How many keys or prefixes are named. The others are only counted.
 MOST_LINES = 10
 MOST_PREFIXES = 5
 MOST_IN_JSON = 1000
@@ -19,10 +20,13 @@ DANGER = "a former holder may act again, such as a former primary that then disc
 
 
 def kept_lines(compared: Comparison, keep: Keep) -> Iterator[str]:
-    """Yield what stays as it is."""
-    named = [f"all keys below {_some(keep.prefixes)}"] if keep.prefixes else []
-    kept = ", and ".join(named + [scope(compared)] * keep.locks)
+    """Yield which keys stay as they are now, and then what the older data would otherwise do to them."""
+    scopes = [f"all keys below {_some(keep.prefixes)}"] if keep.prefixes else []
+    if keep.locks:
+        scopes.append(scope(compared))
+    kept = ", and ".join(scopes)
     yield f"KEPT with their leases, as they are last known or when writes stop: {kept}"
+
     if changes := compared.changes(compared.kept(keep)):
         count = counted(len(changes), "of these keys differs, and does", "of these keys differ, and do")
         yield f"{count} not go back. Otherwise:"
@@ -30,23 +34,37 @@ def kept_lines(compared: Comparison, keep: Keep) -> Iterator[str]:
 
 
 def scope(compared: Comparison) -> str:
-    """Return what counts as a lock in this cluster."""
+    """Return what counts as a lock in this cluster.
+
+    For example: "all keys with a lease but Kubernetes' events, and all keys below /registry/leases/".
+    """
     layout = compared.layout
-    whole = [each for each in layout.whole if each in layout.patroni or compared.below((each,))]
-    but = " but Kubernetes' events" if compared.below(layout.events) else ""
-    back = sorted(compared.below(layout.patroni) - compared.locks())
-    returning = f" (but the deleted {_some(back)}, which go back)" if back else ""
-    return f"all keys with a lease{but}{f', and all keys below {_some(whole)}' if whole else ''}{returning}"
+    but_events = " but Kubernetes' events" if compared.below(layout.events) else ""
+
+    # The layout always has Kubernetes' prefix. It is named only if it has keys.
+    prefixes = [prefix for prefix in layout.whole if prefix in layout.patroni or compared.below((prefix,))]
+    and_prefixes = f", and all keys below {_some(prefixes)}" if prefixes else ""
+
+    deleted_configs = sorted(compared.below(layout.patroni) - compared.locks())
+    but_configs = f" (but the deleted {_some(deleted_configs)}, which go back)" if deleted_configs else ""
+    return f"all keys with a lease{but_events}{and_prefixes}{but_configs}"
 
 
 def lock_warnings(compared: Comparison, keep: Keep, advice: str, source: str) -> Iterator[str]:
-    """Yield the locks that go back, and what is kept though it does not exist. `source` is the option that names it."""
-    if empty := [prefix for prefix in keep.prefixes if not any(key.startswith(prefix) for key in compared.now)]:
-        yield f"no key begins with {_some(empty)} now, so none will: check --keep"
+    """Warn of a `--keep` prefix without keys, of Patroni's keys that stay deleted, and of the locks that go back.
+
+    `advice` says how to keep the locks. `source` is the option that names the source, such as "--at 812".
+    """
+    if unused_prefixes := [
+        prefix for prefix in keep.prefixes if not any(key.startswith(prefix) for key in compared.now)
+    ]:
+        yield f"no key begins with {_some(unused_prefixes)} now, so none will: check --keep"
+
     if gone := sorted(compared.deleted(compared.below(compared.layout.patroni) & compared.kept(keep))):
         yield f"these keys of Patroni STAY DELETED: {_some(gone)}. An old `sync` or `failover` may name an old primary"
         yield "the present primary's Patroni writes what it needs again. If the Patronis are stopped, start it first"
         yield f"if you need another key, run this afterwards: etcd-asg-agent give-back {source} --prefix KEY"
+
     if changes := compared.changes(compared.locks() - compared.kept(keep)):
         yield f"LOCKS GO BACK, in {len(changes):,} of their keys: {DANGER}"
         yield from _listed(compared, changes)
@@ -57,11 +75,13 @@ def lock_warnings(compared: Comparison, keep: Keep, advice: str, source: str) ->
 
 
 def event_lines(compared: Comparison, keep: Keep) -> Iterator[str]:
+    """Yield a line on Kubernetes' events, if any of them go back."""
     if changes := compared.changes(compared.below(compared.layout.events) - compared.kept(keep)):
         yield f"{len(changes):,} of Kubernetes' events differ and go back: they have leases, but are not locks"
 
 
 def locks_as_json(compared: Comparison, keep: Keep) -> dict[str, Any]:
+    """Return the locks that differ, for `--json`. Values are left out."""
     changes = compared.changes(compared.locks())
     kept = compared.kept(keep)
     rows = [
@@ -74,19 +94,22 @@ def locks_as_json(compared: Comparison, keep: Keep) -> dict[str, Any]:
 
 
 def _listed(compared: Comparison, changes: Sequence[Change]) -> Iterator[str]:
-    leaders = {each + LEADER for each in compared.layout.patroni}
-    for each in changes[:MOST_LINES]:
-        is_named = each.key in leaders  # another key's value may be a secret
-        holders = (("now", each.now), ("then", each.then))
-        held = ", ".join(f"{when} {_holder(state, is_named=is_named)}" for when, state in holders if state is not None)
-        has_holders = each.is_leased and each.effect is not Effect.CHANGES_VALUE
-        yield f"  {abridged(each.key)} {each.effect}{f' ({held})' if has_holders else ''}"
-    if rest := Counter(change.effect for change in changes[MOST_LINES:]):
-        yield f"  and {rest.total():,} more ({', '.join(f'{effect}: {count:,}' for effect, count in rest.items())})"
+    """Yield a line for each of the first changes, and one that counts the others by their effect."""
+    leader_keys = {prefix + LEADER for prefix in compared.layout.patroni}
+    for change in changes[:MOST_LINES]:
+        shows_value = change.key in leader_keys  # that value names the primary; another key's may be a secret
+        states = (("now", change.now), ("then", change.then))
+        holders = (f"{when} {_holder(state, shows_value=shows_value)}" for when, state in states if state is not None)
+        has_holders = change.is_leased and change.effect is not Effect.CHANGES_VALUE
+        held_by = f" ({', '.join(holders)})" if has_holders else ""
+        yield f"  {abridged(change.key)} {change.effect}{held_by}"
+    if unlisted := Counter(change.effect for change in changes[MOST_LINES:]):
+        counts = ", ".join(f"{effect}: {count:,}" for effect, count in unlisted.items())
+        yield f"  and {unlisted.total():,} more ({counts})"
 
 
-def _holder(state: KeyState, *, is_named: bool) -> str:
-    if is_named:
+def _holder(state: KeyState, *, shows_value: bool) -> str:
+    if shows_value:
         return abridged(state.value)
     return f"lease {lease_text(state.lease)}" if state.lease else "no lease"
 
@@ -96,5 +119,6 @@ def _lease(state: KeyState | None) -> str | None:
 
 
 def _some(prefixes: Sequence[bytes]) -> str:
+    """Return the first keys or prefixes as text, and the number of the others."""
     more = f" and {len(prefixes) - MOST_PREFIXES} more" if len(prefixes) > MOST_PREFIXES else ""
     return f"{', '.join(map(abridged, prefixes[:MOST_PREFIXES]))}{more}"
