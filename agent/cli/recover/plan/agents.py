@@ -2,7 +2,9 @@
 
 A record cannot be taken back. So a generation that still has a leader is not replaced if too many of its members would
 go on serving, or too few of the next would start. An agent that cannot be asked is assumed to follow, except under a
-CORRUPT alarm, with which released agents do nothing.
+CORRUPT alarm: agents up to release 0.2.0 do nothing under that alarm, and it may be one of those.
+
+In this module, `members` are the initial members of the next generation.
 """
 
 from __future__ import annotations
@@ -26,10 +28,11 @@ DISARM = "cut the clients off, and run `etcd-asg-agent etcdctl alarm disarm`"
 def has_a_leader(facts: RecoveryReport) -> bool:
     """Return whether a member of the newest generation sees a leader. If its cluster ID is unknown, any one counts."""
     formed = facts.observed.formed
-    leading = {status.cluster_id for status in facts.answers.values() if status.sees_a_leader}
+    clusters_with_leader = {status.cluster_id for status in facts.answers.values() if status.sees_a_leader}
+    # If a later generation has run and lost its record, its cluster ID is the one that is unknown.
     if isinstance(formed, Formed) and not facts.has_unrecorded_generation:
-        return formed.cluster_id in leading
-    return bool(leading)
+        return formed.cluster_id in clusters_with_leader
+    return bool(clusters_with_leader)
 
 
 def why_agents_would_not_follow(facts: RecoveryReport, members: Collection[InstanceId]) -> str | None:
@@ -37,23 +40,25 @@ def why_agents_would_not_follow(facts: RecoveryReport, members: Collection[Insta
     if not has_a_leader(facts):
         return None
 
-    found = obstacles(facts, members)
-    voters = [name for name, each in facts.answers.items() if not each.is_learner]
-    listed = voters if isinstance(facts.observed.membership, Unknown) else facts.observed.membership.voters
-    unfenced = [name for name in voters if name in found and not found[name].fences]
-    if len(unfenced) >= quorum_of(len(listed)):
+    blocked = obstacles(facts, members)
+    voters = [name for name, status in facts.answers.items() if not status.is_learner]
+    all_voters = voters if isinstance(facts.observed.membership, Unknown) else facts.observed.membership.voters
+
+    # The old cluster goes on if a quorum of its voters is never fenced. The new one needs a quorum that starts.
+    unfenced = [name for name in voters if name in blocked and not blocked[name].fences]
+    if len(unfenced) >= quorum_of(len(all_voters)):
         harm = "the agents would not stop the old cluster"
-    elif len(set(members) - set(found)) < quorum_of(len(members)):
+    elif len(set(members) - set(blocked)) < quorum_of(len(members)):
         harm = "the agents would not start the next generation"
     else:
         return None
 
-    return f"nothing was changed, because {harm}: {'; '.join(described(found))}; then run this command again"
+    return f"nothing was changed, because {harm}: {'; '.join(described(blocked))}; then run this command again"
 
 
 def following_warnings(facts: RecoveryReport, members: Collection[InstanceId]) -> Iterator[str]:
     """Warn of agents that would not follow or cannot be asked, of tags that hold them, and of corrupt data."""
-    yield from (f"these do not follow the record yet: {each}" for each in described(obstacles(facts, members)))
+    yield from (f"these do not follow the record yet: {line}" for line in described(obstacles(facts, members)))
     unasked = ", ".join(sorted(name for name in members if isinstance(facts.agents.get(name), Unknown)))
     if unasked:
         yield f"the agents of {unasked} cannot be asked from here: check in `status` that they run and do not alert"
@@ -71,7 +76,10 @@ def following_warnings(facts: RecoveryReport, members: Collection[InstanceId]) -
 
 
 def living_voters(facts: RecoveryReport) -> frozenset[str]:
-    """Return the voters of a cluster that serves, or its last known ones if this machine cannot ask it."""
+    """Return the voters of a cluster that serves, or its last known ones if this machine cannot ask it.
+
+    The result is empty if the cluster does not seem to serve.
+    """
     if not isinstance(facts.observed.membership, Unknown):
         return frozenset(voter.name for voter in facts.observed.membership.voters)
     state = liveness_of(facts)[0]
@@ -82,21 +90,34 @@ def living_voters(facts: RecoveryReport) -> frozenset[str]:
 
 
 def _two_quorums(voters: frozenset[str], members: Collection[InstanceId]) -> Iterator[str]:
-    """An initial member fences its old data before it starts. Warn if a new quorum need not end the old one by that."""
-    fenced = max(0, quorum_of(len(members)) - len(set(members) - voters))
+    """Warn if the new generation can reach its quorum while the old `voters` still have theirs.
+
+    An initial member fences its old data before it starts. With old voters A, B, C and initial members A, B, D, the new
+    quorum can be A and D. That fences only A, so B and C still serve.
+    """
+    newcomers = len(set(members) - voters)
+    fenced = max(0, quorum_of(len(members)) - newcomers)  # the fewest old voters in a new quorum
     if len(voters) - fenced >= quorum_of(len(voters)):
         names = ", ".join(sorted(voters.difference(members) or voters))
         yield f"both generations may serve until the agents of {names} read the record: stop the clients first"
 
 
 def reachable_agents(facts: RecoveryReport) -> list[str]:
-    """Return the addresses of the agents to tell of a new record. Without a route, they may be other machines'."""
+    """Return the addresses of the agents to tell of a new record.
+
+    Without a route to the fleet there are none: the same private addresses may lead to other machines from here.
+    """
     return [] if facts.unreachable else [instance.private_ip for instance in facts.fleet.up if instance.private_ip]
 
 
 def advice_on_excluded(facts: RecoveryReport, exclude: Collection[InstanceId]) -> tuple[str, ...]:
-    """Return what to do about excluded instances that may run, unless their agents are known to read the bucket."""
-    following = {name for name, each in facts.agents.items() if isinstance(each, AgentCondition) and not each.obstacle}
+    """Return the advice to stop excluded instances that may run, or nothing.
+
+    An instance whose agent is known to read the bucket needs no such advice: that agent fences its member by itself.
+    """
+    following = {
+        name for name, agent in facts.agents.items() if isinstance(agent, AgentCondition) and not agent.obstacle
+    }
     following |= {report.instance for report in facts.fresh}
     up = {*(instance.id for instance in facts.fleet.up), *facts.unlisted}
     names = sorted((up & {*exclude, *facts.excluded_ids}) - following)
@@ -108,15 +129,21 @@ def _is_corrupt(facts: RecoveryReport) -> bool:
 
 
 def obstacles(facts: RecoveryReport, members: Collection[InstanceId]) -> dict[InstanceId, Obstacle]:
-    found = ((name, _obstacle(facts, name)) for name in sorted({*members, *facts.answers}))
-    return {name: each for name, each in found if each is not None}
+    """Return the obstacle of each initial member, and of each member that answers, if it has one."""
+    checked = ((name, _obstacle(facts, name)) for name in sorted({*members, *facts.answers}))
+    return {name: obstacle for name, obstacle in checked if obstacle is not None}
 
 
 def _obstacle(facts: RecoveryReport, name: InstanceId) -> Obstacle | None:
+    """Return why this instance's agent would not follow a new record, or None.
+
+    Obstacles that would leave the old member running come first, because they are the graver kind.
+    """
     agent = facts.agents.get(name)
     version = facts.etcd_versions.get(name)
     known = None if isinstance(agent, Unknown) else agent
     always_fences = known is not None and known.always_fences
+
     if known is not None and known.obstacle is not None and not known.obstacle.fences:
         return known.obstacle
     if _is_corrupt(facts) and name in facts.answers and not always_fences:
@@ -128,7 +155,8 @@ def _obstacle(facts: RecoveryReport, name: InstanceId) -> Obstacle | None:
     return None if known is None else known.obstacle
 
 
-def described(found: Mapping[InstanceId, Obstacle]) -> Iterator[str]:
-    for obstacle in dict.fromkeys(found.values()):
-        names = ", ".join(name for name, each in found.items() if each == obstacle)
+def described(blocked: Mapping[InstanceId, Obstacle]) -> Iterator[str]:
+    """Yield one line for each distinct obstacle, with the instances that have it."""
+    for obstacle in dict.fromkeys(blocked.values()):
+        names = ", ".join(name for name, other in blocked.items() if other == obstacle)
         yield f"on {names}, {obstacle.what} ({obstacle.fix})"

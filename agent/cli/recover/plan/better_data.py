@@ -1,4 +1,8 @@
-"""Finds the data that has more than the source of a manual recovery, or may have. Pure."""
+"""Finds the data that has more than the source of a manual recovery, or may have. Pure.
+
+An operator may choose a snapshot while a disk, a running member or the log archive has later writes. The plan then
+names that data, and the option of `recover` that would keep it.
+"""
 
 from __future__ import annotations
 
@@ -20,8 +24,10 @@ from agent.model.known import NOT_ASKED, Unknown, known_or
 
 
 class Place(Enum):
-    DISK = auto()
-    MEMBER = auto()  # it gives a snapshot only until it is stopped
+    """Where data of the newest generation can be."""
+
+    DISK = auto()  # a surviving member's raft log, as its agent reports it
+    MEMBER = auto()  # a running etcd, which gives a snapshot only until it is stopped
     ARCHIVE = auto()
     SNAPSHOT = auto()
 
@@ -31,41 +37,51 @@ class Holding:
     """The best data of the newest generation in one kind of place, and how `recover` would use it."""
 
     place: Place
-    what: str
-    option: str | None  # None: none is accepted now
+    what: str  # its name in a message
+    option: str | None  # the option of `recover` that restores it; None: `recover` would refuse that at present
     revision: int
-    end: LogEnd | None = None  # None: its revision says all
+    end: LogEnd | None = None  # its last raft entry; None: it is compared only by its revision
     condition: str = ""  # a suffix with what the option needs first
-    takes_the_best: bool = False  # the agents choose among all sources
+    takes_the_best: bool = False  # the option lets the agents choose among all sources, so it loses no better one
 
     def has_more_than(self, end: LogEnd, revision: int) -> bool:
-        """A database of etcd 3.4 has no term, and an index that lags. Only its revision can be compared."""
+        """Return whether this has more than data that ends with this raft entry and revision."""
+        # Term 0 means a database of etcd 3.4, which has no term and an index that lags. Only its revision counts.
         return self.revision > revision or (self.end is not None and end.term > 0 and self.end > end)
 
     def is_behind(self, other: Holding) -> bool:
+        """Return whether the other has more: by raft position if both have one, and otherwise by revision."""
         if self.end is not None and other.end is not None:
             return self.end < other.end
         return self.revision < other.revision
 
 
 def holdings(facts: RecoveryReport) -> Iterator[Holding]:
+    """Yield the best data in each `Place` that has any, in the order of that enum."""
     survivor = suggestions.usable_survivor(facts)
     if survivor is not None and survivor.position is not None:
         option, condition = suggestions.how_to_keep(facts, survivor)
-        revision = survivor.revision or 0
-        end = survivor.position.end
-        yield Holding(Place.DISK, survivor.instance, option, revision, end, condition, not facts.invalid_documents)
+        yield Holding(
+            place=Place.DISK,
+            what=survivor.instance,
+            option=option,
+            revision=survivor.revision or 0,
+            end=survivor.position.end,
+            condition=condition,
+            takes_the_best=not facts.invalid_documents,  # the agents cannot recover beside an invalid document
+        )
     if facts.head is None:
         return
 
     cluster = facts.observed.formed.cluster_id if isinstance(facts.observed.formed, Formed) else None
-    if own := {name: status.revision for name, status in facts.answers.items() if status.cluster_id == cluster}:
-        name = max(sorted(own), key=own.__getitem__)
+    if revisions := {name: status.revision for name, status in facts.answers.items() if status.cluster_id == cluster}:
+        name = max(sorted(revisions), key=revisions.__getitem__)
         option = f"--from {facts.client_urls.get(name, name)}"
-        yield Holding(Place.MEMBER, f"the running member {name}", option, own[name])
+        yield Holding(Place.MEMBER, f"the running member {name}", option, revisions[name])
+
     if (last := facts.current_chunk) is not None:
-        at = suggestions.option_to_reach(facts, last)
-        yield Holding(Place.ARCHIVE, "the log archive", at, last.revision, last.end)
+        archive_option = suggestions.option_to_reach(facts, last)
+        yield Holding(Place.ARCHIVE, "the log archive", archive_option, last.revision, last.end)
 
     newest = facts.observed.manifest
     if isinstance(newest, Manifest) and newest.name.generation == facts.head.generation:
@@ -75,23 +91,35 @@ def holdings(facts: RecoveryReport) -> Iterator[Holding]:
 
 
 def given_up(facts: RecoveryReport, source: Manifest | None) -> dict[Place, Holding]:
-    """Return the data that has more than this source. None: a source that cannot be compared, which gives up all."""
+    """Return the data that has more than this source, by its place.
+
+    A source of None, such as an empty one, cannot be compared. It gives up all data.
+    """
     return {holding.place: holding for holding in holdings(facts) if source is None or _adds_to(facts, source, holding)}
 
 
 def _adds_to(facts: RecoveryReport, source: Manifest, holding: Holding) -> bool:
-    """Revisions and raft indexes are comparable only within a generation."""
+    """Return whether the holding has more than the source.
+
+    Revisions and raft indexes are comparable only within a generation, and every holding is of the newest one.
+    """
     generation = source.name.generation if source.imported is None else source.imported.generation
     is_own = facts.head is not None and generation == facts.head.generation
+
+    # An import of the newest generation has a raft position that can be compared directly.
     if is_own and source.imported is not None:
         return holding.has_more_than(source.imported.end, source.name.revision)
+
+    # A disk and the log archive are judged as the agents judge them when they choose a source.
     if holding.place is Place.DISK and (survivor := suggestions.usable_survivor(facts)) is not None:
         return not holds_all_of(source, survivor)
-    if holding.place is Place.ARCHIVE:  # it continues only a snapshot of its own generation
+    if holding.place is Place.ARCHIVE:
+        # The archive continues only a snapshot of its own generation. For an older source, the newest stands in.
         newest = known_or(facts.observed.manifest, None) or source
         base = newest if source.name.generation < newest.name.generation else source
         return isinstance(archive_beyond(facts.observed, base, ()), ChunkHeader)
 
+    # A running member, or the newest snapshot.
     return not is_own or holding.revision > source.name.revision
 
 
@@ -99,6 +127,7 @@ def _adds_to(facts: RecoveryReport, source: Manifest, holding: Holding) -> bool:
 
 
 def survivor_warning(facts: RecoveryReport, source: Manifest | None) -> Iterator[str]:
+    """Warn if a surviving member's disk has more than the source, and name the option that keeps it."""
     if (disk := given_up(facts, source).get(Place.DISK)) is not None and disk.end is not None:
         data = f"{disk.what} reports data to term {disk.end.term}, index {disk.end.index}"
         yield f"{data}: {disk.option} would keep it{disk.condition}"
@@ -107,13 +136,15 @@ def survivor_warning(facts: RecoveryReport, source: Manifest | None) -> Iterator
 def also_lost(facts: RecoveryReport) -> str:
     """Return a suffix that names what has more than the newest snapshot, for the suggestion of an older one."""
     more = given_up(facts, known_or(facts.observed.manifest, None))
-    sources = ["in the log archive"] if Place.ARCHIVE in more or any(unread_log_archive(facts)) else []
+    has_unread_archive = any(unread_log_archive(facts))
+    sources = ["in the log archive"] if Place.ARCHIVE in more or has_unread_archive else []
     sources += [f"on {more[Place.DISK].what}"] if Place.DISK in more else []
     return f"; any later writes {' and '.join(sources)} are lost too" if sources else ""
 
 
 def archive_warning(facts: RecoveryReport, source: Manifest) -> Iterator[str]:
-    """Warn if the log archive has more. It continues only a snapshot of its own generation."""
+    """Warn if the log archive has more than the source, and name the option that keeps it."""
+    # The archive continues only a snapshot of its own generation. For an older source, the newest stands in.
     newest = facts.observed.manifest
     base = newest if isinstance(newest, Manifest) and source.name.generation < newest.name.generation else source
     end = archive_beyond(facts.observed, base, ())
@@ -126,24 +157,23 @@ def archive_warning(facts: RecoveryReport, source: Manifest) -> Iterator[str]:
 def unread_sources(facts: RecoveryReport) -> Iterator[str]:
     """Warn of each disk and backup of the group that could not be compared with a member's snapshot."""
     yield from suggestions.unseen_data_warnings(facts)
-    unheard = {*(instance.id for instance in facts.own_fleet.up), *facts.unlisted} - {
-        report.instance for report in facts.fresh
-    }
+
+    may_be_up = {*(instance.id for instance in facts.own_fleet.up), *facts.unlisted}
+    unreported = may_be_up - {report.instance for report in facts.fresh}
     uninspected = {report.instance for report in facts.with_data if report.position is None}
-    for name in sorted((unheard | uninspected) - facts.excluded_ids):
+    for name in sorted((unreported | uninspected) - facts.excluded_ids):
         yield f"{name} reports no end of its data, and may have later writes: check `status` there"
+
     if isinstance(facts.observed.manifest, Unknown) and facts.observed.manifest != NOT_ASKED:
         yield f"the newest snapshot may have later writes: its manifest is {facts.observed.manifest}"
     yield from unread_log_archive(facts)
 
 
 def unread_log_archive(facts: RecoveryReport) -> Iterator[str]:
-    if isinstance(facts.observed.log_archive, Unknown) and facts.observed.log_archive != NOT_ASKED:
-        yield f"the log archive may have later writes: its end is {facts.observed.log_archive}"
-    elif isinstance(facts.observed.log_archive, ArchiveEnd) and facts.observed.log_archive.last is None:
-        state = (
-            "need an S3 restore, as the agents' alert says"
-            if facts.observed.log_archive.has_archived
-            else "are damaged"
-        )
+    """Warn if the end of the log archive cannot be read. Yield nothing otherwise."""
+    archive = facts.observed.log_archive
+    if isinstance(archive, Unknown) and archive != NOT_ASKED:
+        yield f"the log archive may have later writes: its end is {archive}"
+    elif isinstance(archive, ArchiveEnd) and archive.last is None:
+        state = "need an S3 restore, as the agents' alert says" if archive.has_archived else "are damaged"
         yield f"the log archive may have later writes: its newest chunks {state}"

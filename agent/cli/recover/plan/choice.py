@@ -1,7 +1,8 @@
-"""Plans for a manual recovery: exclude instances, or start the next generation from a given source.
+"""The planner of a manual recovery: it excludes instances, or starts the next generation from a given source.
 
 - Pure: a `RecoveryReport` goes in, and a `RecoveryPlan` or a `Refusal` comes out.
 - An operator's request does not override the facts. If the cluster answers, or may be serving where it cannot be
+- `plan_recovery` is the entry. What differs by the kind of source comes from `plan.source`, as `Terms`.
   observed, the plan says so in `risk`. The caller must then warn the operator before carrying it out.
 """
 
@@ -49,27 +50,47 @@ class Refusal:
 
 @dataclass(frozen=True, slots=True)
 class RecoveryPlan:
-    """What a manual recovery would write, with its consequences and warnings for the operator."""
+    """What a manual recovery would write, with its consequences and warnings for the operator.
 
+    There are four kinds of plan:
+
+        kind          has                 writes
+        replacement   `initial_members`   the next generation's record
+        exclusion     `exclusions`        those; the agents then recover by themselves
+        saving        `stop_first`        only a snapshot of a member without an agent
+        idle          none of these       nothing
+    """
+
+    # What is written.
     generation: GenerationNumber  # the generation to create, or the one that the exclusions apply to
     initial_members: Mapping[InstanceId, PeerUrl] = field(default_factory=dict)
-    exclusions: tuple[Exclusion, ...] = ()  # to be written
-    bump_revision: int = 0
+    exclusions: tuple[Exclusion, ...] = ()
+    bump_revision: int = 0  # what the restore adds to the source's revision
+
+    # What the operator is told. `consequences` joins the first four.
     outcome: tuple[str, ...] = ()  # what comes back, and what is lost
-    outage: tuple[str, ...] = ()  # when the old members end, unless their writes are stopped first
+    outage: tuple[str, ...] = ()  # when the old members stop serving; not shown if `stops` is set
     undo: Undo | None = None  # None: nothing is replaced
     details: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
     risk: str = ""  # why the plan may replace a live cluster; "" if it cannot
+
+    # For a replacement.
     serves: bool = False  # the cluster is known to be alive: a quorum answers, or a member sees a leader
     source: Source | None = None  # None: the agents choose the data
     stops: Membership | None = None  # the cluster whose writes are stopped before the record is written
     archives: bool = False  # that stop waits until the log archive has the last write
+
+    # For an exclusion.
     left_out: frozenset[InstanceId] = frozenset()  # the instances to exclude that report data
     awaits_more: bool = False  # after the exclusions, the loss is still not proven
-    stop_first: str = ""  # if set, the source is only stored: what the operator must do before a record is written
-    locks: Mapping[str, object] | None = None  # those that differ, for `--json`; None: they were not compared
-    is_lossless: bool = False  # its only risk is a planned move
+
+    # For a saving: what the operator must do before a record can be written.
+    stop_first: str = ""
+
+    # What depends on the source.
+    locks: Mapping[str, object] | None = None  # the locks that differ, for `--json`; None: they were not compared
+    is_lossless: bool = False  # it is a planned move, and replaces no live cluster at this site
     terms: Terms = field(default_factory=Terms)
 
     @property
@@ -103,13 +124,18 @@ def plan_recovery(
     if unknown:
         why = "it is not in the fleet, a report or the record; give --exclude once for each instance"
         return Refusal(f"unknown instance {', '.join(unknown)}: {why}")
+
     if source is None:
         return why_agents_cannot_go_on(facts) or _plan_exclusions(facts, exclude)
     return _plan_replacement(facts, source, frozenset(exclusion.instance for exclusion in exclude), tool_bumps)
 
 
 def _ledger_refusal(invalid: Unknown) -> Refusal:
-    """No number is safe: a used one fences no disk that had it, and running agents never read a skipped one."""
+    """Return the refusal for an invalid ledger, which may be the only trace of a generation.
+
+    No number is then safe for the next generation. One that was used before would not fence the disks that have it.
+    And to skip numbers does not help, because running agents look only for the next one.
+    """
     return Refusal(
         f"the ledger of kept volumes cannot be read ({invalid.detail}), so it is unknown which generations have run, "
         "and which volumes have their data: restore that object's first version. If it has none, delete the object, "
@@ -119,8 +145,11 @@ def _ledger_refusal(invalid: Unknown) -> Refusal:
 
 
 def why_a_source_is_needed(facts: RecoveryReport) -> str:
-    """Return what to do if no instance reports data. A source comes last: the agents' own choice may keep more."""
-    theirs = f". {advice}" if (advice := advice_in_handover(facts)) else ""
+    """Return what to do if the operator has named no source, and no instance reports data.
+
+    To name a source is always the last advice, because the agents' own choice may keep more.
+    """
+    save_first = f". {advice}" if (advice := advice_in_handover(facts)) else ""
     sources = "name a source, with --from MANIFEST, PATH, URL or empty"
     if facts.unrecorded_snapshot is not None:
         way = f"run `recover --records` to keep the log archive too, or {sources}"
@@ -135,7 +164,7 @@ def why_a_source_is_needed(facts: RecoveryReport) -> str:
     else:
         way = f"the agents recover from the bucket without this command. Only to use other data, {sources}"
 
-    return f"no instance reports data: {way}{theirs}"
+    return f"no instance reports data: {way}{save_first}"
 
 
 def _is_known(facts: RecoveryReport, name: InstanceId) -> bool:
@@ -154,7 +183,10 @@ def _is_known(facts: RecoveryReport, name: InstanceId) -> bool:
 
 
 def why_agents_cannot_go_on(facts: RecoveryReport) -> Refusal | None:
-    """Return a refusal if the newest generation has an invalid document, which no exclusion or record mends."""
+    """Return a refusal if the ledger or a document of the newest generation is invalid, or None.
+
+    Neither an exclusion nor `recover --records`, which also calls this, mends such a document.
+    """
     if facts.invalid_ledger is not None:
         return _ledger_refusal(facts.invalid_ledger)
     if not facts.invalid_documents:
@@ -174,27 +206,37 @@ def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> R
     if state is Liveness.SERVES:
         return Refusal(f"generation {facts.head.generation} is serving ({why}): there is nothing to recover")
 
+    # 1. Members without an agent are excluded only from a machine that would notice if they still ran.
     new = tuple(exclusion for exclusion in exclude if exclusion.instance not in facts.excluded_ids)
     if UNMANAGED in (exclusion.instance for exclusion in new) and (unseen := _unmanaged_unseen(facts, None)):
         return Refusal(unseen)
 
-    left_out = frozenset(report.instance for report in facts.with_data) & {exclusion.instance for exclusion in new}
-    if state is Liveness.LOST:  # current agents need no exclusion, except of data whose rescue fails
-        spared = _data_to_keep(facts, new)
+    # 2. Once the loss is proven, the agents recover without an exclusion, and the plan is idle. There are two
+    # exceptions: to give up a disk whose rescue fails, and to end the wait of older agents, whose proof needs more.
+    # A disk that may still be rescued is never given up here.
+    with_data = frozenset(report.instance for report in facts.with_data)
+    excluded_with_data = with_data & {exclusion.instance for exclusion in new}
+    if state is Liveness.LOST:
+        rescuable_warnings = _data_to_keep(facts, new)
         helps_older_agents = not facts.awaited_by_older_agents.isdisjoint(exclusion.instance for exclusion in new)
-        if spared or not (left_out or helps_older_agents):
+        needs_exclusion = bool(excluded_with_data) or helps_older_agents
+        if rescuable_warnings or not needs_exclusion:
             outlook = (why, *describe_outlook(facts))
-            return RecoveryPlan(facts.head.generation, outcome=outlook, warnings=spared, left_out=left_out)
+            return RecoveryPlan(
+                facts.head.generation, outcome=outlook, warnings=rescuable_warnings, left_out=excluded_with_data
+            )
 
-    also = f". {advice}" if (advice := advice_in_handover(facts)) else ""
+    # 3. There must be something to exclude, and no member without an agent may be known to run.
+    save_first = f". {advice}" if (advice := advice_in_handover(facts)) else ""
     if not new:
-        return Refusal(f"{suggestions.how_to_end_the_wait(facts)}{also}")
+        return Refusal(f"{suggestions.how_to_end_the_wait(facts)}{save_first}")
     if UNMANAGED in (exclusion.instance for exclusion in new) and (answering := _answering_unmanaged(facts)):
         return Refusal(
-            f"members without an agent answer at {answering}: stop them for good, and then exclude them{also}"
+            f"members without an agent answer at {answering}: stop them for good, and then exclude them{save_first}"
         )
 
-    after = facts.with_exclusions(new)  # drops an exclusion that a longer raft log has outdated
+    # 4. An exclusion lapses once a longer raft log is reported. Write none that has lapsed already, or is about to.
+    after = facts.with_exclusions(new)
     if not after.excluded_ids.issuperset(exclusion.instance for exclusion in new):
         return Refusal("a longer raft log has been reported since: run this command again and check its output")
 
@@ -217,13 +259,16 @@ def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> R
         details=("nothing is deleted",),
         warnings=tuple(_exclusion_warnings(facts, new)),
         risk=_why_excluded_may_serve(facts, new),
-        left_out=left_out,
+        left_out=excluded_with_data,
         awaits_more=awaits_more,
     )
 
 
 def _data_to_keep(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> tuple[str, ...]:
-    """Return a line for each named disk that may still be rescued. It may have returned since the operator looked."""
+    """Return a warning for each disk to exclude whose rescue may still work.
+
+    Its instance may have returned with its data since the operator looked.
+    """
     names = {exclusion.instance for exclusion in exclude}
     return tuple(
         f"nothing is excluded, because {report.instance} reports data, and its rescue is not known to fail. "
@@ -238,7 +283,7 @@ def _data_to_keep(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> tupl
 
 def _unreported_beyond(facts: RecoveryReport, index: int) -> set[InstanceId]:
     """Return the fleet's instances without a fresh report whose member answers with a longer raft log."""
-    ahead = {name for name, each in facts.answers.items() if each.committed_index > index}
+    ahead = {name for name, status in facts.answers.items() if status.committed_index > index}
     return set(filter(facts.fleet.mentions, ahead)) - {report.instance for report in facts.fresh}
 
 
@@ -251,32 +296,30 @@ def advice_in_handover(facts: RecoveryReport) -> str:
 
 def _exclusion_warnings(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> Iterator[str]:
     """Warn of excluded instances that report data, and of their kept volumes that the agents still wait for."""
-    for each in exclude:
-        if each.instance == UNMANAGED and facts.has_unmanaged_members:
+    for exclusion in exclude:
+        if exclusion.instance == UNMANAGED and facts.has_unmanaged_members:
             yield from imports.exclusion_warnings(facts)
-        held = next((report for report in facts.with_data if report.instance == each.instance), None)
-        if held is not None:
-            to = "" if held.position is None else f" to index {held.position.last_index}"
-            yield f"{each.instance} is up and reports {held.data_in_words}{to}: it will be left out"
-        elif each.instance in _unreported_beyond(facts, each.known_to.index):
-            more = f"{each.instance} has more than is reported, to index {facts.answers[each.instance].committed_index}"
+        disk = next((report for report in facts.with_data if report.instance == exclusion.instance), None)
+        if disk is not None:
+            to = "" if disk.position is None else f" to index {disk.position.last_index}"
+            yield f"{exclusion.instance} is up and reports {disk.data_in_words}{to}: it will be left out"
+        elif exclusion.instance in _unreported_beyond(facts, exclusion.known_to.index):
+            index = facts.answers[exclusion.instance].committed_index
+            more = f"{exclusion.instance} has more than is reported, to index {index}"
             yield f"{more}: that is LOST, unless its agent reports it in time, which voids the exclusions"
-        elif each.instance in suggestions.stopped_instances(facts):
-            yield f"{each.instance} is only stopped: to keep what its disk has, start it instead"
+        elif exclusion.instance in suggestions.stopped_instances(facts):
+            yield f"{exclusion.instance} is only stopped: to keep what its disk has, start it instead"
 
-    names: set[str] = {*(exclusion.instance for exclusion in exclude), *facts.excluded_ids}
+    # To exclude an instance does not exclude its kept volume.
+    excluded: set[str] = {*(exclusion.instance for exclusion in exclude), *facts.excluded_ids}
     for entry in known_or(facts.observed.volumes, ()):
-        if (
-            entry.instance in names
-            and facts.head
-            and entry.is_in_use(facts.head.generation)
-            and entry.volume not in names
-        ):
+        is_in_use = facts.head is not None and entry.is_in_use(facts.head.generation)
+        if is_in_use and entry.instance in excluded and entry.volume not in excluded:
             yield f"the agents still wait for {entry.volume} of {entry.instance}, unless it is excluded too"
 
 
 def _why_excluded_may_serve(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> str:
-    """Warn about instances to exclude that may be up and have not reported: they may still serve clients."""
+    """Return the plan's `risk`, or "": instances to exclude that are silent but may be up can still serve clients."""
     up = sorted((silent(facts) | {UNMANAGED}) & {exclusion.instance for exclusion in exclude})
     if not up:
         return ""
@@ -295,9 +338,11 @@ def next_generation_number(facts: RecoveryReport, imported: Imported | None = No
 def _plan_replacement(
     facts: RecoveryReport, source: Source, exclude: frozenset[InstanceId], tool_bumps: bool | None
 ) -> RecoveryPlan | Refusal:
-    """Plan a new generation from the source that the operator chose, unless one of these obstacles forbids it."""
+    """Plan a new generation from the source that the operator chose, or refuse it."""
     number = next_generation_number(facts, source.imported)
     terms = terms_of(facts, source, number, exclude)
+
+    # 1. Can this source be used at all? Members without an agent must stop first, but their data can be saved before.
     if why := terms.bucket_obstacle:
         return Refusal(why)
     if why := _why_unmanaged_members_forbid_it(facts, source, exclude):
@@ -305,16 +350,21 @@ def _plan_replacement(
     if why := terms.obstacle:
         return Refusal(why)
 
+    # 2. Can the next generation start? Only then is it worth saying that another way would lose less.
     members = _initial_members(facts, exclude | facts.excluded_ids)
     if isinstance(members, Refusal):
         return members
     if why := why_agents_would_not_follow(facts, members) or terms.better_way:
         return Refusal(why)
 
-    state, why = liveness_of(facts)
-    risk_here = why if state in (Liveness.SERVES, Liveness.UNKNOWN) else ""
+    # 3. What does it replace?
+    liveness, why_alive = liveness_of(facts)
+    risk_here = why_alive if liveness in (Liveness.SERVES, Liveness.UNKNOWN) else ""
     replaces = terms.has_old_members and number > 1
     way_back = undo.of_a_replacement(facts, source.place, exclude) if replaces else None
+
+    # 4. Raise the revisions above all that a client may have seen. `revision_bump` knows only this site's, so those
+    # of the site that a bucket copy comes from are added.
     step = 0 if terms.is_first else _revision_step(facts, source, tool_bumps, members)
     if bump := revision_bump(facts.observed, number, source.revision, step, facts.answers.values()):
         bump += max(0, terms.revision_elsewhere - source.revision)
@@ -338,10 +388,10 @@ def _plan_replacement(
             *terms.warnings,
         ),
         risk="; ".join(filter(None, (risk_here, terms.risk))),
-        serves=state is Liveness.SERVES,
+        serves=liveness is Liveness.SERVES,
         source=source,
         stops=terms.stops,
-        archives=terms.stops is not None,
+        archives=terms.stops is not None,  # only `--at` has a stop so far; `plan.stop` adds that of `--from`
         is_lossless=terms.is_lossless and not risk_here,
         terms=terms,
     )
@@ -359,14 +409,20 @@ def _revision_step(facts: RecoveryReport, source: Source, tool_bumps: bool | Non
 
 
 def _plan_saving(facts: RecoveryReport, source: Source, number: GenerationNumber) -> RecoveryPlan | None:
-    """Plan only to store a source that would be gone once the members are stopped, or return None."""
+    """Plan only to store the snapshot of a running member, or return None for any other source.
+
+    Members without an agent must be stopped before a record is written, but a stopped member gives no snapshot. So the
+    operator saves it first, stops the members, and runs `recover` again with the saved snapshot.
+    """
     imported = source.imported
     if source.stored is not None or source.manifest is None or imported is None or imported.kind != ImportKind.MEMBER:
         return None
 
     name = source.manifest.name
-    where = _answering_unmanaged(facts, source)
-    stop = f"stop every member without an agent for good{f' (etcd runs at {where})' if where else ''}"
+    running_at = _answering_unmanaged(facts, source)
+
+    # The advice to stop the members cannot be undone. So it gets a condition if better data may exist.
+    stop = f"stop every member without an agent for good{f' (etcd runs at {running_at})' if running_at else ''}"
     unread = tuple(better_data.unread_sources(facts)) if imports.is_comparable(facts, imported) else ()
     if unread:
         again = "Run this command again once that data can be read. Only if it is gone for good"
@@ -394,7 +450,11 @@ def _plan_saving(facts: RecoveryReport, source: Source, number: GenerationNumber
 def _why_unmanaged_members_forbid_it(
     facts: RecoveryReport, source: Source, exclude: frozenset[InstanceId]
 ) -> str | None:
-    """No record stops a member without an agent, so the next generation would be a second cluster beside it."""
+    """Return why members without an agent rule out a new generation, or None.
+
+    No record stops such a member, so the next generation would be a second cluster beside it. They must be excluded,
+    and none may be seen to run.
+    """
     imported = source.imported
     in_handover = facts.has_unmanaged_members
     if not in_handover and (imported is None or not imported.unmanaged):
@@ -423,29 +483,36 @@ def unmanaged_to_check(facts: RecoveryReport, source: Source | None) -> dict[str
 
 
 def _unmanaged_unseen(facts: RecoveryReport, source: Source | None) -> str:
-    """Return why their silence shows nothing on this machine, or "". Their security group may admit only the fleet."""
+    """Return why this machine cannot tell whether members without an agent still run, or "" if it can.
+
+    Their security group may admit only the fleet. So outside the fleet, silence proves nothing: only a refused
+    connection shows that no etcd runs. If one of them answers, the result is "" too, and the caller refuses for that.
+    """
     why = facts.unreachable
-    here = facts.elsewhere
-    if not why and here is not None:
-        unheard = sorted(name for name, url in unmanaged_to_check(facts, source).items() if url not in here.refusing)
-        why = f"{', '.join(unheard)} may be closed to this machine. {here.way}" if unheard else ""
+    elsewhere = facts.elsewhere
+    if not why and elsewhere is not None:
+        unheard = sorted(
+            name for name, url in unmanaged_to_check(facts, source).items() if url not in elsewhere.refusing
+        )
+        why = f"{', '.join(unheard)} may be closed to this machine. {elsewhere.way}" if unheard else ""
     if not why or _answering_unmanaged(facts, source):
         return ""
     return f"members without an agent may still serve, and that cannot be checked: {why}"
 
 
 def _answering_unmanaged(facts: RecoveryReport, source: Source | None = None) -> str:
-    """Return where members without an agent run. One that has started without a quorum only accepts connections."""
+    """Return the URLs at which members without an agent run, as one text, or "".
+
+    An open port counts too, because an etcd that has started without a quorum only accepts connections.
+    """
     urls: set[str] = {name for name in facts.answers if not facts.fleet.mentions(name)}
     urls.update(facts.unmanaged_up, () if source is None else source.still_running)
     return ", ".join(sorted(urls))
 
 
 def _initial_members(facts: RecoveryReport, without: frozenset[InstanceId]) -> dict[InstanceId, PeerUrl] | Refusal:
-    """Choose among the instances that are up and not terminating. If enough have a fresh report, use only those.
-
-    Living voters come first: a standby learner and one of three voters would be a quorum beside the other two.
-    """
+    """Choose the next generation's initial members, with their peer URLs. `without` are the excluded instances."""
+    # 1. The instances that are up, will stay, and have an address.
     reported = {report.instance: report.peer_url for report in facts.fresh}
     urls = {
         instance: url
@@ -456,14 +523,19 @@ def _initial_members(facts: RecoveryReport, without: frozenset[InstanceId]) -> d
     if not urls:
         return Refusal("no instance is up that could form the next generation: start one that is not excluded")
 
+    # 2. Without those whose reports show that they cannot start etcd.
     candidates = {instance.id for instance in urls}
     unable = left_out([report for report in facts.fresh if report.instance in candidates], facts.head)
-    urls = {each: url for each, url in urls.items() if each.id not in unable}
+    urls = {instance: url for instance, url in urls.items() if instance.id not in unable}
     if not urls:
         return Refusal(f"no instance can start etcd: {'; '.join(f'{name}: {why}' for name, why in unable.items())}")
 
-    reporting = {each: url for each, url in urls.items() if each.id in reported}
+    # 3. If enough of them have a fresh report, use only those: their agents are known to run.
+    reporting = {instance: url for instance, url in urls.items() if instance.id in reported}
     enough = len(reporting) >= max(1, min(len(urls), facts.fleet.desired_capacity))
+
+    # 4. The old cluster's voters come first, because each fences its old member when it starts. Otherwise a standby
+    # learner and one of three voters could be the new quorum, while the other two voters still serve the old data.
     members = choose_by_peer_url(facts.fleet, reporting if enough else urls, first=living_voters(facts))
     return members or Refusal("two instances have the same peer URL: --exclude one of them")
 
@@ -471,6 +543,7 @@ def _initial_members(facts: RecoveryReport, without: frozenset[InstanceId]) -> d
 def _next_steps(
     terms: Terms, number: GenerationNumber, members: Collection[InstanceId], raised_to: int | None
 ) -> Iterator[str]:
+    """Yield what the new cluster is, and what happens to its revisions. `raised_to` is None if they are not raised."""
     names = ", ".join(sorted(members))
     needed = quorum_of(len(members))
     yield f"the new cluster is generation {number}, on {names}; it serves once {needed} of them have started"
@@ -483,6 +556,7 @@ def _next_steps(
 
 
 def _outage(facts: RecoveryReport, *, may_serve: bool) -> tuple[str, ...]:
+    """Return the lines on the outage of a cluster whose writes this command does not stop itself."""
     if not may_serve:
         return ()
     soon = f"within seconds if this command reaches them, otherwise within {duration(facts.policy.head_interval)}"
@@ -515,6 +589,8 @@ def _replacement_warnings(
     unreported = sorted(set(members) - {report.instance for report in facts.fresh})
     if unreported and facts.fresh and liveness_of(facts)[0] is not Liveness.SERVES:
         yield f"no recent report from {', '.join(unreported)}: check that their agents are running"
+
+    # What only applies to a source whose generation and revision are known.
     if source.manifest is not None and source.place is not None:
         if source.manifest.name in undone_names(facts.listed):
             yield "this snapshot was undone when the disks were rolled back: everything written since then is lost"
@@ -522,7 +598,8 @@ def _replacement_warnings(
             yield "this snapshot is marked as bad; it is verified again before anything is written"
         if imported is None and facts.head is not None and not is_in_history(source.place, facts.head):
             yield f"this snapshot is not in the history of generation {facts.head.generation}: check its contents"
-        yield from better_data.archive_warning(facts, source.manifest) if imported is None else ()
+        if imported is None:
+            yield from better_data.archive_warning(facts, source.manifest)
         yield from better_data.unread_log_archive(facts)
 
 
@@ -536,8 +613,8 @@ def _record_warnings(facts: RecoveryReport) -> Iterator[str]:
     if (later := facts.unrecorded_snapshot) is not None:
         yield f"after `recover --records` the agents would use {later}, its log archive and the disks"
 
-    for each in facts.invalid_documents:
-        yield f"this plan lacks what an invalid document says: {each.detail}"
+    for invalid in facts.invalid_documents:
+        yield f"this plan lacks what an invalid document says: {invalid.detail}"
     if facts.invalid and not facts.invalid_documents:
         yield "without --from, `recover` supersedes the invalid record and keeps the cluster's data, if it can"
     if facts.invalid and not all(is_recent(facts, instance.id) for instance in facts.fleet.up):
@@ -545,16 +622,24 @@ def _record_warnings(facts: RecoveryReport) -> Iterator[str]:
 
 
 def unknown_revisions(observed: Observation, *, newest_answers: bool) -> Iterator[str]:
-    """Warn of generations that began with data of an unrecorded revision, and of which nothing else tells.
+    """Warn of each generation whose revisions are unknown, so that the revision bump may be too small.
 
-    Older releases record none for an adopted cluster, and `recover` none for a file that it could not inspect.
+    Such a generation's record has no revision: older releases record none for an adopted cluster, and `recover` none
+    for a file that it could not inspect. A snapshot or a report of that generation makes up for it. So does a member of
+    the newest generation that answers, which the caller states in `newest_answers`.
     """
-    told: set[int] = {snapshot.name.generation for snapshot in known_or(observed.snapshots, ())}
-    told |= {filed.report.generation or 0 for filed in known_or(observed.reports, ()) if filed.report.revision}
+    known_generations: set[int] = {snapshot.name.generation for snapshot in known_or(observed.snapshots, ())}
+    known_generations |= {
+        filed.report.generation or 0 for filed in known_or(observed.reports, ()) if filed.report.revision
+    }
     for record in known_records(observed):
         if record.seed is None:
             is_unrecorded = record.cause.kind in (ADOPTED, REWRITTEN) and not record.known_revision
         else:
             is_unrecorded = not record.seed.revision and record.provenance.source != "empty"
-        if is_unrecorded and record.generation not in told and not (record == observed.head and newest_answers):
+        if (
+            is_unrecorded
+            and record.generation not in known_generations
+            and not (record == observed.head and newest_answers)
+        ):
             yield f"the revisions of generation {record.generation} are unknown, and may be higher: {RESTART_WATCHERS}"

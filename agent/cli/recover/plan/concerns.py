@@ -1,4 +1,8 @@
-"""What the operator accepts with a plan. A fresh plan that has another concern is refused. Pure."""
+"""Lists the losses and risks that the operator accepts with a plan. Pure.
+
+After the confirmation, `recover` plans again, and compares the concerns of both plans by their keys. It refuses if the
+fresh plan has a key that the shown plan lacked. Only then is a concern's text printed, so each text describes a change.
+"""
 
 from __future__ import annotations
 
@@ -13,14 +17,15 @@ from agent.cli.recover.plan.source import Source
 
 def concerns_of(plan: RecoveryPlan, facts: RecoveryReport, shown: RecoveryReport) -> Iterator[tuple[str, str]]:
     """Yield the key and the text of each concern. `shown` are the facts that the operator has seen."""
+    # Every plan has this key, but with other numbers once a record was written.
     yield f"generation {plan.generation} after record {facts.newest_record}", "the bucket has a later generation"
     if plan.risk:
         yield "may be alive", plan.risk
     if plan.serves:
         yield "serves", "the cluster serves"
-    if plan.stops is None:
+    if plan.stops is None:  # new only if the shown plan has promised a stop
         yield "not stopped", "no quorum answers, so writes cannot be stopped"
-    if plan.idle and plan.left_out:
+    if plan.idle and plan.left_out:  # `_plan_exclusions` has spared a disk, and its first warning says why
         yield "nothing is excluded", plan.warnings[0]
 
     for name in sorted(plan.left_out | _excluded_with_data(plan, facts)):
@@ -32,28 +37,39 @@ def concerns_of(plan: RecoveryPlan, facts: RecoveryReport, shown: RecoveryReport
 
 def _excluded_with_data(plan: RecoveryPlan, facts: RecoveryReport) -> set[str]:
     """Return the kept volumes to exclude that an instance reports, and the members that answer with a longer log."""
-    known = {str(exclusion.instance): exclusion.known_to.index for exclusion in plan.exclusions}
-    ahead = (name for name, each in facts.answers.items() if name in known and each.committed_index > known[name])
-    return {*ahead, *(report.volume for report in facts.with_data if report.volume in known)}
+    known_to = {str(exclusion.instance): exclusion.known_to.index for exclusion in plan.exclusions}
+    ahead = (
+        name for name, status in facts.answers.items() if name in known_to and status.committed_index > known_to[name]
+    )
+    return {*ahead, *(report.volume for report in facts.with_data if report.volume in known_to)}
 
 
 def _better_data(source: Source, facts: RecoveryReport, shown: RecoveryReport) -> Iterator[str]:
     """Yield the data that reaches further than the source, and than all that the operator could have chosen.
 
-    An operator who replaces a cluster that may be alive has accepted that it goes on writing, and backing up.
+    For example, a stopped instance may have returned with later writes during the prompt.
     """
-    state = liveness_of(shown)[0]
-    if state is Liveness.SERVES:
+    # An operator who replaces a serving cluster has accepted that it goes on writing, and backing up.
+    shown_liveness = liveness_of(shown)[0]
+    if shown_liveness is Liveness.SERVES:
         return
 
-    before = given_up(shown, source.manifest).values()
-    now = given_up(facts, source.manifest)
-    newly_heard = replace(facts, answers={name: facts.answers[name] for name in facts.answers.keys() - shown.answers})
-    unexpected = (now.get(Place.DISK), given_up(newly_heard, source.manifest).get(Place.MEMBER))
-    for found in filter(None, unexpected) if state is Liveness.UNKNOWN else now.values():
-        offered = (holding for holding in before if holding.place is found.place or (holding.option and holding.end))
-        if all(holding.is_behind(found) for holding in offered):
-            yield found.what
+    better_before = given_up(shown, source.manifest).values()
+    better_now = given_up(facts, source.manifest)
+    candidates = list(better_now.values())
+    if shown_liveness is Liveness.UNKNOWN:
+        # The same holds for a cluster that may have been serving. Only a disk, or a member that was silent, is news.
+        new_answers = {name: facts.answers[name] for name in facts.answers.keys() - shown.answers}
+        new_member = given_up(replace(facts, answers=new_answers), source.manifest).get(Place.MEMBER)
+        candidates = list(filter(None, (better_now.get(Place.DISK), new_member)))
 
+    # Data is no news if the operator has already declined as much: in the same kind of place, or in another one that
+    # had an option to restore it and a raft position to compare with.
+    for candidate in candidates:
+        declined = (old for old in better_before if old.place is candidate.place or (old.option and old.end))
+        if all(old.is_behind(candidate) for old in declined):
+            yield candidate.what
+
+    # A disk that has appeared without a raft position cannot be compared, so it may have more.
     uninspected = {report.instance for report in facts.with_data if report.position is None}
     yield from sorted(uninspected - {report.instance for report in shown.with_data})
