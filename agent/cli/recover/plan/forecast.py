@@ -1,4 +1,7 @@
-"""Puts into words what the agents choose for a lost generation (`source_choice`). Pure."""
+"""Puts into words what the agents will do about a lost generation, for an operator who may not need to act. Pure.
+
+It calls the agents' own `source_choice.choose`, so that the forecast and their decision follow the same rule.
+"""
 
 from __future__ import annotations
 
@@ -26,11 +29,12 @@ BEGIN = "the agents begin the next generation"
 
 
 def agents_choice(facts: RecoveryReport) -> Choice | NotProven:
-    """Return what the agents choose with the current reports and exclusions."""
+    """Return what the agents choose with the current reports and exclusions, or why the loss is not proven yet."""
     verdict = facts.verdict
     if isinstance(verdict, NotProven):
         return verdict
     assert facts.head is not None, "its loss is proven"
+    # With the log archive switched off, the agents do not replay the chunks that are left.
     observed = facts.observed if facts.policy.archive_interval else replace(facts.observed, log_archive=None)
     return choose(replace(observed, snapshots=facts.listed), facts.head, verdict.with_data, facts.fresh)
 
@@ -48,17 +52,20 @@ def describe_outlook(facts: RecoveryReport) -> tuple[str, ...]:
 
 
 def _describe(facts: RecoveryReport, choice: Choice) -> str:
+    """Describe the replay of the log archive if the agents try one, and otherwise their source."""
     reach = choice.replay
     if not isinstance(reach, Reach):
         return _describe_source(facts, choice)
     if reach.expected is not None:
         replay = f"the agents replay the log archive {reach_of(reach.expected)}, and begin the next generation from it"
         return f"{replay}: what was written later is lost"
+
+    # The archive may have more, but its last chunk does not show that it continues the snapshot. So promise nothing.
     if isinstance(reach.at_most, UnreadEnd):
-        tries = "whose newest chunks cannot be read, and replay all that is intact"
+        how_far = "whose newest chunks cannot be read, and replay all that is intact"
     else:
-        tries = "whose newest chunks do not continue the newest snapshot, and replay it up to its first gap"
-    return f"the agents search the log archive, {tries}. If that adds nothing, {_describe_source(facts, choice)}"
+        how_far = "whose newest chunks do not continue the newest snapshot, and replay it up to its first gap"
+    return f"the agents search the log archive, {how_far}. If that adds nothing, {_describe_source(facts, choice)}"
 
 
 def _describe_source(facts: RecoveryReport, choice: Choice) -> str:
@@ -70,10 +77,10 @@ def _describe_source(facts: RecoveryReport, choice: Choice) -> str:
             assert survivor.position is not None
             log = f"its log, to term {survivor.position.last_term}, index {survivor.position.last_index}"
             return f"{BEGIN} from {survivor.instance}: nothing is lost that reached {log}"
-        case Restore(snapshot, behind):
-            if behind is not None:
-                return f"{BEGIN} from {snapshot.name}, which has all that {behind.instance} has"
-            age = timedelta(seconds=next(each.age_seconds for each in facts.listed if each.name == snapshot.name))
+        case Restore(snapshot, outdated_disk):
+            if outdated_disk is not None:
+                return f"{BEGIN} from {snapshot.name}, which has all that {outdated_disk.instance} has"
+            age = timedelta(seconds=next(listed.age_seconds for listed in facts.listed if listed.name == snapshot.name))
             return f"{BEGIN} from {snapshot.name}, {duration(age)} old: what was written since is lost"
         case BeginEmpty():
             return f"{BEGIN} empty: no quorum of its members ever started, so nothing is lost"
@@ -82,6 +89,7 @@ def _describe_source(facts: RecoveryReport, choice: Choice) -> str:
 
 
 def _describe_obstacle(facts: RecoveryReport, blocked: Decision) -> str:
+    """Describe what the agents do instead of using a source."""
     assert facts.head is not None
     match blocked.action:
         case AlertOperator(hint, Reason.RECORDS_MISSING):
@@ -99,7 +107,10 @@ def _describe_obstacle(facts: RecoveryReport, blocked: Decision) -> str:
 
 
 def _awaited(facts: RecoveryReport, choice: Choice) -> ListedSnapshot | None:
-    """Return the archived snapshot that the agents need, to replay on it, restore it, or read its manifest."""
+    """Return the snapshot in an archive storage class that the agents wait for, or None.
+
+    They may need it to replay on it, to restore it, or only to read its manifest.
+    """
     if isinstance(choice.replay, Reach):
         return awaited_snapshot(choice.replay.base, facts.listed)
     match choice.source:
@@ -111,7 +122,7 @@ def _awaited(facts: RecoveryReport, choice: Choice) -> ListedSnapshot | None:
 
 
 def _describe_wait(facts: RecoveryReport, archived: ListedSnapshot) -> Iterator[str]:
-    """Also name the command that restores the newest readable snapshot, and what that loses."""
+    """Describe the wait for an archived snapshot, and what a restore of the newest readable one would lose instead."""
     assert facts.head is not None
     yield f"the agents wait: {archived_snapshot.because(archived)}; {archived_snapshot.what_to_do(archived)}"
     if (older := newest_readable(facts.head, facts.listed)) is not None:
@@ -122,5 +133,5 @@ def _describe_wait(facts: RecoveryReport, archived: ListedSnapshot) -> Iterator[
 def _newer_etcd(facts: RecoveryReport, choice: Choice) -> Iterator[str]:
     """Warn if the agents need a snapshot that no instance is known to be able to read."""
     needed = choice.source.snapshot.etcd_version if isinstance(choice.source, Restore) else ""
-    if facts.etcd_versions and all(is_newer_minor(needed, each) for each in facts.etcd_versions.values()):
+    if facts.etcd_versions and all(is_newer_minor(needed, installed) for installed in facts.etcd_versions.values()):
         yield f"that may need etcd {needed} or later, which no instance has: the agents then alert"

@@ -1,15 +1,18 @@
 """Which keys are locks, and what a return to older data does to them. Pure.
 
-A lock stands for something outside etcd, such as the primary of a database, and that does not go back in time. So the
-safe way keeps each lock as it is. Without its restored lease, a lock would be free for its former holder.
+A lock stands for something outside etcd, such as the primary of a database, and that does not go back in time. If a
+restore brought back Patroni's old `leader` key, the former primary would promote itself. To delete the restored locks
+is not enough, because the former holder could take a free lock again. So the safe way keeps each lock as it is now.
 
-    a lock is                            because
+    these are locks                      note
     a key with a lease, then or now      except Kubernetes' events, whose lease only expires them
     every key of a Patroni cluster       `sync`, `failover`, `history` and `status` decide who may take `leader`
     a Lease object of Kubernetes         its controllers elect their leaders with these, and they have no etcd lease
 
 Patroni's `config` names no holder, so a deleted one returns with the other data. A deleted `initialize` does not:
 without it, Patroni lets no replica take the lead before the primary has written its keys again.
+
+In this module, "then" is the state in the source, and "now" is the cluster's present state.
 """
 
 from __future__ import annotations
@@ -21,23 +24,24 @@ from enum import StrEnum
 
 from agent.model.etcd.key_state import KeyState, KeyStates
 
+# Keys below the prefix of a Patroni cluster.
 CONFIG = b"config"
 INITIALIZE = b"initialize"
 LEADER = b"leader"
 SYSTEM_IDENTIFIER = re.compile(rb"\d{15,20}")
-"""PostgreSQL's, which Patroni stores in `initialize`."""
+"""PostgreSQL's system identifier. Patroni stores it in `initialize`, by which its clusters are recognised."""
 
 KUBERNETES = b"/registry/"
 API_SERVER = re.compile(rb"(.*/)masterleases/[^/]+", re.DOTALL)
-"""The leased key of each API server. It shows another `--etcd-prefix`."""
+"""The leased key of each API server. Its first group is the `--etcd-prefix`, which may not be `KUBERNETES`."""
 
 
 @dataclass(frozen=True, slots=True)
 class Keep:
-    """What the next generation has as it is now, and not as its source has it."""
+    """The keys that the next generation takes from the present, and not from its source. False if there are none."""
 
-    locks: bool = False
-    prefixes: tuple[bytes, ...] = ()
+    locks: bool = False  # `--keep-locks`
+    prefixes: tuple[bytes, ...] = ()  # `--keep`
 
     def __bool__(self) -> bool:
         return self.locks or bool(self.prefixes)
@@ -45,19 +49,20 @@ class Keep:
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """The prefixes of the clients that are known to need more, or less, than their leased keys."""
+    """Where the clients keep their keys whose locks are not simply their leased keys."""
 
-    patroni: tuple[bytes, ...] = ()
-    kubernetes: tuple[bytes, ...] = (KUBERNETES,)
+    patroni: tuple[bytes, ...] = ()  # the prefix of each Patroni cluster, such as /service/main/
+    kubernetes: tuple[bytes, ...] = (KUBERNETES,)  # the prefix of each Kubernetes cluster
 
     @property
     def whole(self) -> tuple[bytes, ...]:
         """The prefixes below which every key is a lock."""
-        return (*self.patroni, *(each + b"leases/" for each in self.kubernetes))
+        return (*self.patroni, *(root + b"leases/" for root in self.kubernetes))
 
     @property
     def events(self) -> tuple[bytes, ...]:
-        return tuple(each + b"events/" for each in self.kubernetes)
+        """The prefixes below which a key is no lock, although it has a lease."""
+        return tuple(root + b"events/" for root in self.kubernetes)
 
 
 def shows_layout(key: bytes) -> bool:
@@ -69,12 +74,12 @@ def layout_of(*states: KeyStates) -> Layout:
     """Return the layout that any of the databases shows. A mistake may have deleted a client's keys in one."""
     pairs = [pair for state in states for pair in state.items()]
     patroni = {key for key, state in pairs if shows_layout(key) and SYSTEM_IDENTIFIER.fullmatch(state.value)}
-    roots = {found[1] for key, state in pairs if state.lease and (found := API_SERVER.fullmatch(key))}
-    return Layout(tuple(sorted(each.removesuffix(INITIALIZE) for each in patroni)), tuple(sorted({KUBERNETES, *roots})))
+    roots = {match[1] for key, state in pairs if state.lease and (match := API_SERVER.fullmatch(key))}
+    return Layout(tuple(sorted(key.removesuffix(INITIALIZE) for key in patroni)), tuple(sorted({KUBERNETES, *roots})))
 
 
 class Effect(StrEnum):
-    """What the older data would do to a lock. The gravest comes first."""
+    """What the older data would do to a lock. The gravest comes first, and lists are sorted by this order."""
 
     CHANGES_HOLDER = "changes its holder"
     RETURNS = "returns"
@@ -99,51 +104,58 @@ class Change:
 
     @property
     def is_leased(self) -> bool:
-        return any(each is not None and each.lease for each in (self.then, self.now))
+        return any(state is not None and state.lease for state in (self.then, self.now))
 
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """The source and the present. Each has its leased keys, and all that `Keep` and the layout can select."""
+    """The keys of the source and of the present that matter: those with a lease, and all that can be kept."""
 
     then: KeyStates
     now: KeyStates
     layout: Layout
 
     def locks(self) -> set[bytes]:
+        """Return the keys that are locks, by the table above."""
         whole = self.layout.whole
         events = self.layout.events
-        pairs = (pair for each in (self.then, self.now) for pair in each.items())
-        found = {key for key, state in pairs if key.startswith(whole) or (state.lease and not key.startswith(events))}
-        settings = {each + CONFIG for each in self.layout.patroni}
-        return found - self.deleted(settings)
+        pairs = (pair for states in (self.then, self.now) for pair in states.items())
+        candidates = {
+            key for key, state in pairs if key.startswith(whole) or (state.lease and not key.startswith(events))
+        }
+        settings = {prefix + CONFIG for prefix in self.layout.patroni}
+        return candidates - self.deleted(settings)
 
     def deleted(self, keys: Iterable[bytes]) -> set[bytes]:
-        """Return those that are gone now, and had no lease to end them."""
+        """Return those of these keys that a client has deleted: they are gone now, and had no lease to expire them."""
         return {key for key in keys if key in self.then and key not in self.now and not self.then[key].lease}
 
     def held(self, keep: Keep) -> set[bytes]:
-        """Return the kept keys whose deletion outdates a copy. Events expire all the time, and will do so again."""
+        """Return the kept keys that exist now. If a client deletes one after the merge, the merge must be repeated.
+
+        Kubernetes' events do not count: they expire all the time, and will do so again after the restore.
+        """
         return {key for key in self.kept(keep) if key in self.now and not key.startswith(self.layout.events)}
 
     def below(self, prefixes: tuple[bytes, ...]) -> set[bytes]:
-        return {key for each in (self.then, self.now) for key in each if key.startswith(prefixes)}
+        """Return the keys with one of these prefixes, in either state."""
+        return {key for states in (self.then, self.now) for key in states if key.startswith(prefixes)}
 
     def kept(self, keep: Keep) -> set[bytes]:
-        """Return the keys to take from the present, with those that it lacks."""
+        """Return the keys whose present state counts. One that the present lacks stays deleted."""
         return self.below(keep.prefixes) | (self.locks() if keep.locks else set())
 
     def changes(self, keys: Iterable[bytes]) -> list[Change]:
-        """Return those that differ: Patroni's leader keys, then the leased ones, each by their effect."""
-        leaders = {each + LEADER for each in self.layout.patroni}
+        """Return the changes among these keys: first Patroni's leader keys, then the leased keys, each by effect."""
+        leaders = {prefix + LEADER for prefix in self.layout.patroni}
         effects = list(Effect)
         both = (Change(key, self.then.get(key), self.now.get(key)) for key in keys)
-        found = (change for change in both if _content(change.then) != _content(change.now))
-        return sorted(found, key=lambda c: (c.key not in leaders, not c.is_leased, effects.index(c.effect), c.key))
+        differing = (change for change in both if _content(change.then) != _content(change.now))
+        return sorted(differing, key=lambda c: (c.key not in leaders, not c.is_leased, effects.index(c.effect), c.key))
 
 
 def _content(state: KeyState | None) -> KeyState | None:
-    """A key that was written again with the same value does not differ."""
+    """Return the state without its revision, so that a key that was written again with the same value is equal."""
     return None if state is None else state._replace(mod_revision=0)
 
 

@@ -1,8 +1,10 @@
-"""The parts of a manual recovery's plan for a source outside the live bucket. Pure.
+"""The parts of the plan of `recover --as-of`, whose source is the bucket as it was at an earlier time. Pure.
 
-The live bucket may then hold anything that the instance role can write, and its records can never be deleted. It still
-arbitrates, so the next record must be its newest. But only the numbers in its keys count, and no document's content.
-A document there can only make the plan ask for more.
+A compromised instance may have forged any object in the live bucket, and records there can never be deleted. The agents
+still follow the live bucket's newest record, so the next record must get a higher number than all that are there.
+
+So the plan trusts only the numbers in the live bucket's keys, and no document's content. A document there can add a
+warning or a refusal, but never chooses the data.
 """
 
 from __future__ import annotations
@@ -20,13 +22,16 @@ from agent.model.known import Unknown
 from agent.model.units import counted, timestamp
 
 CLEAR_NUMBERS = 100
-"""No object is waiting for the next generation, or for this many after it."""
+"""How many numbers, from the next generation's on, must be free of planted objects."""
 
 MOST_SKIPPED = 1_000_000
-"""Each skipped number raises revisions by `snapshots.bump_revision`, in this and every later recovery."""
+"""The most generation numbers that a recovery skips. A record beyond that counts as forged.
+
+Each skipped number raises revisions by `snapshots.bump_revision`, in this and every later recovery.
+"""
 
 MOST_REVISIONS = 1 << 60
-"""No cluster gains this many. A recovery that began so high would soon reach `revisions.IMPLAUSIBLE`."""
+"""More revisions than a real cluster gains. A recovery that began so high would soon reach `revisions.IMPLAUSIBLE`."""
 
 LAST_OF_SIX_DIGITS = 999_999
 """Release 0.2.0 sorts the entries about handovers as text, so it finds none with a higher number."""
@@ -40,21 +45,28 @@ REMOVE_IT = (
 class LiveBucket:
     """What the plan must know of the live bucket, while all other facts come from other backups."""
 
-    backups: str  # their name
-    doubts: tuple[str, ...] = ()  # why they may be incomplete
-    newest_record: int = 0  # the highest number in a record's key, also of a deleted one
-    traces: frozenset[int] = frozenset()  # the generations for which it has any other object
-    snapshots: tuple[SnapshotName, ...] = ()
-    revision_in_backups: int = 0  # the highest of their snapshots
-    other_head: GenerationRecord | Unknown | None = None  # its newest valid record, unless it is that of the backups
-    other_handover: Handover | Unknown | None = None  # its last entry about a handover, unless the backups have it
-    handover_number: int = 0  # in the key of its last entry
-    unread_ledger: str = ""  # why the ledger of kept volumes cannot be read
-    hold: str = ""
-    lacks_records: bool = False  # it has none as new as the backups' newest
+    backups: str  # the name of those backups, for messages
+    doubts: tuple[str, ...] = ()  # why the backups may be incomplete
+    newest_record: int = 0  # the highest number in a record's key in the live bucket, also of a deleted record
+    traces: frozenset[int] = frozenset()  # the generations for which the live bucket has any other object
+    snapshots: tuple[SnapshotName, ...] = ()  # all in the live bucket
+    revision_in_backups: int = 0  # the highest revision of the backups' snapshots
+
+    # Where the live bucket differs from the backups. None: it does not, or it has no such document.
+    other_head: GenerationRecord | Unknown | None = None  # its newest valid record
+    other_handover: Handover | Unknown | None = None  # its last entry about a handover
+
+    handover_number: int = 0  # the number in the key of the live bucket's last entry about a handover
+    unread_ledger: str = ""  # why the ledger of kept volumes cannot be read; "": it can
+    hold: str = ""  # the live bucket's hold in words, or why it cannot be read; "": there is none
+    lacks_records: bool = False  # the live bucket has no record that is as new as the backups' newest
 
     def last_used(self, in_backups: int) -> int:
-        """Return the number before the next generation's. A planted claim, report or chunk would disturb that."""
+        """Return the number before the next generation's. `in_backups` is the highest number that the backups show.
+
+        A generation must not find a forged claim, report or chunk under its number. So such numbers are skipped: with
+        records up to 4 and planted objects under 5 and 50, the next generation is 51.
+        """
         last = max(in_backups, self.newest_record)
         for trace in sorted(self.traces):
             if last < trace <= last + CLEAR_NUMBERS:
@@ -62,20 +74,22 @@ class LiveBucket:
         return last
 
     def impossible(self, number: GenerationNumber, now: datetime) -> list[SnapshotName]:
-        """Return the snapshots of a generation, a time or a revision that has not been reached.
+        """Return the snapshots of a generation, a time or a revision that has not been reached. They are forged.
 
-        The first kind stops automatic recoveries. Retention would keep the others in place of real ones.
+        `number` is the next generation's. A snapshot of a future generation stops automatic recoveries. Retention would
+        keep the other kinds in place of real snapshots.
         """
-        time = now + CLEARLY_LATER
-        revision = self.revision_in_backups + MOST_REVISIONS
+        latest_time = now + CLEARLY_LATER  # a real snapshot's instance may have a clock that is a little ahead
+        highest_revision = self.revision_in_backups + MOST_REVISIONS
         return [
             name
             for name in self.snapshots
-            if name.generation >= number or name.taken_at > time or name.revision > revision
+            if name.generation >= number or name.taken_at > latest_time or name.revision > highest_revision
         ]
 
 
 def why_refused(live: LiveBucket, in_backups: int, excluded: Collection[str]) -> str | None:
+    """Return why the live bucket forbids a new generation, or None. `in_backups` is the backups' newest record."""
     if live.newest_record - in_backups > MOST_SKIPPED:
         return f"no generation can follow generations/{live.newest_record}.json, which is forged: {REMOVE_IT}"
     if live.other_handover is not None and live.handover_number >= MAX_UINT64:
@@ -89,7 +103,10 @@ def why_refused(live: LiveBucket, in_backups: int, excluded: Collection[str]) ->
 
 
 def _why_unmanaged_may_serve(live: LiveBucket) -> str:
-    """Return what shows a later handover, or "". Its members are not probed: a forged URL could answer for ever."""
+    """Return what in the live bucket shows a later handover than the backups do, or "".
+
+    Its members are not probed: a forged URL could answer for ever, and so block the recovery.
+    """
     entry = live.other_handover
     head = live.other_head
     if isinstance(entry, Unknown):
@@ -107,24 +124,30 @@ def _why_unmanaged_may_serve(live: LiveBucket) -> str:
 
 
 def consequences(live: LiveBucket, source: Manifest, number: GenerationNumber, now: datetime) -> Iterator[str]:
-    made = source.replayed
-    assert made is not None
-    state = f"revision {source.name.revision} of generation {made.base.generation}, as of {timestamp(made.at)}"
+    """Yield what comes back, what is lost, and what the command changes in the live bucket."""
+    replayed = source.replayed
+    assert replayed is not None
+    state = f"revision {source.name.revision} of generation {replayed.base.generation}, as of {timestamp(replayed.at)}"
     yield f"COMES BACK: the data of {state}"
-    yield f"that is {made.base}{' with the log archive' if made.chunk else ''}, from {live.backups}"
+    yield f"that is {replayed.base}{' with the log archive' if replayed.chunk else ''}, from {live.backups}"
     yield "LOST: every later write"
-    if hidden := live.impossible(number, now):
-        count = f"{counted(len(hidden), 'snapshot')} of a generation, a time or a revision that has not been reached"
-        yield f"{count}, such as {hidden[-1]}, will be deleted; old versions stay"
+    if impossible := live.impossible(number, now):
+        count = (
+            f"{counted(len(impossible), 'snapshot')} of a generation, a time or a revision that has not been reached"
+        )
+        yield f"{count}, such as {impossible[-1]}, will be deleted; old versions stay"
     if live.hold:
         yield f"this hold is released: {live.hold}"
 
 
 def warnings(live: LiveBucket, newest: int, invalid: Iterable[int]) -> Iterator[str]:
-    """`newest` is the number of the backups' newest record, and `invalid` those of their invalid ones."""
+    """Warn of what the plan does not trust or cannot read.
+
+    `newest` is the number of the backups' newest record, and `invalid` are the numbers of their invalid records.
+    """
     yield from live.doubts
-    for each in invalid:
-        yield f"record {each} is invalid in {live.backups} too: that may be from after the damage"
+    for number in invalid:
+        yield f"record {number} is invalid in {live.backups} too: that may be from after the damage"
     if live.lacks_records:
         way = "if a disk survives with the right data, `etcd-asg-agent recover --records` keeps its later writes"
         yield f"the bucket has lost its records: {way}"
