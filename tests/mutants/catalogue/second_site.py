@@ -21,7 +21,7 @@ MUTANTS = (
         "a-site-is-set-back-to-its-own-copy",
         "With a wrong --region, a healthy cluster is replaced by its lagging copy.",
         "test_the_copys_own_site_is_not_set_back_to_it",
-        replaces("copies.why_refused", "better is not None", "False"),
+        replaces("copies.why_refused", "newer is not None", "False"),
     ),
     Mutant(
         "a-copy-replaces-a-cluster-that-lost-only-its-bucket",

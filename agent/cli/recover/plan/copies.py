@@ -5,6 +5,9 @@ S3 replicates objects late and in any order, and no write to a copy is condition
 - A snapshot counts once its data and its manifest have arrived, and its log archive up to the first missing chunk.
 - A generation's snapshot shows that it ran, even if its record has not arrived.
 - A record without any snapshot is passed over, with a warning.
+
+In this module, `source` is the manifest of the state to restore. `BackupStates` always sets its `replayed`, also
+without a replay, because that field says which snapshot of the old site the state comes from, and of which time it is.
 """
 
 from __future__ import annotations
@@ -31,10 +34,10 @@ NEW_CERTIFICATES = "give them this site's before they connect (docs/tasks/second
 class OldSiteIs(Enum):
     """What the command does about the site that the copy is made of."""
 
-    FENCED = auto()  # after the record
-    STOPPED = auto()  # and fenced, before the record: a planned move
-    EXCLUDED = auto()  # nothing, on the operator's word
-    THIS_ONE = auto()  # nothing: the record itself fences it
+    FENCED = auto()  # it is fenced after this site's record is written
+    STOPPED = auto()  # a planned move: it is stopped and fenced before that record
+    EXCLUDED = auto()  # it is left alone, because the operator says that it is gone for good
+    THIS_ONE = auto()  # the copy is of this very cluster, so the new record itself fences the old members
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +45,7 @@ class ClientTls:
     """How a site checks its clients."""
 
     mode: str  # `tls.mode`
-    authorities: frozenset[str] = frozenset()  # empty: not published
+    authorities: frozenset[str] = frozenset()  # the certificates of its CAs; empty: not published
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,10 +55,11 @@ class LastData:
     generation: GenerationNumber
     revision: int
     at: datetime
-    is_chunk: bool = False  # its revision is then only a lower bound
+    is_chunk: bool = False  # it ends with a chunk of the log archive, whose revision is only a lower bound
 
     @classmethod
     def of(cls, source: Manifest, head: GenerationRecord | None) -> LastData:
+        """Return how far a state to restore reaches. `head` is the newest record of the backups that it is from."""
         assert source.replayed is not None
         return cls(generation_of(head, source.replayed.base), source.name.revision, source.replayed.at)
 
@@ -74,70 +78,88 @@ class Copy:
     """What a plan must know of the backups that it reads, and of their site."""
 
     name: str  # such as "the copy s3://…"
-    old_site: str  # its URL, or "" if the copy does not name it
-    way: OldSiteIs
-    head: GenerationRecord | None  # the newest record that began a generation
+    old_site: str  # the URL of the old site's own bucket, or "" if that site is excluded or is this one
+    way: OldSiteIs  # what the command does about the old site
+
+    # What the backups have.
+    head: GenerationRecord | None  # the newest record that began a generation, and so is no fence
     listed: tuple[ListedSnapshot, ...]
+
+    # Whether the old site's clients can connect here.
     new_tls: ClientTls
     old_tls: ClientTls | None = None  # None: its published settings cannot be read
-    move: Move | None = None  # in a later record
-    old_reaches: LastData | Unknown | None = None  # the old site's own bucket
-    unfenced: OldSite | None = None  # a site before the old one
-    is_past: bool = False  # it is read as of a time
-    doubts: tuple[str, ...] = ()
-    hold: Hold | None = None  # in this site's bucket
+
+    # Where later writes may be.
+    move: Move | None = None  # set if a record after `head` has fenced the old site already
+    old_reaches: LastData | Unknown | None = None  # how far the old site's own bucket reaches; None: it shows nothing
+    unfenced: OldSite | None = None  # the site that the old site was restored from, unless that is known to be settled
+
+    is_past: bool = False  # the copy is read with `--as-of`
+    doubts: tuple[str, ...] = ()  # why the backups may be incomplete
+    hold: Hold | None = None  # the hold in this site's bucket
     is_chosen: bool = False  # the operator has named a state, or has given up this site's data
-    log_end: LogEnd | None = None  # of the newest generation's log archive
+    log_end: LogEnd | None = None  # the last entry in the newest generation's log archive
     here: str = ""  # this site's URL
 
     @property
     def highest_generation(self) -> int:
-        return max(
-            (0 if self.head is None else self.head.number, *(snapshot.name.generation for snapshot in self.listed))
-        )
+        """The highest number of a record's key or of a snapshot's generation, even an incomplete snapshot's."""
+        newest_record = 0 if self.head is None else self.head.number
+        return max((newest_record, *(snapshot.name.generation for snapshot in self.listed)))
 
     @property
     def highest_revision(self) -> int:
+        """The highest revision that the record or a snapshot shows. One that no cluster can reach does not count."""
         known = (
             0 if self.head is None else self.head.known_revision,
             *(snapshot.name.revision for snapshot in self.listed),
         )
-        return max((each for each in known if each < MOST_REVISIONS), default=0)
+        return max((revision for revision in known if revision < MOST_REVISIONS), default=0)
 
 
 def newest_snapshot(head: GenerationRecord | None, listed: Sequence[ListedSnapshot]) -> SnapshotName | None:
-    """Return the newest generation's best snapshot that has arrived: one of its own, or else its source."""
+    """Return the best snapshot that has arrived, or None.
+
+    If the newest generation has no snapshot of its own yet, that is its source. A later snapshot of the generation
+    before would bring back what the recovery has undone, so it is used only if the source has not arrived either.
+    """
     own = next((snapshot for snapshot in newest_first(listed) if snapshot.name.generation != IMPORTED_GENERATION), None)
     source = None if head is None else source_snapshot_of(head)
-    is_behind = head is not None and (own is None or own.name.generation < head.generation)
-    if is_behind and any(snapshot.sound and snapshot.name == source for snapshot in listed):
+    head_has_none = head is not None and (own is None or own.name.generation < head.generation)
+    if head_has_none and any(snapshot.sound and snapshot.name == source for snapshot in listed):
         return source
     return None if own is None else own.name
 
 
 def generation_of(head: GenerationRecord | None, name: SnapshotName) -> GenerationNumber:
-    """Return the generation whose log follows this snapshot. After a source, the older one's log is abandoned."""
+    """Return the generation whose log archive continues this snapshot.
+
+    That is its own, unless the newest generation began from it. The older generation's later writes were then given up.
+    """
     return head.generation if head is not None and name == source_snapshot_of(head) else name.generation
 
 
 def why_refused(copy: Copy, source: Manifest, own: Sequence[ListedSnapshot]) -> str | None:
-    """`own` are the snapshots in this site's bucket."""
+    """Return why this copy must not be restored here, or None. `own` are the snapshots in this site's bucket."""
+    # The new generation's number must be above the copy's, and a new site skips all numbers up to there.
     if copy.highest_generation > MOST_SKIPPED:
         return (
             f"{copy.name} shows generation {copy.highest_generation}, which is forged: add --as-of, with a time before"
         )
+
+    # With a wrong --region, a healthy cluster would be replaced by its own lagging copy.
     assert source.replayed is not None
-    better = next((snapshot.name for snapshot in newest_first(own) if snapshot.name >= source.replayed.base), None)
-    if copy.way is OldSiteIs.THIS_ONE and better is not None and not copy.is_past:
+    newer = next((snapshot.name for snapshot in newest_first(own) if snapshot.name >= source.replayed.base), None)
+    if copy.way is OldSiteIs.THIS_ONE and newer is not None and not copy.is_past:
         return (
-            f"the copy is made of this cluster's own bucket, which still has {better}: `recover` without --from-copy "
+            f"the copy is made of this cluster's own bucket, which still has {newer}: `recover` without --from-copy "
             "loses less. To restore at another site, name that one with --cluster and --region"
         )
     return None
 
 
 def risk(copy: Copy) -> str:
-    """Return why the plan needs the cluster's name, even if no cluster is here."""
+    """Return why the operator must confirm with the cluster's name even if no cluster is here, or ""."""
     return {
         OldSiteIs.FENCED: f"{copy.old_site} may still serve, and is fenced",
         OldSiteIs.STOPPED: f"{copy.old_site} is stopped for good",
@@ -160,10 +182,11 @@ def describe_state(source: Manifest, now: datetime) -> str:
 
 
 def consequences(copy: Copy, source: Manifest, number: GenerationNumber, now: datetime) -> Iterator[str]:
+    """Yield what comes back, what is lost, and what happens to the old site and its clients."""
     assert source.replayed is not None
     state = describe_state(source, now)
     if copy.way is OldSiteIs.STOPPED:
-        if copy.move is None:
+        if copy.move is None:  # otherwise an earlier run has stopped the old site already
             yield "WRITES STOP once you confirm, and soon reads too, until this site serves"
             yield f"first, {copy.old_site} is put on hold, stops taking writes, and archives its last entry"
             yield "it is fenced once this site has that state. Until then, a failure or `hold off` brings it back"
@@ -181,8 +204,11 @@ def consequences(copy: Copy, source: Manifest, number: GenerationNumber, now: da
 
 
 def _certificates(copy: Copy) -> Iterator[str]:
+    """Yield whether the old site's clients can connect to this one. Yield nothing if neither site has TLS."""
     old = copy.old_tls
     new = copy.new_tls
+    both_have_published = old is not None and old.authorities and new.authorities
+    has_own_authority = new.mode == "ca" and copy.way is not OldSiteIs.THIS_ONE  # each site creates its own
     if new.mode == "off":
         if old is None or old.mode != "off":
             yield "this site has no TLS: clients that use certificates will NOT connect"
@@ -190,15 +216,14 @@ def _certificates(copy: Copy) -> Iterator[str]:
         yield f"the old site has no TLS, so its clients have no certificates: {NEW_CERTIFICATES}"
     elif old is not None and old.authorities and old.authorities <= new.authorities:
         yield "clients' certificates go on working, if this site's server certificates have the names that they use"
-    elif (old is not None and old.authorities and new.authorities) or (
-        new.mode == "ca" and copy.way is not OldSiteIs.THIS_ONE
-    ):
+    elif both_have_published or has_own_authority:
         yield f"clients' certificates will NOT work, because this site has another CA: {NEW_CERTIFICATES}"
     else:
         yield "clients' certificates work only if both sites have the same CA: a site has not published its own"
 
 
 def warnings(copy: Copy, source: Manifest) -> Iterator[str]:
+    """Warn of what the copy lacks, and of sites that may serve beside this one."""
     assert source.replayed is not None
     yield from copy.doubts
     yield from _record_warnings(copy)
@@ -209,16 +234,17 @@ def warnings(copy: Copy, source: Manifest) -> Iterator[str]:
 
     reaches = copy.old_reaches
     if isinstance(reaches, Unknown):
-        way = "While that lasts it may have MORE than the copy, and may not be fenced: run this command again then"
-        yield f"the old site's bucket is {reaches}. {way}"
+        advice = "While that lasts it may have MORE than the copy, and may not be fenced: run this command again then"
+        yield f"the old site's bucket is {reaches}. {advice}"
     elif reaches is not None and reaches.is_after(LastData.of(source, copy.head)):
-        way = "the copy may still get it. If that site serves, --planned loses nothing"
-        yield f"the old site's own bucket has MORE, up to {timestamp(reaches.at)}: {way}"
+        advice = "the copy may still get it. If that site serves, --planned loses nothing"
+        yield f"the old site's own bucket has MORE, up to {timestamp(reaches.at)}: {advice}"
     if copy.unfenced is not None:
         yield f"the old site came from {copy.unfenced.copy}, whose site may not be fenced either: check that it is gone"
 
 
 def _record_warnings(copy: Copy) -> Iterator[str]:
+    """Warn if the copy's records and snapshots do not fit each other, or show that the cluster has moved elsewhere."""
     newest = newest_snapshot(copy.head, copy.listed)
     head = copy.head
     generation = IMPORTED_GENERATION if newest is None else generation_of(head, newest)
@@ -227,7 +253,11 @@ def _record_warnings(copy: Copy) -> Iterator[str]:
     if head is None or head.generation < generation:
         why = "it is late, or older than the replication (docs/tasks/second-site.md#older-objects)"
         yield f"the copy lacks the record of generation {generation}: {why}"
-    if copy.highest_generation > max(generation, 0 if head is None or head.generation > generation else head.number):
+
+    # A record of the restored generation may be filed under a later number. That number is no later generation.
+    is_restored_or_older = head is not None and head.generation <= generation
+    accounted_for = max(generation, head.number) if head is not None and is_restored_or_older else generation
+    if copy.highest_generation > accounted_for:
         why = "all that it wrote is lost, and what it undid comes back"
         yield f"generation {copy.highest_generation} has begun, but none of its snapshots has arrived: {why}"
 

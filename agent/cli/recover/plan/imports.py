@@ -1,7 +1,7 @@
 """The parts of a manual recovery's plan that concern imported data: whose it is, and what it lacks. Pure.
 
-Revisions and raft indexes are comparable only within a generation. Data that is not known to be of the newest one
-replaces all of it.
+Imported data is a data directory, a file or a running member that `--from` names. Revisions and raft indexes are
+comparable only within a generation. So data that is not known to be of the newest generation replaces all of it.
 """
 
 from __future__ import annotations
@@ -48,12 +48,16 @@ FROM_THEIR_FILES = (
 def generation_of(
     facts: RecoveryReport, cluster: ClusterId | None, members: Collection[MemberId], identity: Identity | None
 ) -> GenerationNumber | None:
-    """Return the generation that data is of, or None. A database names no cluster, so its members decide."""
+    """Return the generation that imported data is of, or None if that is unknown or it is another cluster's.
+
+    The arguments are what the data shows. A bare database names no `cluster`, so the IDs of its `members` decide.
+    """
     head = facts.head
     formed = facts.observed.formed
     if head is not None and isinstance(formed, Formed):
         if cluster == formed.cluster_id or (cluster is None and _member_ids(facts, formed) & {*members}):
             return head.generation
+        # The identity file claims the newest generation's number, but the data has just failed to match that cluster.
         if identity is not None and identity.generation == head.generation:
             return None
     return identity.generation if identity is not None and identity.cluster == facts.policy.cluster else None
@@ -62,12 +66,12 @@ def generation_of(
 def _member_ids(facts: RecoveryReport, formed: Formed) -> set[MemberId]:
     """Return the IDs that the newest generation's members are known to have had."""
     own = (filed.report for filed in facts.filed if filed.report.cluster_id == formed.cluster_id)
-    found = {entry.id for report in own for members in member_lists_of(report) for entry in members}
-    found |= {status.member_id for status in facts.answers.values() if status.cluster_id == formed.cluster_id}
+    ids = {entry.id for report in own for members in member_lists_of(report) for entry in members}
+    ids |= {status.member_id for status in facts.answers.values() if status.cluster_id == formed.cluster_id}
     newest = facts.observed.manifest
     if isinstance(newest, Manifest) and newest.cluster_id == formed.cluster_id:
-        found |= {member.id for member in newest.members}
-    return found | set(formed.voters)
+        ids |= {member.id for member in newest.members}
+    return ids | set(formed.voters)
 
 
 def describe(imported: Imported, revision: int) -> str:
@@ -79,14 +83,15 @@ def describe(imported: Imported, revision: int) -> str:
 def import_warnings(facts: RecoveryReport, imported: Imported, revision: int) -> Iterator[str]:
     """Warn of what this kind of data lacks, and of each known source that has more."""
     if facts.head is not None:
-        known = sorted(holdings(facts), key=lambda each: -each.revision)
+        known = sorted(holdings(facts), key=lambda holding: -holding.revision)
         if imported.generation == facts.head.generation:
-            yield from _with_more(known, imported.end, revision)
+            yield from _warn_of_later_data(known, imported.end, revision)
             if not imported.end.term and (disk := usable_survivor(facts)) is not None:
                 why = "a database of etcd 3.4 can be compared only by its revision"
                 yield f"the raft log of {disk.instance} may have later writes that it has not applied: {why}"
         else:
             yield _replaces_all(facts.head.generation, imported, known)
+
     if imported.drops_v2_data:
         fix = "keep the original, or move it to v3 first (docs/tasks/upgrade.md#v2-data)"
         yield f"its DATA OF THE v2 API IS LEFT OUT: {fix}"
@@ -94,20 +99,23 @@ def import_warnings(facts: RecoveryReport, imported: Imported, revision: int) ->
         yield LACKS[imported.kind]
 
 
-def _with_more(known: list[Holding], end: LogEnd, revision: int) -> Iterator[str]:
-    for each in (holding for holding in known if holding.has_more_than(end, revision)):
-        if each.end is None or each.revision > revision:
-            later = counted(each.revision - revision, "later revision, which is", "later revisions, which are")
+def _warn_of_later_data(known: list[Holding], end: LogEnd, revision: int) -> Iterator[str]:
+    """Warn of each holding that has more than an import with this end and revision, and say how to keep that."""
+    for ahead in (holding for holding in known if holding.has_more_than(end, revision)):
+        if ahead.end is None or ahead.revision > revision:
+            later = counted(ahead.revision - revision, "later revision, which is", "later revisions, which are")
             more = f"at least {later} LOST"
         else:
-            more = f"later raft entries, to term {each.end.term}, index {each.end.index}, whose writes are LOST"
-        better = [] if each.takes_the_best else [other.what for other in known if each.is_behind(other)]
+            more = f"later raft entries, to term {ahead.end.term}, index {ahead.end.index}, whose writes are LOST"
+
+        better = [] if ahead.takes_the_best else [other.what for other in known if ahead.is_behind(other)]
         but = f", but lose later ones that {better[0]} has" if better else ""
-        way = "" if each.option is None else f": `recover {each.option}` would keep them{each.condition}{but}"
-        yield f"{each.what} has {more}{way}"
+        way = "" if ahead.option is None else f": `recover {ahead.option}` would keep them{ahead.condition}{but}"
+        yield f"{ahead.what} has {more}{way}"
 
 
 def _replaces_all(newest: GenerationNumber, imported: Imported, known: list[Holding]) -> str:
+    """Return the warning for data of another generation or cluster. `known` has the highest revision first."""
     whose = f"of generation {imported.generation}"
     if imported.generation is None:
         whose = f"not known to be of generation {newest}, and may be another cluster's"
@@ -120,19 +128,22 @@ def _replaces_all(newest: GenerationNumber, imported: Imported, known: list[Hold
 
 def how_to_save_first(facts: RecoveryReport) -> str:
     """Return how to keep the writes of the unmanaged members, before they are stopped."""
-    answers = {name: each.revision for name, each in facts.answers.items() if not facts.fleet.mentions(name)}
-    if not answers:
+    revisions = {name: status.revision for name, status in facts.answers.items() if not facts.fleet.mentions(name)}
+    if not revisions:
         return FROM_THEIR_FILES
-    return f"`recover --from {max(sorted(answers), key=answers.__getitem__)}` saves them, and says how to go on"
+    return f"`recover --from {max(sorted(revisions), key=revisions.__getitem__)}` saves them, and says how to go on"
 
 
 def step_after_saving(facts: RecoveryReport, name: SnapshotName, imported: Imported, stop: str) -> str:
-    """Return the step toward the most complete data. `stop` says to stop the members, which cannot be undone."""
+    """Return what to do after a member's snapshot was saved as `name`, so as to recover from the most complete data.
+
+    `stop` is the sentence that tells the operator to stop the members without an agent.
+    """
     best = _best_beyond(facts, imported, name.revision)
     if best is None:
         return f"{stop}, and run `etcd-asg-agent recover --from {name} --exclude {UNMANAGED}`"
     why = f"{best.what} has more than this snapshot"
-    if best.place is Place.MEMBER:
+    if best.place is Place.MEMBER:  # a stopped member gives no snapshot
         return f"run `etcd-asg-agent recover {best.option}` before you stop any member: {why}"
     if best.takes_the_best:
         return f"{stop}, and run `etcd-asg-agent recover --exclude {UNMANAGED}`: {why}"
@@ -140,19 +151,24 @@ def step_after_saving(facts: RecoveryReport, name: SnapshotName, imported: Impor
 
 
 def is_comparable(facts: RecoveryReport, imported: Imported) -> bool:
-    """Return whether the group's data could replace the import. A cluster that serves is ahead of every snapshot."""
+    """Return whether it makes sense to ask if the group has better data than the import.
+
+    The import must be of the newest generation. And a cluster that serves is soon ahead of every snapshot anyway.
+    """
     is_own = facts.head is not None and imported.generation == facts.head.generation
     return is_own and liveness_of(facts)[0] is not Liveness.SERVES
 
 
 def _best_beyond(facts: RecoveryReport, imported: Imported, revision: int) -> Holding | None:
-    """Return the best source that has more than the import."""
+    """Return the best source that has more than the import, or None."""
     if not is_comparable(facts, imported):
         return None
+
+    # Advise only an option that recovers at once, which `--records` does not, and never the import's own source again.
     useless = (None, "--records", f"--from {imported.source}")
     usable = (holding for holding in holdings(facts) if holding.option not in useless)
     more = [holding for holding in usable if holding.has_more_than(imported.end, revision)]
-    return min(more, key=lambda each: sum(map(each.is_behind, more)), default=None)
+    return min(more, key=lambda holding: sum(map(holding.is_behind, more)), default=None)  # the fewest are ahead of it
 
 
 def exclusion_warnings(facts: RecoveryReport) -> Iterator[str]:
@@ -162,6 +178,7 @@ def exclusion_warnings(facts: RecoveryReport) -> Iterator[str]:
         f"the agents cannot read the members without an agent ({names}), which may have ACKNOWLEDGED WRITES that no "
         f"disk or backup of the group has: {FROM_THEIR_FILES}"
     )
+
     for manifest in facts.imports:
         if (
             facts.head is not None

@@ -18,10 +18,14 @@ RECORDS = "`etcd-asg-agent recover --records`"
 
 
 def why_refused(facts: RecoveryReport, copy: Copy, source: Manifest, exclude: frozenset[str]) -> str | None:
-    """An operator who has chosen a state gets only the warnings: the later writes may be the damage."""
+    """Return why the copy must not replace this site's data, or None."""
+    # An operator who has chosen a state gets only the warnings: the later writes may be the damage to undo.
     better = None if copy.is_chosen else next(better_than_copy(facts, copy, source, exclude), None)
+    if better is None:
+        return None
+
     anyway = f"Only to go back to the copy, and lose all later writes, add --from {source.name.revision}"
-    return better and f"nothing was changed, because {better}. {anyway}"
+    return f"nothing was changed, because {better}. {anyway}"
 
 
 def better_than_copy(facts: RecoveryReport, copy: Copy, source: Manifest, exclude: frozenset[str]) -> Iterator[str]:
@@ -29,6 +33,7 @@ def better_than_copy(facts: RecoveryReport, copy: Copy, source: Manifest, exclud
     if serving := _serving_members(facts, copy, source):
         yield serves(serving, lacks_records=facts.head is None or facts.head.generation < _generation(source))
         return
+
     given_up = exclude | facts.excluded_ids
     for disk in facts.with_data:
         if given_up.isdisjoint((disk.instance, disk.volume)) and _may_have_more(facts, copy, source, disk):
@@ -39,39 +44,53 @@ def better_than_copy(facts: RecoveryReport, copy: Copy, source: Manifest, exclud
 
 
 def serves(members: str, *, lacks_records: bool) -> str:
-    """Return the advice for a cluster that serves while its backups are lost."""
+    """Return the advice for a cluster that serves on `members` while its backups are lost."""
     way = f"{RECORDS} loses nothing, and " if lacks_records else "it needs no restore: "
     return f"the cluster still serves on {members}, with every write. If its data is right, {way}the agents back it up"
 
 
 def _generation(source: Manifest) -> int:
+    """Return the generation that the state to restore is of."""
     assert source.replayed is not None
     return source.replayed.base.generation
 
 
 def _may_descend(facts: RecoveryReport, copy: Copy) -> bool:
-    """Return whether a later generation here may come from the copy's cluster, although it has another cluster ID."""
+    """Return whether a later generation here may come from the copy's cluster, although it has another cluster ID.
+
+    Each recovery changes that ID. Only the original records of another site show that its cluster is unrelated: a
+    record that is lost, or that `recover --records` wrote again, does not say where the cluster came from.
+    """
     return copy.way is OldSiteIs.THIS_ONE or facts.head is None or facts.head.provenance.rewritten is not None
 
 
 def _serving_members(facts: RecoveryReport, copy: Copy, source: Manifest) -> str:
-    is_later = _may_descend(facts, copy) and (facts.head is None or facts.head.generation != _generation(source))
+    """Return the members here that serve the copy's cluster, or a descendant with later revisions, as one text."""
+    may_be_descendant = _may_descend(facts, copy) and (
+        facts.head is None or facts.head.generation != _generation(source)
+    )
     return ", ".join(
         name
-        for name, each in sorted(facts.answers.items())
-        if each.sees_a_leader
-        if each.cluster_id == source.cluster_id or (is_later and each.revision > source.name.revision)
+        for name, status in sorted(facts.answers.items())
+        if status.sees_a_leader
+        if status.cluster_id == source.cluster_id or (may_be_descendant and status.revision > source.name.revision)
     )
 
 
 def _may_have_more(facts: RecoveryReport, copy: Copy, source: Manifest, disk: Report) -> bool:
+    """Return whether this disk may have later writes than the state to restore."""
+    # Without a cluster ID, a disk of the same generation may be of the copy's cluster. With another ID it is not, so
+    # only a later generation counts.
     if disk.cluster_id is None:
         return _may_descend(facts, copy) and (disk.generation or 0) >= _generation(source)
     if disk.cluster_id != source.cluster_id:
         return _may_descend(facts, copy) and (disk.generation or 0) > _generation(source)
+
+    # The disk is of the copy's cluster, so raft positions can be compared. A replay to the end has the whole log
+    # archive. A state that the operator has chosen may end earlier.
     assert source.replayed is not None
-    is_whole = source.replayed.chunk and not source.replayed.stopped and not copy.is_chosen
-    end = copy.log_end if is_whole and copy.log_end is not None else source.end
+    has_whole_archive = source.replayed.chunk and not source.replayed.stopped and not copy.is_chosen
+    end = copy.log_end if has_whole_archive and copy.log_end is not None else source.end
     return disk.position is None or disk.position.end > end
 
 
@@ -83,6 +102,9 @@ def _way_to_keep(facts: RecoveryReport, disk: Report) -> str:
 
 
 def _unread(facts: RecoveryReport) -> set[str]:
-    """Return the instances that are stopped, or whose etcd may serve unseen. A serving cluster files no reports."""
+    """Return the instances that are stopped, or whose etcd may serve although it has not answered.
+
+    A missing report proves nothing, because the agents of a serving cluster write none.
+    """
     silent = set(without_fresh_report(facts)) - set(facts.answers)
     return {*suggestions.stopped_instances(facts), *(silent if facts.unreachable else silent & facts.listening)}
