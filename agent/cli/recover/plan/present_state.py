@@ -1,4 +1,8 @@
-"""Whether the present is newer than the source of a manual recovery, and how well it is known. Pure."""
+"""Whether the present is newer than the source of a manual recovery, and how well it is known. Pure.
+
+The *present* is the last state of the cluster to replace. `recover` takes the locks that it keeps from there (see
+`locks/`). It is read from the log archive, a member or a snapshot. `present_revision` is the revision that was read.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +21,7 @@ LARGE_BYTES = 250_000_000
 
 
 def why_not_compared(facts: RecoveryReport, source: Source) -> str | None:
-    """Return why a script that keeps nothing should not wait for the list of locks, or None."""
+    """Return why a run with `--yes` that keeps no keys should skip the comparison of the locks, or None."""
     if living_cluster(facts) is None:
         return "no quorum answers"
     return "the database is large" if max(present_bytes(facts), source.size_bytes) > LARGE_BYTES else None
@@ -28,9 +32,10 @@ def present_bytes(facts: RecoveryReport) -> int:
 
 
 def seed_as_present(facts: RecoveryReport) -> SnapshotName | None:
-    """Return the newest generation's source, if the bucket has nothing later and that has the locks of its time.
+    """Return the newest generation's source snapshot if it can stand in for the present, or None.
 
-    An operator's source may have older locks than the clients last saw, unless they were kept.
+    It can if that generation has no snapshot and no chunk of its own yet. But a source that an operator chose may have
+    older locks than the clients last saw, unless that recovery kept the locks.
     """
     head = facts.head
     if head is None or head.seed is None or facts.last_chunk is not None or newest_snapshot(head, facts.listed):
@@ -50,11 +55,16 @@ def generation_of_source(source: Source) -> GenerationNumber | None:
 
 
 def goes_back(facts: RecoveryReport, source: Source, present_revision: int) -> bool:
-    """Return whether the source may be older than the present. If it is not, to keep keys would take them back."""
+    """Return whether the source may be older than the present.
+
+    If it is not, no key must be kept: the "present" locks would be older than the source's own.
+    """
     assert facts.head is not None
     generation = generation_of_source(source)
+    # Data of unknown origin cannot be compared, and a live cluster goes on writing.
     if generation is None or living_cluster(facts) is not None:
         return True
+    # This present is the source of the newest generation, and has an earlier one's revisions. So only those count.
     if seed_as_present(facts) is not None:
         return source.revision < present_revision
     return (generation, source.revision) < (facts.head.generation, present_revision)
@@ -72,12 +82,13 @@ def doubts(facts: RecoveryReport, present_revision: int) -> Iterator[str]:
         later = "the cluster may still take writes" if may_go_on else "the cluster has later writes"
         yield f"locks are known only up to revision {present_revision}, and {later}: newer holders are UNKNOWN"
 
+    # Without a quorum and a log archive, the present is only as new as the newest snapshot.
     has_archive = facts.last_chunk is not None and bool(facts.policy.archive_interval)
     if facts.head is None or living_cluster(facts) is not None or has_archive:
         return
 
     own = newest_snapshot(facts.head, facts.listed)
-    seed = None if facts.observed.formed is None else seed_as_present(facts)
+    seed = None if facts.observed.formed is None else seed_as_present(facts)  # no lock changes before it has formed
     newest = seed if own is None else own.name
     if newest is not None:
         age = duration(facts.observed.wall - newest.taken_at)
