@@ -1,4 +1,8 @@
-"""The parts of a manual recovery's plan that concern a point in time: what it undoes, and how writes stop. Pure."""
+"""The parts of a manual recovery's plan that concern a point in time: what it undoes, and how writes stop. Pure.
+
+`recover --at` stops a live cluster and archives its last write first, so that a second `--at` can undo the first.
+Where that is not possible, it refuses. `stops` is the cluster to stop, or None if no quorum answers.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +22,7 @@ DELETES_GO_ON = "refuses puts, but takes deletes and lease revocations until it 
 
 
 def living_cluster(facts: RecoveryReport) -> Membership | None:
-    """Return the newest generation's members if a quorum of them answers here."""
+    """Return the newest generation's members if a quorum of them answers this machine, or None."""
     members = facts.observed.membership
     formed = facts.observed.formed
     if not isinstance(members, Membership) or not isinstance(formed, Formed):
@@ -39,24 +43,35 @@ def why_refused(facts: RecoveryReport, reached: Reached, stops: Membership | Non
 
 
 def why_not_from_here(facts: RecoveryReport) -> str | None:
-    """Return why a plan that stops a live cluster's writes must be made on an instance, or None."""
+    """Return `why_writes_go_on_unseen` as the reason for a refusal, or None if the operator has accepted that loss."""
     return None if facts.elsewhere and facts.elsewhere.accepts_loss else why_writes_go_on_unseen(facts)
 
 
 def why_writes_go_on_unseen(facts: RecoveryReport) -> str | None:
-    """Return why an instance may stop and archive writes that this machine cannot, or None."""
+    """Return why the cluster may take writes that this machine cannot stop, or None.
+
+    That happens outside the fleet, where a serving cluster may only seem silent. The same command on an instance could
+    stop those writes, and archive them.
+    """
     state = liveness_of(facts)[0]
     why = facts.unreachable
-    looks_healthy = state is Liveness.SERVES or not (facts.answers or facts.fresh)  # a serving cluster files no reports
+
+    # Even with a route, calls may fail only from here. No answer and no report fits a cluster that works, because the
+    # agents of a serving cluster write no reports.
+    looks_healthy = state is Liveness.SERVES or not (facts.answers or facts.fresh)
     if not why and facts.elsewhere is not None and looks_healthy:
         why = f"no quorum of it answers on this machine. {facts.elsewhere.way}"
+
     if not why or living_cluster(facts) or state not in (Liveness.SERVES, Liveness.UNKNOWN):
         return None
     return f"the cluster may be alive, and its writes may be lost for good unless it is stopped first, but {why}"
 
 
 def why_the_end_is_not_kept(facts: RecoveryReport, revision: int) -> str | None:
-    """Return why no `--at` could undo a live cluster's return to this revision, or None."""
+    """Return why the log archive could not bring back a live cluster's last write after a restore, or None.
+
+    `revision` is the one that the operator wants to return to. It only appears in the advice.
+    """
     if facts.last_chunk is None or not facts.policy.archive_interval:
         return (
             "the log archive is off or unreadable now, so the writes to undo would be lost for good. To go on anyway: "
@@ -89,19 +104,21 @@ def describe_return(facts: RecoveryReport, reached: Reached) -> Iterator[str]:
     """Yield the lines that tell the operator what a return to this point in time brings back, and what it loses."""
     at = timestamp(reached.at)
     state = f"revision {reached.revision} of generation {reached.generation}"
-    is_revision = reached.asked == f"revision {reached.revision}"  # it may be older than the end of its chunk
-    if is_revision:
+    asked_for_revision = reached.asked == f"revision {reached.revision}"  # it may be older than the end of its chunk
+    if asked_for_revision:
         yield f"COMES BACK: the data of {state}, which was archived by {at}"
     else:
         nearest = "" if reached.asked == at else f", the last state that was archived by {reached.asked}"
         yield f"COMES BACK: the data as of {at} ({state}){nearest}"
     if reached.keys is not None:
-        yield f"the cluster had {counted(reached.keys[0], 'key')} then, and has {reached.keys[1]:,} now"
+        keys_then, keys_now = reached.keys
+        yield f"the cluster had {counted(keys_then, 'key')} then, and has {keys_now:,} now"
 
+    # For how long the lost writes went on.
     count = revisions_after(facts, reached)
     last = facts.last_chunk
     until = ""
-    or_more = " or more" if is_revision else ""
+    or_more = " or more" if asked_for_revision else ""
     if living_cluster(facts) is not None:
         until = f", written in the {duration(facts.observed.wall - reached.at)}{or_more} until now"
     elif last is not None:
@@ -122,11 +139,16 @@ def describe_return(facts: RecoveryReport, reached: Reached) -> Iterator[str]:
 
 
 def deletes_go_on(facts: RecoveryReport, stops: Membership) -> tuple[str, ...]:
-    """Warn if the leader may keep a quorum in the stop: only an agent that reads the hold stops its follower."""
+    """Return a warning if the cluster may still take deletes during the stop, and otherwise nothing.
+
+    The stop's alarm refuses only puts. Deletes end only with the quorum, when the agents stop their followers.
+    """
     if any(status.is_corrupt for status in facts.answers.values()):  # that alarm refuses deletes
         return ()
     if len(stops.voters) == 1:
         return (f"a single voter {DELETES_GO_ON}",)
+
+    # The leader keeps running. It has a quorum if enough followers do too: with three voters, one is enough.
     doubtful = sorted(voter.name for voter in stops.voters if not _stops_its_follower(facts, voter.name))
     if len(doubtful) + 1 < quorum_of(len(stops.voters)):
         return ()
@@ -135,11 +157,13 @@ def deletes_go_on(facts: RecoveryReport, stops: Membership) -> tuple[str, ...]:
 
 
 def _stops_its_follower(facts: RecoveryReport, name: str) -> bool:
+    """Return whether this instance's agent is known to read the hold, and to stop its follower for it."""
     agent = facts.agents.get(InstanceId(name))
     return is_recent(facts, name) and isinstance(agent, AgentCondition) and agent.obstacle is None
 
 
 def point_warnings(facts: RecoveryReport, reached: Reached, stops: Membership | None) -> Iterator[str]:
+    """Yield the replay's own warnings, and those about writes that the command cannot stop."""
     yield from reached.warnings
     if stops is not None:
         yield from deletes_go_on(facts, stops)
@@ -149,6 +173,7 @@ def point_warnings(facts: RecoveryReport, reached: Reached, stops: Membership | 
 
 
 def point_as_json(report: RecoveryReport, point: Reached) -> dict[str, object]:
+    """Return the point for `--json`, and for the evidence in the record."""
     return {
         "asked": point.asked,
         "generation": point.generation,

@@ -8,9 +8,11 @@ documents beside it decide. The new record is filed under the next free number, 
     no claim, snapshot or kept volume       the newest with a valid record  is a copy
     anything else                           unknown                         none: the operator names a source
 
-A generation that is skipped must never start. So every instance's claim to it is spent first: of this command and an
-initial member whose agent can read the record, only one wins. Released agents reject a record that stands in, because
-its generation is not the number in its key, and go on alerting.
+A generation that is skipped must never start. So the command first spends every instance's claim to it. A claim is
+written only once: if an agent can read the record after all, then either it starts or the command goes on, never both.
+
+Agents up to release 0.2.0 reject a record that stands in, because its generation is not the number in its key. They go
+on alerting.
 """
 
 from __future__ import annotations
@@ -39,14 +41,18 @@ OTHERWISE = "restore the record's first version, or upgrade this agent if a newe
 def presumed_record(
     observed: Observation, policy: Policy, valid: GenerationRecord | None, formed: GenerationNumber | None
 ) -> GenerationRecord | None:
-    """Return the record of the newest generation that is known to exist. `formed`: the newest invalid one that ran."""
+    """Return the record of the newest generation that is known to exist, or None.
+
+    `valid` is the newest valid record. `formed` is the newest generation that has formed and has an invalid record.
+    For such a generation, a record is made up that has no initial members and no source.
+    """
     if formed is None:
         return valid
-    return record_of(replace(observed, head=valid), policy, formed, {}, Cause(REWRITTEN, {}), None)
+    return record_of(replace(observed, head=valid), policy, formed, members={}, cause=Cause(REWRITTEN, {}), source=None)
 
 
 def claims_to_spend(facts: RecoveryReport) -> tuple[with_quorum.Skipped, ...]:
-    """Return each instance that could be an initial member of a skipped generation, with that generation."""
+    """Return a spent claim for each skipped generation and each instance that could be an initial member of it."""
     instances = sorted({*(instance.id for instance in facts.fleet.live), *facts.unlisted})
     skipped = (
         generation
@@ -58,20 +64,24 @@ def claims_to_spend(facts: RecoveryReport) -> tuple[with_quorum.Skipped, ...]:
 
 def plan_superseding(
     facts: RecoveryReport,
-    left: with_quorum.Remains,
+    remains: with_quorum.Remains,
     claimed: Mapping[InstanceId, GenerationNumber],
     operator: Mapping[str, str],
 ) -> with_quorum.Records | Refusal:
-    """Return the record that stands in for `facts.head`. `claimed`: the real claims to skipped generations."""
+    """Return the record that stands in for `facts.head`, or a refusal if another generation may have started.
+
+    `claimed` has the claims to skipped generations that this command did not spend: an instance may have started.
+    """
     head = facts.head
     newest = max(facts.invalid)
     if head is None:
         return Refusal(f"record {newest} is invalid, and no generation is known to have formed: {OTHERWISE}")
 
-    doubt = next(_doubts(facts, head, left, claimed), None)
+    doubt = next(_doubts(facts, head, remains, claimed), None)
     if doubt is not None:
         return Refusal(f"record {newest} is invalid, and {doubt}: {OTHERWISE}")
 
+    # A valid record is copied. An invalid one has lost its evidence, which is gathered again.
     cause = head.cause
     if head.generation in facts.invalid:
         members = facts.observed.membership
@@ -82,18 +92,26 @@ def plan_superseding(
     cause = cause.noting(Provenance(supersedes=note))
     record = replace(head, filed_as=GenerationNumber(newest + 1), nonce=facts.observed.nonce, cause=cause)
     skipped = claims_to_spend(facts)
-    summary = tuple(_summary(facts, head))
     warnings = (
         "if a newer agent wrote that record, upgrade this one instead",
         "agents of release 0.2.0 or older still alert and start no etcd: upgrade them, or use `recover --from`",
     )
-    return with_quorum.Records(record, (), None, (), None, warnings, summary, skipped)
+    return with_quorum.Records(
+        record=record,
+        claims=(),
+        formed=None,
+        volumes=(),
+        handover=None,
+        warnings=warnings,
+        summary=tuple(_summary(facts, head)),
+        skipped=skipped,
+    )
 
 
 def _doubts(
     facts: RecoveryReport,
     head: GenerationRecord,
-    left: with_quorum.Remains,
+    remains: with_quorum.Remains,
     claimed: Mapping[InstanceId, GenerationNumber],
 ) -> Iterator[str]:
     """Yield each sign that another generation than this one may have started, or has members that are unknown."""
@@ -103,7 +121,7 @@ def _doubts(
     traces = (
         *((generation, f"a claim of {name}") for name, generation in claimed.items()),
         *((snapshot.name.generation, f"snapshot {snapshot.name}") for snapshot in facts.listed),
-        *((entry.generation, f"a ledger entry for {entry.volume}") for entry in left.ledger),
+        *((entry.generation, f"a ledger entry for {entry.volume}") for entry in remains.ledger),
     )
     for generation, what in traces:
         if generation > head.generation:
@@ -114,8 +132,9 @@ def _doubts(
         if isinstance(formed, Formed) and status.cluster_id != formed.cluster_id:
             yield f"cluster {status.cluster_id}, which is not generation {head.generation}, answers on {name}"
 
+    # `adopt` writes formed.json without instances for its voters.
     is_adoption = isinstance(formed, Formed) and not any(formed.voters.values())
-    if is_adoption and head.generation in facts.invalid and left.handover is None:
+    if is_adoption and head.generation in facts.invalid and remains.handover is None:
         yield "it was that of an adoption, whose members nothing else names"
 
 

@@ -8,6 +8,8 @@
     handover      the members without an agent, if there are any
 
 What the bucket still has stays. The record is written last, because the agents act again as soon as it exists.
+
+The other two plans of `--records`, `without_quorum` and `invalid_records`, share this module's values and `new_record`.
 """
 
 from __future__ import annotations
@@ -35,16 +37,16 @@ WAS_RETIRED = "it had the retired tag when the records were written again"
 class Remains:
     """What is left of a cluster's state, besides the recovery report."""
 
-    urls: Mapping[MemberId, ClientUrl]  # of the members that answered
-    formed: Formed | None  # of the cluster's generation
+    urls: Mapping[MemberId, ClientUrl]  # where each member has answered
+    formed: Formed | None  # formed.json of the generation to write, if the bucket still has it
     ledger: Ledger
     handover: Handover | None  # the last entry, of any generation
-    volumes: tuple[EbsVolume, ...]  # with the cluster's tags
+    volumes: tuple[EbsVolume, ...]  # those in EC2 that have the cluster's tags
 
 
 @dataclass(frozen=True, slots=True)
 class Skipped:
-    """A claim that keeps an instance from starting a generation whose record is invalid."""
+    """A spent claim to a skipped generation, whose record is invalid. It keeps one instance from starting that."""
 
     generation: GenerationNumber
     claim: Claim
@@ -52,7 +54,7 @@ class Skipped:
 
 @dataclass(frozen=True, slots=True)
 class Records:
-    """The documents of one generation. Writing one that exists changes nothing."""
+    """The plan of `recover --records`: the documents of one generation. Writing one that exists changes nothing."""
 
     record: GenerationRecord
     claims: tuple[Claim, ...]
@@ -61,7 +63,7 @@ class Records:
     handover: Handover | None
     warnings: tuple[str, ...]
     summary: tuple[str, ...]  # what was found, and what follows
-    skipped: tuple[Skipped, ...] = ()
+    skipped: tuple[Skipped, ...] = ()  # written before all other documents
     exclusions: tuple[Exclusion, ...] = ()
     risk: str = ""  # why the exclusions may replace a live cluster; "" if they cannot
 
@@ -75,23 +77,25 @@ def serving_generation(facts: RecoveryReport) -> GenerationNumber | Refusal:
             "instances, or run `recover` without --records"
         )
 
-    others = sorted(name for name, each in facts.answers.items() if each.cluster_id != membership.cluster_id)
+    others = sorted(name for name, status in facts.answers.items() if status.cluster_id != membership.cluster_id)
     if others:
         return Refusal(
             f"two clusters answer, one at {membership.via} and one on {', '.join(others)}: compare their data, "
             "and stop the instances of the outdated one"
         )
 
+    # etcd knows no generations, so the members' agents must name it. A report without a cluster ID counts if its
+    # instance has answered. If no report does, a record that is left counts if it is of this cluster.
     named = {
         report.generation
         for report in facts.with_data
         if report.generation
         and (report.cluster_id == membership.cluster_id or (not report.cluster_id and report.instance in facts.answers))
     }
-    if facts.head is not None and isinstance(facts.observed.formed, Formed):
-        named = named or (
-            {facts.head.generation} if facts.observed.formed.cluster_id == membership.cluster_id else set()
-        )
+    formed = facts.observed.formed
+    is_recorded = isinstance(formed, Formed) and formed.cluster_id == membership.cluster_id
+    if not named and is_recorded and facts.head is not None:
+        named = {facts.head.generation}
     if not named:
         return Refusal(
             "no member's agent has reported its generation to this bucket: check storage.bucket, storage.prefix and "
@@ -116,60 +120,78 @@ def _successor(facts: RecoveryReport, generation: GenerationNumber) -> Refusal |
 
 
 def plan_records(
-    facts: RecoveryReport, generation: GenerationNumber, left: Remains, by: str, why: str
+    facts: RecoveryReport, generation: GenerationNumber, remains: Remains, by: str, why: str
 ) -> Records | Refusal:
     """Return the documents for the cluster whose quorum answers. `generation` is from `serving_generation`."""
     membership = facts.observed.membership
     assert isinstance(membership, Membership)
+
+    # Another cluster ID under the same number suggests that this is another cluster's bucket.
     rivals = {report.cluster_id for report in facts.with_data if report.generation == generation}
-    rivals = (rivals | {None if left.formed is None else left.formed.cluster_id}) - {None, membership.cluster_id}
+    rivals = (rivals | {None if remains.formed is None else remains.formed.cluster_id}) - {None, membership.cluster_id}
     if rivals:
         return Refusal(
             f"the bucket knows cluster {min(map(str, rivals))} as generation {generation}, but cluster "
             f"{membership.cluster_id} answers: check storage.bucket, storage.prefix and cluster.name"
         )
 
+    # The initial members are the voters that have an agent and answer.
     existing = facts.head if facts.head is not None and facts.head.generation == generation else None
-    handover = _handover(facts, membership, generation, left, by, existing)
-    membership = marked(membership, () if handover is None else handover.members)
-    started = [voter for voter in membership.managed_voters if voter.started and voter.id in left.urls]
+    handover = _handover(facts, membership, generation, remains, by, existing)
+    membership = marked(membership, () if handover is None else handover.members)  # sets `is_unmanaged`
+    started = [voter for voter in membership.managed_voters if voter.started and voter.id in remains.urls]
     if not started:
         return Refusal("no voter with an agent answers: to take this cluster over, run `adopt`")
 
-    record = existing or _record(facts, membership, generation, left, started, handover, {"by": by, "why": why})
+    record = existing or _record(facts, membership, generation, remains, started, handover, {"by": by, "why": why})
+
+    # An initial member of an existing record may not have started yet. It still needs its claim, so that is not spent.
     unstarted = {url for member in membership.members if not member.started for url in member.peer_urls}
     claims = tuple(Claim(name, facts.observed.nonce) for name, url in record.founders.items() if url not in unstarted)
+
     formed = Formed(membership.cluster_id, {voter.id: InstanceId(voter.name) for voter in membership.voters})
-    volumes = tuple(filter(None, (_entry(facts, membership, generation, left, volume) for volume in left.volumes)))
-    warnings = tuple(_warnings(membership, left, volumes, handover))
+    volumes = tuple(
+        filter(None, (_entry(facts, membership, generation, remains, volume) for volume in remains.volumes))
+    )
+    warnings = tuple(_warnings(membership, remains, volumes, handover))
     summary = f"a quorum of cluster {membership.cluster_id} answers, and it is generation {generation}"
-    return Records(record, claims, left.formed or formed, volumes, handover, warnings, (summary,))
+    return Records(
+        record=record,
+        claims=claims,
+        formed=remains.formed or formed,
+        volumes=volumes,
+        handover=handover,
+        warnings=warnings,
+        summary=(summary,),
+    )
 
 
 def _handover(
     facts: RecoveryReport,
     membership: Membership,
     generation: GenerationNumber,
-    left: Remains,
+    remains: Remains,
     by: str,
     existing: GenerationRecord | None,
 ) -> Handover | None:
-    """Return the generation's last entry, or a new one if members without an agent are listed.
+    """Return the generation's last entry about a handover, a new one if members have no agent, or None.
 
-    Its direction and phase are lost. From `shared`, `adopt --finish` and `adopt --back` reach either end.
+    The direction and the phase of a lost handover are unknown. So a new entry says `shared`, from which the operator
+    can go either way, with `adopt --finish` or `adopt --back`.
     """
-    last = left.handover
+    last = remains.handover
     if last is not None and last.generation == generation:
         return last
 
-    members, _ = refreshed((), (), membership, facts.own_fleet, left.urls)
+    members, _ = refreshed(known=(), newcomers=(), membership=membership, fleet=facts.own_fleet, urls=remains.urls)
     if not members or (existing is not None and existing.is_adopted):  # `adopt` writes its own first entry
         return None
 
-    # Beside such members, a silent one that EC2 does not list may be another, so no agent must remove it.
-    silent = (member for member in membership.members if member.started and not facts.own_fleet.mentions(member.name))
-    unlisted = [UnmanagedMember(member.name, member.peer_urls, member.id) for member in silent]
-    members, _ = refreshed(members, unlisted, membership, facts.own_fleet, left.urls)
+    # So there is a handover. A member that EC2 does not list may then have no agent either, even if it is silent.
+    # The entry names it too, so that no agent takes it for a terminated instance's member and removes it.
+    outside = (member for member in membership.members if member.started and not facts.own_fleet.mentions(member.name))
+    unlisted = [UnmanagedMember(member.name, member.peer_urls, member.id) for member in outside]
+    members, _ = refreshed(members, unlisted, membership, facts.own_fleet, remains.urls)
     number = 1 if last is None else last.number + 1
     return Handover(number, generation, Direction.ADOPT, Phase.SHARED, members, by, facts.observed.wall)
 
@@ -178,7 +200,7 @@ def _record(
     facts: RecoveryReport,
     membership: Membership,
     generation: GenerationNumber,
-    left: Remains,
+    remains: Remains,
     started: list[Member],
     handover: Handover | None,
     operator: Mapping[str, str],
@@ -188,7 +210,7 @@ def _record(
     initial = {InstanceId(member.name): member.peer_urls[0] for member in started}
     if handover is not None and handover.is_open:
         unmanaged = replace(membership, members=tuple(member for member in membership.members if member.is_unmanaged))
-        cause = adoption(unmanaged, left.urls)
+        cause = adoption(unmanaged, remains.urls)
         initial = {}
     cause = rewritten_cause(facts, generation, cause, operator, groups_without_an_agent(facts, membership))
     return new_record(facts, generation, initial, cause)
@@ -197,7 +219,11 @@ def _record(
 def rewritten_cause(
     facts: RecoveryReport, generation: GenerationNumber, cause: Cause, operator: Mapping[str, str], agentless: list[str]
 ) -> Cause:
-    """Return the cause with what a lost record told: since when it serves, its revision, the groups without agents."""
+    """Return the cause with what replaces the lost record's evidence.
+
+    That is since when the generation serves, its highest known revision, and the `agentless` groups. `operator` has the
+    keys "by" and "why".
+    """
     taken = (snapshot.name.taken_at for snapshot in facts.listed if snapshot.name.generation == generation)
     revisions = (
         *(status.revision for status in facts.answers.values()),
@@ -225,27 +251,28 @@ def groups_without_an_agent(facts: RecoveryReport, membership: Membership) -> li
     """Return the groups with instances of which none is a member or has reported (see `agentless_groups`)."""
     agents = {*(member.name for member in membership.members), *(filed.report.instance for filed in facts.filed)}
     with_agent = {instance.group for instance in facts.fleet.instances if instance.id in agents}
-    return sorted(
-        {instance.group for instance in facts.fleet.up if instance.group and instance.group not in with_agent}
-    )
+    running = {instance.group for instance in facts.fleet.up if instance.group}
+    return sorted(running - with_agent)
 
 
 def _entry(
-    facts: RecoveryReport, membership: Membership, generation: GenerationNumber, left: Remains, volume: EbsVolume
+    facts: RecoveryReport, membership: Membership, generation: GenerationNumber, remains: Remains, volume: EbsVolume
 ) -> VolumeEntry | None:
     """Return the last entry that the volume's ledger should have, or None if its use is unknown."""
-    last = entry_of(left.ledger, volume.id)
-    if last is not None and last.retired:
+    last = entry_of(remains.ledger, volume.id)
+    if last is not None and last.retired:  # a retirement is final
         return last
 
     number = 1 if last is None else last.number + 1
     owner = volume.created_for or InstanceId("unknown")
     entry = VolumeEntry(volume.id, number, volume.zone, generation, owner, None, facts.observed.wall)
-    moved = next(
-        (report.member_id for report in facts.with_data if report.volume == volume.id and not report.is_copy), None
-    )
+
+    # A volume is in use if it is attached to a member's instance. A member that has moved with its volume may still be
+    # listed under its former instance's name, so the volume's report gives its ID. A clone's report does not count.
+    reports = (report for report in facts.with_data if report.volume == volume.id and not report.is_copy)
+    reported_id = next((report.member_id for report in reports), None)
     for instance in (attachment.instance for attachment in volume.attachments):
-        member = next(iter(membership.named(instance)), None) or membership.find(moved)
+        member = next(iter(membership.named(instance)), None) or membership.find(reported_id)
         if member is not None:
             is_current = last is not None and last.is_in_use(generation) and last.instance == instance
             return last if is_current else replace(entry, instance=instance, member_id=member.id)
@@ -254,15 +281,15 @@ def _entry(
 
 
 def _warnings(
-    membership: Membership, left: Remains, volumes: tuple[VolumeEntry, ...], handover: Handover | None
+    membership: Membership, remains: Remains, volumes: tuple[VolumeEntry, ...], handover: Handover | None
 ) -> Iterator[str]:
     for member in membership.members:
-        if member.id not in left.urls and not member.is_unmanaged:
+        if member.id not in remains.urls and not member.is_unmanaged:
             yield f"member {member} does not answer: the agents remove it if its instance is terminated"
-    for volume in sorted({each.id for each in left.volumes} - {entry.volume for entry in volumes}):
+    for volume in sorted({tagged.id for tagged in remains.volumes} - {entry.volume for entry in volumes}):
         yield f"no member uses {volume}, so it gets no ledger, and no recovery waits for it"
-    if handover is not None and handover != left.handover:
-        names = ", ".join(each.name or each.peer_urls[0] for each in handover.members)
+    if handover is not None and handover != remains.handover:
+        names = ", ".join(member.name or member.peer_urls[0] for member in handover.members)
         yield (
             f"a handover is open, because members have no agent ({names}). It is recorded as an adoption, and the "
             "agents join: `adopt --finish` removes those members, and `adopt --back` removes the fleet's"
