@@ -5,8 +5,10 @@
     fenced             does nothing
     excluded           needs --give-up, because the first run may have been a rehearsal
 
-A first run refuses --give-up, so no script has it by habit. Its value for this site names the restored generation, so
-that repeating that command restores nothing either.
+`--give-up` chooses whose writes are lost. A first run refuses it, so that no script carries it by habit.
+
+To give up this site's data, the operator must name the restored generation, as in `--give-up generation-2`. That
+restores again, as a later generation. So an accidental repeat of that command does not match, and restores nothing.
 """
 
 from __future__ import annotations
@@ -24,7 +26,10 @@ from agent.model.units import timestamp
 
 
 def this_site(site: OldSite) -> str:
-    """Return the value of `--give-up` that restores again."""
+    """Return the value of `--give-up` that gives up this site's data, and restores again.
+
+    `site.generation` is the generation at this site that began from the old site's copy.
+    """
     return f"generation-{site.generation}"
 
 
@@ -33,30 +38,35 @@ class Repeat:
     """What the first run restored, and how far the old site has got."""
 
     site: OldSite
-    record: GenerationRecord | None  # that the first run wrote; None: it is lost
-    ends: Mapping[str, LastData | Unknown | None]  # by the name of the copy, and of the old site's own bucket
-    command: str  # with the options that reach both sites
+    record: GenerationRecord | None  # the one that the first run wrote; None: it is lost
+    ends: Mapping[str, LastData | Unknown | None]  # how far the copy and the old site's own bucket reach, by name
+    command: str  # `recover --from-copy`, with the options that reach both sites
 
     @property
     def began_excluded(self) -> bool:
-        """Whether the first run may have excluded the old site. A killed run has written no settlement."""
+        """Whether the first run may have excluded the old site, as far as its record shows.
+
+        This matters if that run was killed before it wrote its `Settlement`. A record whose evidence was dropped for
+        its size (`left_out`) may have lost the exclusion.
+        """
         return self.record is not None and (OLD_SITE in self.record.excluded or bool(self.record.provenance.left_out))
 
     @property
     def _restored(self) -> LastData | None:
+        """The state that this site began with, or None if that is unknown."""
         if self.record is not None and self.record.seed is not None and (at := self.record.provenance.replayed_until):
             return LastData(self.site.old_generation, self.record.seed.revision, at)
         return None
 
     @property
     def later(self) -> dict[str, LastData]:
-        """The ends that are past the restored state."""
+        """The ends that are past the restored state. If that state is unknown, all count."""
         known = {name: end for name, end in self.ends.items() if isinstance(end, LastData)}
         return {name: end for name, end in known.items() if self._restored is None or end.is_after(self._restored)}
 
     @property
     def may_lack_writes(self) -> bool:
-        return bool(self.later) or any(isinstance(each, Unknown) for each in self.ends.values())
+        return bool(self.later) or any(isinstance(end, Unknown) for end in self.ends.values())
 
     def losses(self, facts: RecoveryReport) -> Iterator[str]:
         """Yield what each site has that the other lacks, and how to get the old site's data."""
@@ -75,6 +85,8 @@ class Repeat:
         record = self.record
         if record is None or record.seed is None:
             return "all that this site has written"
+
+        # The restore has raised the revision by the bump. Only the revisions above that are this site's own writes.
         count = last_known_revision(facts, record.generation) - record.seed.revision - record.seed.bump_revision
         known = f" (at least {count} {'revision' if count == 1 else 'revisions'})" if count > 0 else ""
         return f"all that this site has written since {timestamp(record.created_at)}{known}"
