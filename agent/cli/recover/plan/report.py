@@ -1,4 +1,7 @@
-"""The facts that an operator needs before a manual recovery, including whether the cluster is alive. Pure."""
+"""The facts that an operator needs before a manual recovery, including whether the cluster is alive. Pure.
+
+`reading` gathers them as a `RecoveryReport`. The plans call that value `facts`, to tell it from an agent's `Report`.
+"""
 
 from __future__ import annotations
 
@@ -40,17 +43,18 @@ class Obstacle:
     """Why an agent would not start the next generation."""
 
     what: str
-    fix: str
-    fences: bool = False  # it would still stop its old member
+    fix: str  # what the operator can do about it
+    fences: bool = False  # the agent would still stop its old member
 
 
 @dataclass(frozen=True, slots=True)
 class AgentCondition:
     """What an agent's answer shows of whether it would follow a new record."""
 
-    obstacle: Obstacle | None = None
-    always_fences: bool = False  # also under a CORRUPT alarm, and with an etcd that it does not start
-    installation: Installation | None = None  # None: its version does not tell
+    obstacle: Obstacle | None = None  # None: none is known
+    always_fences: bool = False
+    """It fences also under a CORRUPT alarm, and with an etcd that it refuses to start. Since release 0.3.0, all do."""
+    installation: Installation | None = None  # None: the agent is too old to describe it
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,48 +62,68 @@ class Elsewhere:
     """What a plan must know of a machine outside the fleet. Security groups may hide members from it."""
 
     way: str  # the sentence that names an instance to run the command on
-    refusing: frozenset[ClientUrl] = frozenset()  # where members without an agent refuse a connection
-    accepts_loss: bool = False  # a settings file and --replace-living-cluster: `--at` need not stop the writes
+    refusing: frozenset[ClientUrl] = frozenset()  # unmanaged members' URLs that refuse a connection: no etcd runs there
+    accepts_loss: bool = False
+    """`--at` may go on without a stop of the writes. That needs `--replace-living-cluster`, and no `--cluster`."""
 
 
 @dataclass(frozen=True, slots=True)
 class RecoveryReport:
-    """The cluster's state, freshly read. The command stops earlier if it cannot read one of these fields."""
+    """The cluster's state, freshly read."""
 
-    observed: Observation  # the source of `head`, `fleet`, `filed`, `listed` and `exclusions`
+    # What the agents' own rules take, so that the command can ask them for their verdict.
+    observed: Observation
     memory: Memory
     policy: Policy
+
+    # Facts of `observed` that are never Unknown here: the command fails if the bucket or EC2 does not answer.
     head: GenerationRecord | None
     fleet: Fleet
-    filed: tuple[FiledReport, ...]
-    listed: tuple[ListedSnapshot, ...]
-    exclusions: tuple[Exclusion, ...]
+    filed: tuple[FiledReport, ...]  # the agents' reports, fresh or not
+    listed: tuple[ListedSnapshot, ...]  # the snapshots in the bucket
+    exclusions: tuple[Exclusion, ...]  # also those that have lapsed; see `excluded_ids`
+
+    # The members and their agents. In `answers` and `client_urls`, an unmanaged member's key is its client URL.
     peer_urls: Mapping[InstanceId, PeerUrl]  # of every instance that is up, built from its address
     answers: Mapping[InstanceId, MemberStatus] = field(default_factory=dict)  # the members that answered
     listening: frozenset[InstanceId] = frozenset()  # client port is open; checked only if there is no generation
     client_urls: Mapping[InstanceId, ClientUrl] = field(default_factory=dict)  # at which the members answered
     agents: Mapping[InstanceId, AgentCondition | Unknown] = field(default_factory=dict)  # those that were asked
     failing_rescues: frozenset[InstanceId] = frozenset()  # their agents were asked, and advise their own exclusion
+
+    # For a handover.
     unmanaged_up: frozenset[ClientUrl] = frozenset()  # the open client ports of members without an agent
-    imports: tuple[Manifest, ...] = ()  # those since the newest generation began; read only in a handover
+    imports: tuple[Manifest, ...] = ()  # the snapshots that were imported since the newest generation began
+
+    # What the bucket has, but cannot be parsed.
     invalid: Mapping[GenerationNumber, Unknown] = field(default_factory=dict)
     """The newest records, if they are invalid. `head` is then presumed (`records.invalid_records`)."""
-    invalid_documents: tuple[Unknown, ...] = ()  # the ledger, and `head`'s formed.json, exclusions and reports
+    invalid_documents: tuple[Unknown, ...] = ()  # among the ledger, and `head`'s formed.json, exclusions and reports
+
+    # The machine that runs the command.
     unreachable: str = ""
     """Why this machine cannot ask the members, and where to run instead. Their silence then shows nothing."""
     elsewhere: Elsewhere | None = None  # None: on an instance of the fleet
+
+    # For a source in other backups.
     live: LiveBucket | None = None
-    """Set if the facts about the bucket are those of other backups. They then include no reports."""
-    copy: Copy | None = None  # set if the source is in a copy of a bucket
+    """Set only for `--as-of`. The fields above then describe the bucket as it was, without reports, and this one
+    describes the bucket as it is."""
+    copy: Copy | None = None  # set only for `--from-copy`
+
+    # ---- reports -----------------------------------------------------------------------------------------------------
 
     @property
     def fresh(self) -> tuple[Report, ...]:
+        """The reports that are young enough to count."""
         return fresh_reports(self.filed, self.policy.report_max_age)
 
     @property
     def with_data(self) -> tuple[Report, ...]:
+        """The fresh reports of disks that have data, intact or damaged."""
         return tuple(report for report in self.fresh if report.data is not ReportedData.NONE)
 
+    # ---- generations -------------------------------------------------------------------------------------------------
     @property
     def unrecorded_snapshot(self) -> SnapshotName | None:
         """The newest valid snapshot of a generation whose record is lost."""
@@ -112,7 +136,10 @@ class RecoveryReport:
         return ledger if isinstance(ledger, Unknown) and ledger.why is UnknownReason.MALFORMED else None
 
     def _newest_trace(self, read_later: Ledger = ()) -> tuple[int, str]:
-        """Return the newest generation that a report, snapshot, ledger or valid record shows, and which one."""
+        """Return the newest generation that a report, snapshot, ledger or valid record shows, and what shows it.
+
+        `read_later` has more ledger entries, which the caller has read after this report.
+        """
         ledger = (*known_or(self.observed.volumes, ()), *read_later)
         traces = (
             *((filed.report.generation or 0, f"a report of {filed.report.instance}") for filed in self.filed),
@@ -130,9 +157,8 @@ class RecoveryReport:
     @property
     def highest_generation(self) -> int:
         """The highest number that a generation or any record has had, even an invalid one. 0: none."""
-        known = max(
-            self._newest_trace()[0], self.newest_record, 0 if self.copy is None else self.copy.highest_generation
-        )
+        in_copy = 0 if self.copy is None else self.copy.highest_generation
+        known = max(self._newest_trace()[0], self.newest_record, in_copy)
         return known if self.live is None else self.live.last_used(known)
 
     @property
@@ -152,6 +178,7 @@ class RecoveryReport:
         """Whether a generation after `head` has left a trace."""
         return self.highest_generation > (0 if self.head is None else self.head.number)
 
+    # ---- the fleet, the log archive and the versions -----------------------------------------------------------------
     @property
     def own_fleet(self) -> Fleet:
         """The fleet without the live instances that were only found by a member's name, and have never reported."""
@@ -179,35 +206,42 @@ class RecoveryReport:
 
     @property
     def installations(self) -> Mapping[InstanceId, Installation]:
-        """What the agents tell of their instances. An answer is newer than a report."""
-        answered = {name: each for name, each in self.agents.items() if isinstance(each, AgentCondition)}
-        told = {report.instance: report for report in self.fresh} | answered
-        return {name: each.installation for name, each in told.items() if each.installation is not None}
+        """What the agents say of their instances. An answer is newer than a report, and replaces it."""
+        answered = {name: agent for name, agent in self.agents.items() if isinstance(agent, AgentCondition)}
+        newest = {report.instance: report for report in self.fresh} | answered
+        return {name: told.installation for name, told in newest.items() if told.installation is not None}
 
     @property
     def etcd_versions(self) -> Mapping[InstanceId, str]:
-        """The etcd of each instance that answered or reported one. The installed one counts, if it is known."""
+        """The etcd version of each instance that answered or reported one. The installed one counts, if it is known."""
         known = {report.instance: report.etcd_version for report in self.fresh if report.etcd_version}
         known |= {name: status.version for name, status in self.answers.items()}
-        return known | {name: each.etcd_version for name, each in self.installations.items() if each.etcd_version}
+        return known | {name: told.etcd_version for name, told in self.installations.items() if told.etcd_version}
 
     @property
     def last_known_version(self) -> str:
-        """The etcd that took the newest snapshot, or "". It may rule a step out, but proves nothing of an instance."""
+        """The version of etcd in the newest snapshot's manifest, or "".
+
+        It may rule a step out, but proves nothing of an instance.
+        """
         return self.observed.manifest.etcd_version if isinstance(self.observed.manifest, Manifest) else ""
 
+    # ---- the proof of a loss -----------------------------------------------------------------------------------------
     @property
     def excluded_ids(self) -> frozenset[InstanceId]:
+        """The names whose exclusion is still in force."""
         return excluded_ids(self.exclusions, self.observed)
 
     @property
     def verdict(self) -> Lost | NotProven:
+        """The result of the agents' own proof of a loss, on these facts."""
         recovery = replace(self.memory.recovery, expected=self._expected)
         return judge_loss(self.observed, replace(self.memory, recovery=recovery), self.policy)
 
     @property
     def awaited_by_older_agents(self) -> set[str]:
-        """What blocks the proof of an agent up to release 0.5.0, which drops no former member."""
+        """What blocks the proof of an agent up to release 0.5.0, which also waits for former members."""
+        # Only the member list in `served_manifest` lets the proof drop those. So without it, the proof is the old one.
         verdict = replace(self, observed=replace(self.observed, served_manifest=None)).verdict
         return {blocked.name for blocked in verdict.blockers} if isinstance(verdict, NotProven) else set()
 
@@ -218,7 +252,9 @@ class RecoveryReport:
 
     @property
     def _expected(self) -> Expected:
-        return after_a_listing(after_reports({}, self.filed, self.observed.now), self.fleet, self.observed.now)
+        """The instances that a proof must account for. An agent remembers them, but a command has only this read."""
+        awaited_in_reports = after_reports({}, self.filed, self.observed.now)
+        return after_a_listing(awaited_in_reports, self.fleet, self.observed.now)
 
     def with_exclusions(self, more: tuple[Exclusion, ...]) -> RecoveryReport:
         """Return the report as it will be once these exclusions are in the bucket."""
@@ -231,7 +267,7 @@ class RecoveryReport:
 
 
 class Liveness(StrEnum):
-    """Whether the newest generation is serving."""
+    """Whether the newest generation is serving. The values appear in `--json` and in records, and must not change."""
 
     NONE = "none"  # there is no generation, and no instance has data
     SERVES = "serves"  # a quorum answered, or a member sees a leader
@@ -242,6 +278,7 @@ class Liveness(StrEnum):
 
 def liveness_of(facts: RecoveryReport) -> tuple[Liveness, str]:
     """Return whether the newest generation is serving, with a one-line reason."""
+    # 1. Any sign of a leader decides.
     if isinstance(facts.observed.membership, Membership):
         return Liveness.SERVES, f"a quorum answers at {facts.observed.membership.via}"
 
@@ -249,6 +286,8 @@ def liveness_of(facts: RecoveryReport) -> tuple[Liveness, str]:
     with_leader |= {report.instance for report in facts.fresh if report.sight is LeaderView.LEADER}
     if with_leader:
         return Liveness.SERVES, f"a leader is seen by {', '.join(sorted(with_leader))}"
+
+    # 2. Without trusted reports and valid documents of this site, nothing can be proven.
     if facts.live is not None:
         return Liveness.UNKNOWN, "no quorum answers, but the bucket's reports are not trusted to prove a loss"
     if facts.invalid:
@@ -259,9 +298,11 @@ def liveness_of(facts: RecoveryReport) -> tuple[Liveness, str]:
         return _state_without_record(facts)
     if facts.observed.is_foreign:
         return Liveness.UNKNOWN, f"it belongs to {facts.observed.location}, and may serve there"
+
+    # 3. The loss may be proven. If it is not, every instance must have shown that it has no leader.
     if isinstance(facts.verdict, Lost):
         return Liveness.LOST, "it is proven that it can never have a leader again"
-    if "location" in facts.observed.failed_reads():
+    if "location" in facts.observed.failed_reads():  # the field `Observation.location`
         return (
             Liveness.UNKNOWN,
             f"its account and region are {facts.observed.location}: it may be serving in a different one",
@@ -284,6 +325,7 @@ def _state_without_record(facts: RecoveryReport) -> tuple[Liveness, str]:
             Liveness.UNKNOWN,
             f"there is no record of any generation, and there is data: a cluster may serve ({names})",
         )
+
     running = ", ".join(sorted(facts.listening | set(facts.answers)))
     if running:
         return (
@@ -298,7 +340,10 @@ def _state_without_record(facts: RecoveryReport) -> tuple[Liveness, str]:
 def silent(facts: RecoveryReport) -> set[InstanceId]:
     """Return the instances that may be up, without a fresh report of "no leader" and without an etcd that answers."""
     known = {report.instance for report in facts.fresh if report.sight is LeaderView.LONG_LEADERLESS}
-    if not facts.unreachable:  # the reports of a cluster's start stay fresh for a while, and only its members show that
+
+    # Agents also report "no leader" while a cluster starts, and such a report stays fresh after the election. So it
+    # counts only if this machine can ask the members, which would show that leader.
+    if not facts.unreachable:
         known |= {
             report.instance for report in facts.fresh if report.sight is LeaderView.LEADERLESS or report.is_crashing
         }
@@ -306,7 +351,10 @@ def silent(facts: RecoveryReport) -> set[InstanceId]:
 
 
 def is_recent(facts: RecoveryReport, instance: str) -> bool:
-    """Return whether this instance's agent has answered, and is of release 0.3.0 or later."""
+    """Return whether this instance's agent has answered, and is of release 0.3.0 or later.
+
+    That is the first release whose answer has `always_fences`.
+    """
     agent = facts.agents.get(InstanceId(instance))
     return isinstance(agent, AgentCondition) and agent.always_fences
 

@@ -1,4 +1,8 @@
-"""What a plan knows of the data that the next generation begins with. Each kind of source fills this in once. Pure."""
+"""What a plan knows of the data that the next generation begins with. Pure.
+
+There is one planner, `plan.choice`, for all kinds of source: a snapshot, an import, a point in time, nothing at all,
+the bucket as it was, and a bucket copy. `Source` describes the data, and `Terms` has all that differs in their plans.
+"""
 
 from __future__ import annotations
 
@@ -25,43 +29,67 @@ from agent.model.units import counted, duration, timestamp
 
 @dataclass(frozen=True, slots=True)
 class Terms:
-    """All that differs in a plan by the kind of its source, or by the site of its backups."""
+    """The conditions of a recovery that depend on the kind of its source. They have nothing to do with raft's terms.
 
-    losses: tuple[str, ...] = ()  # what the generation begins with, and lacks
+    The defaults are those of a snapshot in the cluster's own bucket.
+    """
+
+    # What the operator is told.
+    losses: tuple[str, ...] = ()  # the lines on what comes back, and on what is lost
     warnings: tuple[str, ...] = ()
     compares_with_bucket: bool = True  # the plan also warns of better data that the live bucket shows
-    bucket_obstacle: str | None = None  # these three refuse the plan, in this order
-    obstacle: str | None = None
-    better_way: str | None = None
-    stops: Membership | None = None
-    risk: str = ""  # to another site
-    is_first: bool = False  # no client has seen a revision
-    revision_elsewhere: int = 0  # the highest that another site's clients have seen
-    has_unread_revisions: bool = False
-    has_old_members: bool = True
-    may_delete: bool = False
-    is_new_site: bool = False  # a cluster here is only a standby
-    fences: bool = False  # another site
-    is_lossless: bool = False
-    is_move_ahead: bool = False  # the old site has yet to be stopped and fenced
-    holds: tuple[object, ...] = ()  # that forbid that stop
-    provenance: Provenance = field(default_factory=Provenance)  # for the record
-    copy_as_json: Callable[[Manifest], object] = lambda _: None  # a move has its last state only after the plan
+
+    # Reasons for a refusal. The plan checks them in this order, with checks of its own in between.
+    bucket_obstacle: str | None = None  # the live bucket lacks the source, or has an object that blocks the record
+    obstacle: str | None = None  # this source cannot be used safely
+    better_way: str | None = None  # it could be used, but another command would lose less
+
+    # What happens to the clusters that may run.
+    stops: Membership | None = None  # the cluster whose writes must be stopped first; set only for `--at`
+    risk: str = ""  # why the plan endangers another site; "": it does not
+
+    # For the revision bump.
+    is_first: bool = False  # it is the first cluster, so no client has seen a revision
+    revision_elsewhere: int = 0  # the highest revision that another site's clients have seen
+    has_unread_revisions: bool = False  # a later, untrusted generation may have reached higher revisions
+
+    # What happens at this site.
+    has_old_members: bool = True  # a cluster may have run here, whose members quarantine their data
+    may_delete: bool = False  # forged snapshots may be deleted, so the plan does not say that nothing is
+
+    # For a bucket copy.
+    is_new_site: bool = False  # the copy is another site's, so a cluster that runs here is only a standby
+    fences: bool = False  # the old site is fenced, which cannot be undone
+    is_lossless: bool = False  # it is a planned move
+    is_move_ahead: bool = False  # it is a planned move whose old site has yet to be stopped and fenced
+    holds: tuple[object, ...] = ()  # this site's holds; the old site is not stopped while they keep this one down
+
+    # For the record, and for `--json`.
+    provenance: Provenance = field(default_factory=Provenance)
+    copy_as_json: Callable[[Manifest], object] = lambda _: None
+    """Describes the restored state. It takes the manifest because a planned move gets its last one after the plan."""
 
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    terms: Callable[[RecoveryReport, GenerationNumber], Terms]
-    option: str  # of `recover`, which names it
-    manifest: Manifest | None = None  # as it was opened; None: it gets one only when it is stored
-    stored: Manifest | None = None  # of its snapshot in the live bucket; None: there is none yet
-    place: SnapshotName | None = None  # has its own generation and revision, unlike an import's name; None: unknown
-    etcd_version: str = ""  # that can read it; "": unknown
-    needs_archive: bool = False  # a stop must keep a way to the writes that this source undoes
+    """The data that the next generation begins with. It may not be in the bucket yet.
+
+    For a snapshot in the bucket, `manifest` and `stored` are the same. A file has a `manifest` once it is opened, and
+    `stored` once it is uploaded. A point in time has no `manifest`.
+    """
+
+    terms: Callable[[RecoveryReport, GenerationNumber], Terms]  # a function, because each plan has fresh facts
+    option: str  # the option of `recover` that names it, such as "--at 812"
+    manifest: Manifest | None = None  # as the source was opened
+    stored: Manifest | None = None  # that of its snapshot in the live bucket; None: there is none yet
+    place: SnapshotName | None = None
+    """Its generation and revision, or None if unknown. A replay is named as an import, but has its base's here."""
+    etcd_version: str = ""  # the version that can read it; "": unknown
+    needs_archive: bool = False  # a live cluster's last writes must be archived before it is replaced, as for `--at`
     is_empty: bool = False
     marked_bad: bool = False
     still_running: tuple[ClientUrl, ...] = ()  # the members without an agent that it was imported from, if they run
-    warnings: tuple[str, ...] = ()  # from making its database
+    warnings: tuple[str, ...] = ()  # those that arose while its database was made
 
     @property
     def imported(self) -> Imported | None:
@@ -69,31 +97,34 @@ class Source:
 
     @property
     def revision(self) -> int:
-        """0: unknown."""
+        """Its revision, or 0 if that is unknown."""
         if self.place is not None:
             return self.place.revision
         return 0 if self.stored is None else self.stored.name.revision
 
     @property
     def size_bytes(self) -> int:
-        """0: unknown."""
+        """The size of its database, or 0 if that is unknown."""
         known = self.stored or self.manifest
         return 0 if known is None else known.size_bytes
 
     @staticmethod
     def of_snapshot(manifest: Manifest, *, is_stored: bool = True) -> Source:
+        """Return the source for a snapshot in the live bucket or, without `is_stored`, for one still to upload."""
         name = manifest.name
         replayed = manifest.replayed
         place = name if replayed is None else replace(name, generation=replayed.base.generation)
-        losses = partial(_snapshot_losses, manifest, place.generation)
-        stored = manifest if is_stored else None
+
+        def terms(facts: RecoveryReport, _: GenerationNumber) -> Terms:
+            return Terms(losses=tuple(_snapshot_losses(manifest, place.generation, facts)))
+
         return Source(
-            lambda facts, _: Terms(tuple(losses(facts))),
-            f"--from {name}",
-            manifest,
-            stored,
-            place,
-            manifest.etcd_version,
+            terms=terms,
+            option=f"--from {name}",
+            manifest=manifest,
+            stored=manifest if is_stored else None,
+            place=place,
+            etcd_version=manifest.etcd_version,
         )
 
     @staticmethod
@@ -104,9 +135,11 @@ class Source:
 
     @staticmethod
     def of_unread_file(url: str) -> Source:
+        """Return the source for a file in S3 that does not fit on this machine, so that its contents are unknown."""
         return Source(lambda *_: Terms((f"COMES BACK: what is in {url}", "LOST: every later write")), f"--from {url}")
 
 
+# ---- the terms of a source in the cluster's own bucket ---------------------------------------------------------------
 def _empty_terms(facts: RecoveryReport, number: GenerationNumber) -> Terms:
     is_first = number == FIRST_GENERATION and not facts.answers
     return Terms((f"LOST: every key, because generation {number} begins EMPTY",), is_first=is_first)
@@ -118,15 +151,16 @@ EMPTY = Source(_empty_terms, "--from empty", is_empty=True)
 def _point_terms(point: Reached, facts: RecoveryReport, _: GenerationNumber) -> Terms:
     stops = points.living_cluster(facts)
     return Terms(
-        tuple(points.describe_return(facts, point)),
-        tuple(points.point_warnings(facts, point, stops)),
+        losses=tuple(points.describe_return(facts, point)),
+        warnings=tuple(points.point_warnings(facts, point, stops)),
         obstacle=points.why_refused(facts, point, stops),
         stops=stops,
         provenance=Provenance(source="log archive", point=points.point_as_json(facts, point)),
     )
 
 
-def _snapshot_losses(manifest: Manifest, own: GenerationNumber, facts: RecoveryReport) -> Iterator[str]:
+def _snapshot_losses(manifest: Manifest, generation: GenerationNumber, facts: RecoveryReport) -> Iterator[str]:
+    """Yield what comes back with this snapshot, and what is lost. `generation` is the one that it is a state of."""
     name = manifest.name
     head = facts.head
     lost = f"LOST: what was written after revision {name.revision}"
@@ -139,18 +173,26 @@ def _snapshot_losses(manifest: Manifest, own: GenerationNumber, facts: RecoveryR
     if manifest.replayed is not None:
         yield f"it is a replay of the log archive, as of {timestamp(manifest.replayed.at)}"
 
-    more = points.last_known_revision(facts, own) - name.revision
-    yield f"{lost}: at least {counted(more, 'revision')}" if more > 0 else lost
-    if head is not None and IMPORTED_GENERATION < own < head.generation:
+    lost_revisions = points.last_known_revision(facts, generation) - name.revision
+    yield f"{lost}: at least {counted(lost_revisions, 'revision')}" if lost_revisions > 0 else lost
+    if head is not None and IMPORTED_GENERATION < generation < head.generation:
         yield f"LOST: all that was written in later generations, up to generation {head.generation}"
 
+    # A newer snapshot may be in an archive storage class, from which the operator could still get it.
     newest = None if head is None else archived_snapshot.find(best_snapshot(head, facts.listed), facts.listed)
     if newest is not None and newest.name > name:
         yield f"{suggestions.lost_by(name, newest.name)}; to keep it, {archived_snapshot.what_to_do(newest)}"
 
 
+# ---- the terms of a plan ---------------------------------------------------------------------------------------------
+
+
 def terms_of(facts: RecoveryReport, source: Source, number: GenerationNumber, exclude: frozenset[str]) -> Terms:
-    """Return the source's own terms, or those of the other backups that it is from."""
+    """Return the terms for beginning generation `number` from this source.
+
+    With `--as-of` or `--from-copy`, the terms of those backups take the place of the source's own, which would compare
+    it with this cluster's live bucket.
+    """
     if facts.live is not None:
         return _as_of_terms(facts.live, facts, source, number, exclude)
     own = source.terms(facts, number) if facts.copy is None else _copy_terms(facts.copy, facts, source, number, exclude)
@@ -166,10 +208,11 @@ def _as_of_terms(
         warnings.append(own_data.serves(members.via, lacks_records=live.lacks_records))
     warnings += other_backups.warnings(live, facts.newest_record, facts.invalid)
     warnings += imports.exclusion_warnings(facts) if facts.has_unmanaged_members else ()
+
     forged = other_backups.why_refused(live, facts.newest_record, exclude)
     return Terms(
-        tuple(other_backups.consequences(live, source.manifest, number, facts.observed.now)),
-        (*warnings, *suggestions.unseen_data_warnings(facts)),
+        losses=tuple(other_backups.consequences(live, source.manifest, number, facts.observed.now)),
+        warnings=(*warnings, *suggestions.unseen_data_warnings(facts)),
         compares_with_bucket=False,
         bucket_obstacle=forged or _why_gone(source, live.snapshots),
         has_unread_revisions=live.newest_record > facts.newest_record and not facts.answers,
@@ -184,14 +227,21 @@ def _copy_terms(
     is_new_site = copy.way is not OldSiteIs.THIS_ONE
     is_move = copy.way is OldSiteIs.STOPPED
     assert state is not None
+
     losses = tuple(copies.consequences(copy, state, number, facts.observed.wall))
     if facts.head is not None and is_new_site:
         losses += (f"this site's generation {facts.head.generation} is REPLACED: all that was written here is lost",)
+
+    # The warnings also name disks that this command excludes. Only the refusal below leaves those out.
     warnings = [*moved_warning(facts.head, copy.old_site), *copies.warnings(copy, state)]
     better = tuple(own_data.better_than_copy(facts, copy, state, frozenset()))
     return Terms(
-        losses,
-        (*warnings, *(better or better_data.survivor_warning(facts, None)), *suggestions.unseen_data_warnings(facts)),
+        losses=losses,
+        warnings=(
+            *warnings,
+            *(better or better_data.survivor_warning(facts, None)),
+            *suggestions.unseen_data_warnings(facts),
+        ),
         compares_with_bucket=False,
         better_way=copies.why_refused(copy, state, facts.listed) or own_data.why_refused(facts, copy, state, exclude),
         risk=copies.risk(copy),
@@ -207,12 +257,14 @@ def _copy_terms(
 
 
 def _why_gone(source: Source, in_bucket: Iterable[SnapshotName]) -> str | None:
+    """Return why the source is no longer in the live bucket, or None. Retention may have deleted it meanwhile."""
     if source.stored is None or source.stored.name in in_bucket:
         return None
     return f"{source.stored.name} is not in the bucket any more: see `etcd-asg-agent snapshot list`"
 
 
 def moved_warning(head: GenerationRecord | None, old_site: str | None = None) -> Iterator[str]:
+    """Warn if this site was fenced by a move to another, unless the data comes back from there (`old_site`)."""
     if head is not None and head.move is not None and head.move.to != old_site:
         second = "this starts a SECOND CLUSTER without that site's writes, and nothing fences that site"
         yield f"THE CLUSTER HAS MOVED to {head.move.to}, and may serve there: {second}"

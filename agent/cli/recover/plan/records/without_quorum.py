@@ -6,6 +6,8 @@ matter on which instance the command runs.
 
 The generation is the newest that a disk reports or that has a valid snapshot. So every disk must be known or
 excluded: an instance that has not reported, and a kept volume that no instance has, may hold a newer one.
+
+The parameter `operator` has the keys "by" and "why", for the documents. `exclude` has the names from `--exclude`.
 """
 
 from __future__ import annotations
@@ -34,7 +36,10 @@ IF_IN_HANDOVER = (
     "agent. Use `recover --from` with the client URL of one"
 )
 
-_ANEW = Cause(REWRITTEN, {})
+_REWRITTEN_CAUSE = Cause(REWRITTEN, {})
+
+
+# ---- the two plans ---------------------------------------------------------------------------------------------------
 
 
 def unrecorded_generation(facts: RecoveryReport) -> GenerationNumber | None:
@@ -57,34 +62,38 @@ def members_on_disks(facts: RecoveryReport, generation: GenerationNumber) -> tup
 def plan_from_disks(
     facts: RecoveryReport,
     generation: GenerationNumber,
-    left: Remains,
+    remains: Remains,
     exclude: Collection[str],
     operator: Mapping[str, str],
 ) -> Records | Refusal:
-    """Return the documents of this generation, which is from `unrecorded_generation`."""
-    own = [report for report in facts.with_data if report.generation == generation]
-    disks = [report for report in own if not {report.instance, report.volume} & {*exclude}]
-    outside = outside_members(facts, members_on_disks(facts, generation), left.ledger)
-    handover = _handover(facts, generation, outside, left, operator["by"])
-    doubtful = _in_no_handover(outside, handover or _recorded_handover(left, generation))
+    """Return the documents of this generation, which is from `unrecorded_generation`, or a refusal."""
+    all_disks = [report for report in facts.with_data if report.generation == generation]
+    disks = [report for report in all_disks if not {report.instance, report.volume} & {*exclude}]
+
+    # Listed members outside the fleet may have no agent. Those that a handover names are accounted for.
+    outside = outside_members(facts, members_on_disks(facts, generation), remains.ledger)
+    handover = _handover(facts, generation, outside, remains, operator["by"])
+    doubtful = _in_no_handover(outside, handover or _recorded_handover(remains, generation))
+
     refusal = (
-        _unaccounted(facts, left, exclude, outside, doubtful)
-        or _rival(facts, own, left)
-        or _no_usable_disk(generation, own, disks)
-        or _unread_disk(disks, left)
+        _unaccounted(facts, remains, exclude, outside, doubtful)
+        or _rival(facts, all_disks, remains)
+        or _no_usable_disk(generation, all_disks, disks)
+        or _unread_disk(disks, remains)
     )
     if refusal is not None:
         return refusal
 
+    # The instances with data become the initial members. Their claims are spent, so that none starts empty.
     initial = {report.instance: report.peer_url for report in disks}
-    cause = rewritten_cause(facts, generation, _ANEW, operator, [])
-    known_to = max((report.position.end for report in own if report.position), default=LogEnd(0, 0))
-    excluded = {*exclude, *(report.instance for report in own if report not in disks)}
+    cause = rewritten_cause(facts, generation, _REWRITTEN_CAUSE, operator, agentless=[])
+    known_to = max((report.position.end for report in all_disks if report.position), default=LogEnd(0, 0))
+    excluded = {*exclude, *(report.instance for report in all_disks if report not in disks)}  # also by their volumes
     return Records(
         record=new_record(facts, generation, initial, cause),
         claims=tuple(Claim(name, facts.observed.nonce) for name in initial),
-        formed=left.formed or _formed_by(disks),
-        volumes=_entries(facts, generation, left, exclude),
+        formed=remains.formed or _formed_by(disks),
+        volumes=_entries(facts, generation, remains, exclude),
         handover=handover,
         warnings=tuple(_warnings(facts, generation, disks, exclude, handover)),
         summary=tuple(_summary(generation, disks)),
@@ -94,22 +103,24 @@ def plan_from_disks(
 
 
 def plan_from_snapshot(
-    facts: RecoveryReport, manifest: Manifest, left: Remains, exclude: Collection[str], operator: Mapping[str, str]
+    facts: RecoveryReport, manifest: Manifest, remains: Remains, exclude: Collection[str], operator: Mapping[str, str]
 ) -> Records | Refusal:
     """Return the documents of the newest snapshot's generation, so that the agents replay its log archive too."""
     generation = manifest.name.generation
-    outside = outside_members(
-        facts, (member for member in manifest.members if member.name != manifest.instance), left.ledger
-    )
-    if any_is_unmanaged(outside, left.urls):
+
+    # An agent took the snapshot, so its instance is known to have had one.
+    others = (member for member in manifest.members if member.name != manifest.instance)
+    outside = outside_members(facts, others, remains.ledger)
+    if any_is_unmanaged(outside, remains.urls):
         return Refusal(
             f"{manifest.name} lists members without an agent ({', '.join(map(str, outside))}), which may serve and "
             "have later writes: use `recover --from` with the client URL or the data directory of one"
         )
 
-    refusal = _unaccounted(facts, left, exclude, outside, outside)
+    # This plan records no handover, so every outside member is in doubt.
+    refusal = _unaccounted(facts, remains, exclude, outside, doubtful=outside)
     voters = [member for member in manifest.members if member.name and member.peer_urls and not member.is_learner]
-    newer = facts.newer_trace(generation, left.ledger)
+    newer = facts.newer_trace(generation, remains.ledger)
     if refusal is not None:
         return refusal
     if newer is not None:
@@ -118,16 +129,17 @@ def plan_from_snapshot(
         return Refusal(f"{manifest.name} lists no members: use `recover --from`")
 
     initial = {InstanceId(voter.name): voter.peer_urls[0] for voter in voters}
+    cause = rewritten_cause(facts, generation, _REWRITTEN_CAUSE, operator, agentless=[])
     return Records(
-        record=new_record(facts, generation, initial, rewritten_cause(facts, generation, _ANEW, operator, [])),
+        record=new_record(facts, generation, initial, cause),
         claims=tuple(Claim(name, facts.observed.nonce) for name in initial),
-        formed=left.formed or Formed(manifest.cluster_id, {voter.id: InstanceId(voter.name) for voter in voters}),
-        volumes=_entries(facts, generation, left, exclude),
+        formed=remains.formed or Formed(manifest.cluster_id, {voter.id: InstanceId(voter.name) for voter in voters}),
+        volumes=_entries(facts, generation, remains, exclude),
         handover=None,
         warnings=(
             "no disk reports data of that generation: writes that reached no backup are lost",
             f"the snapshot lists no member that joined later: {IF_IN_HANDOVER}",
-            *_unused(facts, generation, exclude),
+            *_warn_of_unused_disks(facts, generation, exclude),
         ),
         summary=(
             f"no quorum answers, and the bucket lacks generation {generation}, that of {manifest.name}",
@@ -147,7 +159,7 @@ def _exclusions(
 
 
 def _risk(facts: RecoveryReport, excluded: Collection[str], doubtful: Sequence[UnmanagedMember]) -> str:
-    """Return why the excluded instances may be serving. Only an etcd that answers here shows that it has no leader."""
+    """Return why the excluded instances may be serving, or "". Only an etcd's own answer shows that it does not."""
     may_run = {*(instance.id for instance in facts.fleet.up), *facts.unlisted, *(member.name for member in doubtful)}
     leaderless = {name for name, status in facts.answers.items() if not status.sees_a_leader}
     names = ", ".join(sorted(may_run.intersection(excluded) - leaderless))
@@ -155,28 +167,33 @@ def _risk(facts: RecoveryReport, excluded: Collection[str], doubtful: Sequence[U
     return names and f"excluded, and possibly running: {names}; {lost}"
 
 
+# ---- refusals --------------------------------------------------------------------------------------------------------
 def _unaccounted(
     facts: RecoveryReport,
-    left: Remains,
+    remains: Remains,
     exclude: Collection[str],
     outside: Sequence[UnmanagedMember],
     doubtful: Sequence[UnmanagedMember],
 ) -> Refusal | None:
-    """Return a refusal unless every disk and member is known or excluded. `doubtful`: those in no handover."""
+    """Return a refusal unless every disk and member is known or excluded.
+
+    `outside` are the listed members outside the fleet, and `doubtful` those of them that no handover names.
+    """
     names = {member.name for member in outside}
-    refusal = _unknown_name(facts, left, [each for each in exclude if each not in names])
+    refusal = _unknown_name(facts, remains, [name for name in exclude if name not in names])
     silent = ", ".join(member.name for member in doubtful if member.name not in exclude)
     if refusal is None and silent:
         return Refusal(
             f"{silent} may be a member without an agent: it is outside the fleet, does not answer, and is not proven "
             "terminated. Start it, and run this again where it can be reached; if it is gone, add --exclude INSTANCE"
         )
-    return refusal or _unseen(facts, left, {*exclude, *names})
+    return refusal or _unseen(facts, remains, {*exclude, *names})
 
 
-def _unknown_name(facts: RecoveryReport, left: Remains, exclude: Collection[str]) -> Refusal | None:
+def _unknown_name(facts: RecoveryReport, remains: Remains, exclude: Collection[str]) -> Refusal | None:
+    """Return a refusal if `--exclude` has a name that nothing knows, such as a mistyped one."""
     known = {
-        *(volume.id for volume in left.volumes),
+        *(volume.id for volume in remains.volumes),
         *(filed.report.instance for filed in facts.filed),
         *facts.unlisted,
     }
@@ -184,66 +201,80 @@ def _unknown_name(facts: RecoveryReport, left: Remains, exclude: Collection[str]
     return Refusal(f"cannot exclude {unknown}: it is not an instance or kept volume of the fleet") if unknown else None
 
 
-def _unseen(facts: RecoveryReport, left: Remains, exclude: Collection[str]) -> Refusal | None:
-    """Return a refusal that names the disks of unknown content. A ledger that is left tells a volume's generation."""
+def _unseen(facts: RecoveryReport, remains: Remains, exclude: Collection[str]) -> Refusal | None:
+    """Return a refusal that names the instances, or else the kept volumes, whose data no report describes."""
     silent = [
         instance_id
         for instance_id in without_fresh_report(facts)
-        if instance_id not in exclude and not _is_pooled(facts, instance_id)
+        if instance_id not in exclude and not _cannot_have_data(facts, instance_id)
     ]
     if silent:
         return Refusal(
             f"{', '.join(silent)} may have newer data, and has not reported: start the instance and its agent, and run "
             "this again; if its data is not needed, add --exclude INSTANCE"
         )
-    away = [
+
+    # A volume that still has a ledger needs no report, because the ledger names its generation.
+    unreported = [
         f"{volume.id} in {volume.zone}"
-        for volume in left.volumes
+        for volume in remains.volumes
         if volume.state in (VolumeState.AVAILABLE, VolumeState.IN_USE) and not volume.shown_retired
-        if volume.id not in exclude and entry_of(left.ledger, volume.id) is None and _report_on(facts, volume) is None
+        if volume.id not in exclude
+        and entry_of(remains.ledger, volume.id) is None
+        and _report_on(facts, volume) is None
     ]
-    if away:
+    if unreported:
         return Refusal(
-            f"{', '.join(away)} may have newer data, and no instance reports it: launch an instance in that zone, and "
-            "run this again; if its data is not needed, add --exclude VOLUME"
+            f"{', '.join(unreported)} may have newer data, and no instance reports it: launch an instance in that "
+            "zone, and run this again; if its data is not needed, add --exclude VOLUME"
         )
     return None
 
 
-def _is_pooled(facts: RecoveryReport, name: InstanceId) -> bool:
+def _cannot_have_data(facts: RecoveryReport, name: InstanceId) -> bool:
+    """Return whether EC2 shows that this instance has no member's data, as when it waits unused in a warm pool."""
     instance = facts.fleet.find(name)
     return instance is not None and not facts.fleet.may_hold_data(instance)
 
 
 def _report_on(facts: RecoveryReport, volume: EbsVolume) -> Report | None:
-    """Return the fresh report of the volume's instance. One without an identity file names no volume."""
-    here = (report for report in facts.fresh if report.volume is None and volume.attachment_to(report.instance))
-    return next((report for report in facts.fresh if report.volume == volume.id), None) or next(here, None)
+    """Return the fresh report that describes this volume, or None.
+
+    A report on a disk without an identity file names no volume. It counts if the volume is attached to its instance.
+    """
+    of_its_instance = (
+        report for report in facts.fresh if report.volume is None and volume.attachment_to(report.instance)
+    )
+    return next((report for report in facts.fresh if report.volume == volume.id), None) or next(of_its_instance, None)
 
 
-def _rival(facts: RecoveryReport, own: Sequence[Report], left: Remains) -> Refusal | None:
-    """Return a refusal for a later generation, a second cluster with this number, or a best log that is fenced."""
+def _rival(facts: RecoveryReport, own: Sequence[Report], remains: Remains) -> Refusal | None:
+    """Return a refusal if something has a better claim than the data that the agents would use, or None.
+
+    `own` are the reports of the generation to record. A rival is a later generation, a second cluster with the same
+    number, or a longer raft log that the agents cannot use.
+    """
     generation = own[0].generation or 0
-    newer = facts.newer_trace(generation, left.ledger)
+    newer = facts.newer_trace(generation, remains.ledger)
     if newer is not None:
         return Refusal(
             f"the disks have generation {generation}, but {newer}: bring that one's disks back, or use `recover --from`"
         )
 
     clusters = {report.cluster_id: report.instance for report in own if report.cluster_id}
-    if len({*clusters, *([left.formed.cluster_id] if left.formed else [])}) > 1:
-        found = ", ".join(f"{cluster} on {name}" for cluster, name in sorted(clusters.items()))
+    if len({*clusters, *([remains.formed.cluster_id] if remains.formed else [])}) > 1:
+        listing = ", ".join(f"{cluster} on {name}" for cluster, name in sorted(clusters.items()))
         return Refusal(
-            f"more than one cluster has had the number {generation} ({found}): stop the instances whose data is not "
+            f"more than one cluster has had the number {generation} ({listing}): stop the instances whose data is not "
             f"wanted and exclude them, or use `recover --from`"
         )
 
     usable = best_survivor(own)
     end = usable.position.end if usable and usable.position else LogEnd(0, 0)
-    for each in own:
-        if each.trouble and each.position is not None and each.position.end > end:
+    for disk in own:
+        if disk.trouble and disk.position is not None and disk.position.end > end:
             return Refusal(
-                f"{each.instance} has the longest raft log, but {each.trouble}, so the agents would not use it: "
+                f"{disk.instance} has the longest raft log, but {disk.trouble}, so the agents would not use it: "
                 "run `recover --from` with the data directory on that instance"
             )
 
@@ -260,10 +291,10 @@ def _no_usable_disk(generation: GenerationNumber, own: Sequence[Report], disks: 
     )
 
 
-def _unread_disk(disks: Sequence[Report], left: Remains) -> Refusal | None:
+def _unread_disk(disks: Sequence[Report], remains: Remains) -> Refusal | None:
     """Return a refusal for a raft log of unknown length, unless the other disks have every write."""
-    retired = {volume.id for volume in left.volumes if volume.shown_retired}
-    retired.update(entry.volume for entry in left.ledger if entry.retired)
+    retired = {volume.id for volume in remains.volumes if volume.shown_retired}
+    retired.update(entry.volume for entry in remains.ledger if entry.retired)
     current = [report for report in disks if report.volume not in retired]  # a retired disk's member list is outdated
     unread = next((report for report in disks if report.trouble and report.position is None), None)
     if unread is None or has_every_write(current):
@@ -274,57 +305,67 @@ def _unread_disk(disks: Sequence[Report], left: Remains) -> Refusal | None:
     )
 
 
+# ---- the documents ---------------------------------------------------------------------------------------------------
+
+
 def _formed_by(disks: Sequence[Report]) -> Formed | None:
+    """Return formed.json as the disks show it, or None if they name no cluster or no member."""
     voters = {report.member_id: report.instance for report in disks if report.member_id is not None}
     cluster = next((report.cluster_id for report in disks if report.cluster_id), None)
     return Formed(cluster, voters) if cluster and voters else None
 
 
 def _entries(
-    facts: RecoveryReport, generation: GenerationNumber, left: Remains, exclude: Collection[str]
+    facts: RecoveryReport, generation: GenerationNumber, remains: Remains, exclude: Collection[str]
 ) -> tuple[VolumeEntry, ...]:
-    return tuple(filter(None, (_entry(facts, generation, left, exclude, volume) for volume in left.volumes)))
+    return tuple(filter(None, (_entry(facts, generation, remains, exclude, volume) for volume in remains.volumes)))
 
 
 def _entry(
-    facts: RecoveryReport, generation: GenerationNumber, left: Remains, exclude: Collection[str], volume: EbsVolume
+    facts: RecoveryReport, generation: GenerationNumber, remains: Remains, exclude: Collection[str], volume: EbsVolume
 ) -> VolumeEntry | None:
-    """Return the entry that the volume's ledger lacks. Without one, no instance would attach the volume again."""
-    last = entry_of(left.ledger, volume.id)
+    """Return the first entry for a volume without a ledger, or None if it is to get none.
+
+    Without a ledger, no instance would attach the volume again.
+    """
+    last = entry_of(remains.ledger, volume.id)
     report = _report_on(facts, volume)
     if last is not None:
-        return None  # it is true as far as it goes, and an agent appends to it before it starts etcd
+        return None  # an existing ledger is left alone: an agent appends to it before it starts etcd
 
     owner = volume.created_for or InstanceId("unknown")
     entry = VolumeEntry(volume.id, 1, volume.zone, generation, owner, None, facts.observed.wall)
     if report is None:
-        why = WAS_EXCLUDED if volume.id in exclude else WAS_RETIRED if volume.shown_retired else None
-        return None if why is None else replace(entry, retired=why)
-    if report.generation is None or report.is_copy:
+        if volume.id in exclude:
+            return replace(entry, retired=WAS_EXCLUDED)
+        return replace(entry, retired=WAS_RETIRED) if volume.shown_retired else None
+    if report.generation is None or report.is_copy:  # data of unknown origin, or a clone
         return None
 
     return replace(entry, generation=report.generation, instance=report.instance, member_id=report.member_id)
 
 
-def _recorded_handover(left: Remains, generation: GenerationNumber) -> Handover | None:
-    return left.handover if left.handover is not None and left.handover.generation == generation else None
+def _recorded_handover(remains: Remains, generation: GenerationNumber) -> Handover | None:
+    return remains.handover if remains.handover is not None and remains.handover.generation == generation else None
 
 
 def _in_no_handover(outside: Sequence[UnmanagedMember], handover: Handover | None) -> list[UnmanagedMember]:
+    """Return the members that the handover names neither as unmanaged nor as removed."""
     recorded = () if handover is None else (*(member.id for member in handover.members), *handover.removed)
     return [member for member in outside if member.id not in recorded]
 
 
 def _handover(
-    facts: RecoveryReport, generation: GenerationNumber, outside: tuple[UnmanagedMember, ...], left: Remains, by: str
+    facts: RecoveryReport, generation: GenerationNumber, outside: tuple[UnmanagedMember, ...], remains: Remains, by: str
 ) -> Handover | None:
     """Return an open adoption if a disk lists members without an agent. They may serve, and must block the proof."""
-    if _recorded_handover(left, generation) or not any_is_unmanaged(outside, left.urls):
+    if _recorded_handover(remains, generation) or not any_is_unmanaged(outside, remains.urls):
         return None
-    number = 1 if left.handover is None else left.handover.number + 1
+    number = 1 if remains.handover is None else remains.handover.number + 1
     return Handover(number, generation, Direction.ADOPT, Phase.SHARED, outside, by, facts.observed.wall)
 
 
+# ---- in words --------------------------------------------------------------------------------------------------------
 def _summary(generation: GenerationNumber, disks: Sequence[Report]) -> Iterator[str]:
     names = ", ".join(report.instance + (f" ({report.volume})" if report.volume else "") for report in disks)
     yield f"the fleet has no quorum, and the bucket lacks generation {generation}, the newest on any disk: {names}"
@@ -350,15 +391,18 @@ def _warnings(
     absent = voters - {report.member_id for report in disks if not report.is_copy and not report.trouble}
     if voters and len(absent) >= quorum_of(len(voters)):
         yield f"{len(absent)} of {len(voters)} voters have no usable disk here: writes that only they had may be lost"
+
     if not members_on_disks(facts, generation):
         yield f"no report lists the members: {IF_IN_HANDOVER}"
-    yield from _unused(facts, generation, exclude)
+    yield from _warn_of_unused_disks(facts, generation, exclude)
     if handover is not None:
         names = ", ".join(map(str, handover.members))
         yield f"members have no agent ({names}), so an open adoption is recorded, and the agents recover nothing"
 
 
-def _unused(facts: RecoveryReport, generation: GenerationNumber, exclude: Collection[str]) -> Iterator[str]:
+def _warn_of_unused_disks(
+    facts: RecoveryReport, generation: GenerationNumber, exclude: Collection[str]
+) -> Iterator[str]:
     """Name the disks whose data the agents do not use, or may mistake."""
     if exclude:
         yield f"excluded: {', '.join(sorted(exclude))}; data that only those disks hold is lost"
