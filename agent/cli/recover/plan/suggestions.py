@@ -56,8 +56,8 @@ def _ways_back(facts: RecoveryReport) -> Iterator[str]:
     up = {instance.id for instance in facts.fleet.up} - facts.excluded_ids
     if unheard := [instance_id for instance_id in without_fresh_report(facts) if instance_id in up]:
         yield f"check `status` on {', '.join(unheard)}"
-    for each in volumes_without_instance(facts):
-        yield f"launch an instance in {each.zone} if {each.volume} still exists"
+    for entry in volumes_without_instance(facts):
+        yield f"launch an instance in {entry.zone} if {entry.volume} still exists"
 
 
 def stopped_instances(facts: RecoveryReport) -> list[InstanceId]:
@@ -68,8 +68,10 @@ def stopped_instances(facts: RecoveryReport) -> list[InstanceId]:
         if instance.state in (InstanceState.STOPPING, InstanceState.STOPPED)
     )
     names = {instance.id for instance in stopped if facts.fleet.may_hold_data(instance)}
-    awaited = {entry.instance for entry in missing_volumes(facts.observed, facts.head, facts.policy)}
-    return sorted(names - (facts.excluded_ids - awaited))
+
+    # An excluded instance is still worth starting if the agents wait for its kept volume, which is not excluded.
+    with_awaited_volume = {entry.instance for entry in missing_volumes(facts.observed, facts.head, facts.policy)}
+    return sorted(names - (facts.excluded_ids - with_awaited_volume))
 
 
 def volumes_without_instance(facts: RecoveryReport) -> list[VolumeEntry]:
@@ -102,7 +104,7 @@ def usable_survivor(facts: RecoveryReport) -> Report | None:
 
 
 def how_to_keep(facts: RecoveryReport, survivor: Report) -> tuple[str, str]:
-    """Return the option that keeps this member's data, and a suffix with what it needs first."""
+    """Return the option that keeps this surviving member's data, and a suffix with what that option needs first."""
     if facts.invalid_documents:
         return replacing(facts, "--from PATH"), f", with the data directory on {survivor.instance}"
     if facts.head is None or facts.invalid or facts.has_unrecorded_generation:
@@ -112,7 +114,7 @@ def how_to_keep(facts: RecoveryReport, survivor: Report) -> tuple[str, str]:
 
 
 def replacing(facts: RecoveryReport, option: str) -> str:
-    """Return the option of a replacement, with the exclusion that an open handover requires."""
+    """Return an option that replaces the cluster, with `--exclude unmanaged` added if an open handover needs that."""
     is_required = facts.has_unmanaged_members and UNMANAGED not in facts.excluded_ids
     return f"{option} --exclude {UNMANAGED}" if is_required else option
 
@@ -120,6 +122,7 @@ def replacing(facts: RecoveryReport, option: str) -> str:
 def option_to_reach(facts: RecoveryReport, end: ChunkHeader) -> str | None:
     """Return the option that replays the log archive to its end, or None if `recover` may refuse it."""
     newest = facts.observed.manifest
+    # A replay is promised only if the archive's last chunk shows that it continues the newest snapshot.
     if facts.invalid or not isinstance(newest, Manifest) or Reach(newest, end).expected is None:
         return None
     if living_cluster(facts) is not None and why_the_end_is_not_kept(facts, end.revision):
