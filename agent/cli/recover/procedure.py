@@ -1,4 +1,8 @@
-"""Runs `recover` in its order. Until the last refusal it writes only imported snapshots, which no agent uses."""
+"""Runs the steps of `recover` in their order. `recover` below is the outline, and `_Run` has the steps.
+
+Until its last chance to refuse, the command writes only imported snapshots. No agent uses one before a record names it,
+so a refusal or Ctrl-C up to there leaves the cluster as it was.
+"""
 
 from __future__ import annotations
 
@@ -34,10 +38,12 @@ WATCH = "watch it form with `members` and `status`"
 
 def recover(site: Site) -> int:
     """Show the report and the plan, confirm, store the source, plan again, and write. Return the exit code."""
+    # 1. Read the facts, open the source, and plan.
     request = site.request
     report = _read_report(site)
     show(request, evidence_lines(report))
     try:
+        # Without a record the agents can do nothing, so `--records` is the default. Its JSON includes this report.
         if request.at is None and request.source in (None, "survivor") and lacks_records(report):
             show(request, [""])
             return recover_records(site.here, request, result_as_json(report, None, (), ""))
@@ -47,19 +53,22 @@ def recover(site: Site) -> int:
         print_refusal(site.live, report, request, refused)
         raise
 
-    draft = run.shown(draft)
+    # 2. Show the plan. A dry run ends here.
+    draft = run.show_and_offer_locks(draft)
     if request.dry_run or draft.plan.idle:
         return run.end(draft, "nothing was done" if request.dry_run else "nothing to do")
 
+    # 3. Ask, upload the source, and plan again on fresh facts. `confirmed` refuses if the loss or the risk has grown.
     ask = partial(confirm, draft.plan, request.operator, site.here)
     try:
-        if draft.plan.stop_first:
+        if draft.plan.stop_first:  # the plan only saves a member's snapshot
             ask()
             return run.only_save(draft)
         draft = confirmed(draft, ask=ask, prepare=run.store, plan_again=run.plan_again, concerns=run.concerns)
     except Declined as declined:
         return run.end(draft, str(declined), ok=False)
 
+    # 4. Write. From here on, the changes cannot be taken back.
     if draft.plan.source is None:
         return run.write_exclusions(draft)
 
@@ -77,10 +86,14 @@ class _Draft:
     report: RecoveryReport
     plan: RecoveryPlan
     locks: Locks = field(default_factory=Locks)
-    no_archive: str | None = None  # why a stop cannot use the log archive. It is settled before the confirmation
+    no_archive: str | None = None
+    """Why a stop for `--from` cannot use the log archive. It is settled before the confirmation, and then stays."""
 
     def keeping(self, locks: Locks) -> _Draft:
-        """Return the draft with these locks, and with the stop that they or the undo need."""
+        """Return the draft with these locks, and with the stop that they or the undo need.
+
+        This adds lines to the plan, so do not call it on its own result.
+        """
         no_archive = locks.no_archive or self.no_archive
         plan = stop.with_stop(self.plan, self.report, no_archive, keeps_keys=bool(locks.keep))
         return replace(self, plan=locks.in_plan(plan, self.report), locks=locks)
@@ -95,63 +108,84 @@ class _Run:
         self.request = site.request
         self.first_report = report
         self.opened = opened
+
+        # The exclusions are made once, with the longest raft log that is known at the first read. A longer one that is
+        # reported during the prompt then voids them.
         why = self.request.why
         who = self.request.operator.name
-        known = known_log_end(report.observed)
+        known_end = known_log_end(report.observed)
         self.exclude = tuple(
-            Exclusion(instance_id, why, who, report.observed.now, known) for instance_id in self.request.exclude
+            Exclusion(instance_id, why, who, report.observed.now, known_end) for instance_id in self.request.exclude
         )
+
+        # Whether the restore tool can raise revisions. None: unknown, because this machine is not in the fleet.
         self.bumps = site.live.can_bump_revisions() if report.fleet.find(site.live.me.instance) is not None else None
         self.hold = site.lasting_hold()
 
     # ---- planning ----------------------------------------------------------------------------------------------------
 
     def first_draft(self) -> _Draft:
+        """Return the plan with all its warnings, and the comparison of the locks. Raise Refused."""
         opened = self.opened
         request = self.request
         draft = self._plan(self.first_report, None if opened is None else opened.source, self.bumps)
         plan = draft.plan
         locks = Locks()
-        warned = self._check_successors(draft)
+        successor_warnings = self._check_successors(draft)
+
+        # A plan that only saves its source replaces nothing, so no lock goes back.
         if opened is not None and opened.compares_locks and not plan.stop_first:
             reader = LockReader(self.here.databases, self.here.cleanup, request.keep, request.operator.yes)
             locks = reader.read(draft.report, opened.source, opened.database)
 
-        left_to_do = () if plan.stop_first else (*self._holds(draft), *self._to_stop(draft))
-        plan = replace(plan, warnings=(*warned, *plan.warnings, *left_to_do))
+        left_to_do = () if plan.stop_first else (*self._holds(draft), *self._advice_on_excluded(draft))
+        plan = replace(plan, warnings=(*successor_warnings, *plan.warnings, *left_to_do))
         return _Draft(draft.report, plan, locks, self._try_archive(draft))
 
     def _try_archive(self, draft: _Draft) -> str | None:
-        """Return why a stop for `--from` cannot use the log archive, or None. Only a wait shows that it keeps up."""
+        """Return why a stop for `--from` cannot use the log archive, or None.
+
+        The report can only rule the archive out. To see that it keeps up, this waits for the cluster's last entry.
+        """
         report = draft.report
         members = stop.cluster_to_stop(draft.plan, report)
+        # Other plans ignore this reason. It shows only if a quorum has returned by the second plan.
         if members is None or report.head is None:
             return "no quorum answered when the plan was made"
         stopper = self.here.stopper(self.request.operator.name)
         return stop.why_not_archived(report) or stopper.try_archive(report.head.generation, members)
 
-    def shown(self, draft: _Draft) -> _Draft:
-        """Show the plan, and return it with what is kept. At a prompt, it is shown with the safe way."""
+    def show_and_offer_locks(self, draft: _Draft) -> _Draft:
+        """Show the plan, and return the draft with the keys that are to be kept.
+
+        At a prompt, the plan is shown with the locks kept, and the operator is asked whether to keep them.
+        """
         request = self.request
-        asked = draft.locks
-        asks = None if request.operator.yes or request.dry_run else request.operator.prompt
-        locks = asked if asks is None else asked.by_default()
+        by_flags = draft.locks
+        prompt = None if request.operator.yes or request.dry_run else request.operator.prompt
+        locks = by_flags if prompt is None else by_flags.by_default()
         show(request, plan_lines(draft.keeping(locks).plan))
-        return draft.keeping(locks if asks is None else locks.chosen(asked, asks, partial(show, request)))
+        if prompt is not None:
+            locks = locks.chosen(by_flags, prompt, partial(show, request))
+        return draft.keeping(locks)
 
     def plan_again(self, shown: _Draft) -> _Draft:
+        """Return the plan on fresh facts, with the same source and the same kept keys. Raise Refused."""
         source = shown.plan.source
-        bumps = False if source is None or source.stored is None else self.bumps  # only a restore raises revisions
+        # Only a restore raises revisions. An empty source has none if its snapshot was not needed, or was refused.
+        bumps = False if source is None or source.stored is None else self.bumps
         fresh = self._plan(_read_report(self.site), source, bumps, "things changed meanwhile: ")
         fresh = replace(fresh, no_archive=shown.no_archive).keeping(shown.locks)
-        warned = self._check_successors(fresh)
-        show(self.request, (f"  ! {line}" for line in warned if line not in shown.plan.warnings))
-        return replace(fresh, plan=replace(fresh.plan, warnings=(*warned, *fresh.plan.warnings)))
+
+        successor_warnings = self._check_successors(fresh)
+        show(self.request, (f"  ! {line}" for line in successor_warnings if line not in shown.plan.warnings))
+        return replace(fresh, plan=replace(fresh.plan, warnings=(*successor_warnings, *fresh.plan.warnings)))
 
     def concerns(self, draft: _Draft) -> list[Concern]:
         return list(starmap(Concern, concerns_of(draft.plan, draft.report, self.first_report)))
 
     def _plan(self, report: RecoveryReport, source: Source | None, bumps: bool | None, if_refused: str = "") -> _Draft:
+        """Return the bare plan, without locks. Raise Refused, with `if_refused` before the reason."""
         if source is not None and source.imported is not None:
             source = replace(source, still_running=self.here.sources.still_running(source.imported))
         report = replace(report, elsewhere=self.here.elsewhere(report, source))
@@ -161,18 +195,19 @@ class _Run:
         return _Draft(report, plan)
 
     def _check_successors(self, draft: _Draft) -> tuple[str, ...]:
-        """Return the warnings, or raise Refused. After a disaster no time goes into looking at credentials."""
+        """Return the warnings about the initial members' start, or raise Refused if it would fail."""
         plan = draft.plan
         report = draft.report
         if plan.source is None:
             return ()
 
-        found, access = self._inspected
-        if found.size_bytes is None and plan.source.stored is not None:
-            found = replace(found, size_bytes=plan.source.size_bytes)
+        backup, access = self._inspected
+        if backup.size_bytes is None and plan.source.stored is not None:
+            backup = replace(backup, size_bytes=plan.source.size_bytes)
 
+        # After a disaster, no time goes into looking at credentials: no serving cluster is stopped.
         expiring = self.here.expiring() if successors.stops_a_cluster(plan) else ()
-        checked = successors.check_successors(plan, report, plan.source, found, access, expiring)
+        checked = successors.check_successors(plan, report, plan.source, backup, access, expiring)
         if isinstance(checked, Refusal):
             raise Refused(checked.why)
 
@@ -180,33 +215,36 @@ class _Run:
 
     @cached_property
     def _inspected(self) -> tuple[BackupInspection, Access]:
-        """The contents of the source, and the logins to compare them with. Both may need a download."""
+        """The contents of the source, and the logins to compare them with. Read once, because both may download."""
         assert self.opened is not None
-        found = self.opened.inspect()
+        backup = self.opened.inspect()
         replaced = self.here.read_replaced(self.first_report, self.site.trusted)
-        return found, replace(self.here.access(), replaced=replaced)
+        return backup, replace(self.here.access(), replaced=replaced)
 
     def _holds(self, draft: _Draft) -> tuple[str, ...]:
         return holds_in_force(draft.report, self.hold, tags_too=not draft.plan.initial_members)
 
-    def _to_stop(self, draft: _Draft) -> tuple[str, ...]:
+    def _advice_on_excluded(self, draft: _Draft) -> tuple[str, ...]:
         return () if draft.plan.idle else advice_on_excluded(draft.report, self.request.exclude)
 
     # ---- writing -----------------------------------------------------------------------------------------------------
 
     def store(self, draft: _Draft) -> _Draft:
-        """Make the source a verified snapshot in the bucket. Without a stop, the kept keys are merged now too."""
+        """Make the source a verified snapshot in the bucket, and return the draft with that snapshot."""
         opened = self.opened
         plan = draft.plan
         locks = draft.locks
         if opened is None or not plan.needs_snapshot or (manifest := opened.store()) is None:
             return draft
+
         source = replace(opened.source, stored=opened.verify(self.site.live.store, manifest))
+        # With a stop, the kept keys are merged later, once the cluster takes no more writes (`writes.write_record`).
         if plan.stops is None and locks.keep:
             locks = locks.stored(source, self.site.read_report().last_chunk)
         return replace(draft, plan=replace(plan, source=source), locks=locks)
 
     def only_save(self, draft: _Draft) -> int:
+        """Store the source, and write no record. The exit code is a failure, because nothing is recovered yet."""
         source = self.store(draft).plan.source
         assert source is not None
         assert source.stored is not None
@@ -217,20 +255,21 @@ class _Run:
         keys = write_exclusions(self.site.live, draft.plan)
         waits = ("the agents still wait: `recover --dry-run` says for what",) if draft.plan.awaits_more else ()
         next_steps = "; ".join((*waits, *self._holds(draft))) or "the agents take it from here"
-        return self.end(draft, ". Now ".join((next_steps, *self._to_stop(draft))), keys)
+        return self.end(draft, ". Now ".join((next_steps, *self._advice_on_excluded(draft))), keys)
 
     def write_generation(self, draft: _Draft, source: Source) -> int:
+        """Write the record, stopping the cluster first if the plan says so. Return the exit code."""
         report = draft.report
         plan = replace(draft.plan, source=source)
         create = partial(write_record, self.here.stopper(self.request.operator.name), report, plan, source, draft.locks)
         try:
             written = self.site.write(report, next_record(report, plan, source, self.request), source, create)
             self.here.announce(reachable_agents(report))
-        except (Unavailable, KeyboardInterrupt):
+        except (Unavailable, KeyboardInterrupt):  # a write without a reply may have happened
             self.site.say_may_be_written(plan)
             raise
 
-        next_steps = (*(self._holds(draft) or (WATCH,)), *self._to_stop(draft))
+        next_steps = (*(self._holds(draft) or (WATCH,)), *self._advice_on_excluded(draft))
         message = "; ".join((f"generation {plan.generation} is written", *written.notes, *next_steps))
         keys = (record_key(plan.generation), *written.keys)
         return print_result(report, plan, self.request, message, keys, ok=written.is_complete)

@@ -1,4 +1,10 @@
-"""What in a backup would keep a cluster from working, or changes who may use it. `successors` judges it. Pure."""
+"""What in a backup would keep a cluster from working, or changes who may use it. Pure.
+
+These functions only word the problems. `plan.successors` decides whether one refuses the plan, or is a warning.
+
+An inspection's `users` has three states: a tuple of names if authentication is on, None if it is off, and Unknown if
+the backup could not be read. Its `accounts` have the details, and mean nothing in the last case.
+"""
 
 from __future__ import annotations
 
@@ -18,41 +24,45 @@ from agent.model.units import size
 class Access:
     """The credentials and the KMS key that the settings give the agents, and the accounts that clients use now."""
 
-    logs_in: bool = False  # to etcd, by a password or a client certificate
+    logs_in: bool = False  # the agents have a login for etcd: a password or a client certificate
     kms_key_id: str = ""
     credentials: Credentials | None = None  # None: unknown, because this machine is not an instance
     replaced: Replaced | None = None  # None: there is no cluster to compare with
 
 
-def failures(found: BackupInspection, quota_bytes: int) -> Iterator[str]:
+def failures(backup: BackupInspection, quota_bytes: int) -> Iterator[str]:
     """Yield why etcd would refuse every write."""
-    if found.corrupt:
+    if backup.corrupt:
         yield (
             "the backup has a CORRUPT alarm, so etcd would refuse every write until "
             "`etcd-asg-agent etcdctl alarm disarm`: choose a source from before the alarm; if it is this cluster's, "
-            f"`--at {found.revision}` has the same keys, as long as the log archive continues a snapshot from before "
+            f"`--at {backup.revision}` has the same keys, as long as the log archive continues a snapshot from before "
             "the alarm"
         )
-    if found.size_bytes is not None and found.size_bytes >= quota_bytes:
+    if backup.size_bytes is not None and backup.size_bytes >= quota_bytes:
         yield (
-            f"the backup's database has {size(found.size_bytes)} and the quota is {size(quota_bytes)}, "
+            f"the backup's database has {size(backup.size_bytes)} and the quota is {size(quota_bytes)}, "
             "so etcd would refuse every write: raise etcd.quota_backend_bytes on every instance first"
         )
 
 
-def unreadable_login(found: BackupInspection, credentials: Credentials) -> Iterator[str]:
-    """Yield an agent's own problem with its password or certificate, unless the other is an administrator's."""
-    if not _has_root(credentials, found.accounts):
+def unreadable_login(backup: BackupInspection, credentials: Credentials) -> Iterator[str]:
+    """Yield why an agent cannot read its password or its certificate.
+
+    Yield nothing if the one of the two that it can read is that of a user with the role root in the backup.
+    """
+    if not _has_root(credentials, backup.accounts):
         yield f"the backup has authentication on, and the agent cannot log in: {credentials.problem}"
 
 
-def login_failures(found: BackupInspection, access: Access) -> Iterator[str]:
-    if isinstance(found.users, tuple) and not access.logs_in:
+def login_failures(backup: BackupInspection, access: Access) -> Iterator[str]:
+    """Yield why the agents could not use an etcd that is restored from this backup."""
+    if isinstance(backup.users, tuple) and not access.logs_in:
         yield (
-            f"{_authentication(found.users)}, and the agents have neither a password nor a certificate: "
+            f"{_authentication(backup.users)}, and the agents have neither a password nor a certificate: "
             "set auth.user and auth.password_file on every instance first"
         )
-    elif found.accounts.enabled and (users := _locked_out(access.credentials, found.accounts)):
+    elif backup.accounts.enabled and (users := _locked_out(access.credentials, backup.accounts)):
         yield (
             f"the backup has authentication on, and no role root for the agents' user {some_of(users)}: "
             "set auth.user and auth.password_file on every instance to a user that has it there, such as root"
@@ -60,7 +70,7 @@ def login_failures(found: BackupInspection, access: Access) -> Iterator[str]:
 
 
 def _locked_out(credentials: Credentials | None, accounts: Accounts) -> set[str]:
-    """Return the agents' users if all are known, and none is an administrator."""
+    """Return the agents' users if all are known, and none has the role root in the backup. Otherwise return none."""
     if credentials is None or credentials.problem or _has_root(credentials, accounts):
         return set()
     return set(filter(None, (credentials.certificate_user, credentials.login_user)))
@@ -68,7 +78,7 @@ def _locked_out(credentials: Credentials | None, accounts: Accounts) -> set[str]
 
 def _has_root(credentials: Credentials, accounts: Accounts) -> bool:
     own = (credentials.certificate_user, credentials.login_user)
-    return any(ROOT in each.roles for name, each in accounts.users.items() if name in own)
+    return any(ROOT in user.roles for name, user in accounts.users.items() if name in own)
 
 
 def _with_unconfirmed_password(access: Access, then: Accounts) -> str | None:
@@ -80,29 +90,40 @@ def _with_unconfirmed_password(access: Access, then: Accounts) -> str | None:
     now = access.replaced and access.replaced.accounts
     if credentials is None or not then.enabled:
         return None
+
+    # A certificate of an administrator needs no password.
     user = credentials.login_user or ""
     by_certificate = then.users.get(credentials.certificate_user or "")
     if user not in then.users or (by_certificate and ROOT in by_certificate.roles):
         return None
+
     current = now.users.get(user) if isinstance(now, Accounts) else None
     return None if current is not None and current.password == then.users[user].password else user
 
 
-def warnings(plan: RecoveryPlan, found: BackupInspection, access: Access) -> Iterator[str]:
-    if access.replaced is not None and not isinstance(found.users, Unknown):
-        yield from access_changes(access.replaced, found.accounts, may_be_alive=bool(plan.risk))
-    if isinstance(found.users, Unknown):
-        yield f"the backup was not inspected in TMPDIR, so authentication may go off or on: {found.users.detail}"
-    elif found.users is not None and access.logs_in and access.replaced != Replaced(found.accounts):
-        yield f"{_authentication(found.users)}: its passwords and roles apply, and the agents' user needs the role root"
-    if user := _with_unconfirmed_password(access, found.accounts):
+def warnings(plan: RecoveryPlan, backup: BackupInspection, access: Access) -> Iterator[str]:
+    """Warn of changes to users and roles, and of a password or a KMS key that the agents may lack."""
+    if access.replaced is not None and not isinstance(backup.users, Unknown):
+        yield from access_changes(access.replaced, backup.accounts, may_be_alive=bool(plan.risk))
+
+    # The second warning is left out only if a live member has exactly the backup's accounts. Those of a snapshot may
+    # be outdated, and a `Replaced` that names one is never equal here.
+    if isinstance(backup.users, Unknown):
+        yield f"the backup was not inspected in TMPDIR, so authentication may go off or on: {backup.users.detail}"
+    elif backup.users is not None and access.logs_in and access.replaced != Replaced(backup.accounts):
+        has_users = _authentication(backup.users)
+        yield f"{has_users}: its passwords and roles apply, and the agents' user needs the role root"
+
+    if user := _with_unconfirmed_password(access, backup.accounts):
         yield (
             f"THE AGENTS WILL BE LOCKED OUT unless auth.password_file has the backup's password of {some_of([user])} "
             "on every instance: it is not known to be the one that they use now"
         )
-    if found.kms_key and access.kms_key_id not in (found.kms_key, found.kms_key.rpartition("/")[2]):
+
+    # `storage.kms_key_id` may be the key's ARN, or only the ID at its end.
+    if backup.kms_key and access.kms_key_id not in (backup.kms_key, backup.kms_key.rpartition("/")[2]):
         yield (
-            f"the backup is encrypted with {found.kms_key}, which storage.kms_key_id does not name by ID: no member "
+            f"the backup is encrypted with {backup.kms_key}, which storage.kms_key_id does not name by ID: no member "
             "starts unless the instance role may use it. `snapshot verify` on an instance shows whether it may"
         )
 

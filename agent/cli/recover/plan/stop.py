@@ -19,7 +19,10 @@ from agent.model.etcd.cluster import Membership
 
 
 def cluster_to_stop(plan: RecoveryPlan, facts: RecoveryReport) -> Membership | None:
-    """Return the cluster that this plan would replace while it takes writes, if the source is named by `--from`."""
+    """Return the live cluster that a plan with `--from` would replace, or None.
+
+    None also for other plans: `--at` has its stop already, and `--as-of` and `--from-copy` stop no cluster here.
+    """
     is_from_other_backups = facts.live is not None or facts.copy is not None
     if is_from_other_backups or not plan.initial_members or plan.stops is not None:
         return None
@@ -27,14 +30,17 @@ def cluster_to_stop(plan: RecoveryPlan, facts: RecoveryReport) -> Membership | N
 
 
 def why_not_archived(facts: RecoveryReport) -> str | None:
-    """Return why no `--at` could return to the cluster's last write, as far as the report shows, or None."""
+    """Return why the log archive could not bring back the cluster's last write, as far as the report shows, or None.
+
+    In these texts, "it" is the log archive: `with_stop` puts them into a sentence.
+    """
     if facts.invalid:
         return f"record {max(facts.invalid)} is invalid"
     if not facts.policy.archive_interval:
         return "it is off"
     if facts.last_chunk is None:
         return "it is empty or unreadable"
-    if why_the_end_is_not_kept(facts, 0):
+    if why_the_end_is_not_kept(facts, revision=0):  # the revision only fills in a message
         return "it does not continue the newest snapshot: run `snapshot take` first"
     return None
 
@@ -46,7 +52,7 @@ def with_stop(plan: RecoveryPlan, facts: RecoveryReport, no_archive: str | None,
         return plan
     if no_archive is not None:
         warning = f"the log archive cannot keep the cluster's last writes for an undo, because {no_archive}"
-        faults = (warning,) if facts.policy.archive_interval else ()  # to turn it off is a choice
+        faults = (warning,) if facts.policy.archive_interval else ()  # an archive that is switched off is no fault
         plan = replace(plan, undo=plan.undo and plan.undo.without_archive(), warnings=(*plan.warnings, *faults))
         if not keeps_keys:
             return plan

@@ -1,7 +1,10 @@
-"""Whether the initial members can start from a source, and the operator's credentials last until then. Pure.
+"""Whether the next generation's initial members, the *successors*, can start from a source. Pure.
 
-- An obstacle is known, and refuses a plan that ends a cluster that may be alive. A minority's obstacles do not.
-- In any other plan it is a warning, because a cluster that needs a repair is better than none.
+A record cannot be taken back. So before `recover` replaces a cluster that may be alive, it checks the successors' etcd,
+disk space, quota and login, and that the operator's AWS credentials last. An *obstacle* is a known failure, in words.
+
+- Obstacles refuse a plan that ends a cluster that may be alive, unless a majority of the successors has none.
+- In any other plan they are warnings, because a cluster that needs a repair is better than none.
 - What cannot be known is only ever a warning.
 """
 
@@ -30,13 +33,20 @@ LOG_BYTES = 96 << 20
 """The least room for etcd's raft log, beside the fetched snapshot and the database that is restored from it."""
 
 SHORTEST_CREDENTIALS = timedelta(minutes=4)
-"""Enough for a stop and its undo. It is below the 5 minutes at which providers with a cache renew."""
+"""How long the credentials must last: enough for a stop and its undo.
+
+Providers with a cache renew credentials when 5 minutes are left. A higher limit would refuse those that renew by
+themselves.
+"""
 
 RENEW = "renew them first, because without them this command can neither finish nor undo its steps"
 
 
 def stops_a_cluster(plan: RecoveryPlan) -> bool:
-    """Return whether the plan stops a cluster that is known to serve, other than a standby at a new site."""
+    """Return whether the plan stops a cluster that is known to serve, other than a standby at a new site.
+
+    Only such a plan checks the operator's credentials: if they expire midway, that cluster stays stopped.
+    """
     return plan.terms.is_move_ahead or (plan.serves and not plan.terms.is_new_site)
 
 
@@ -44,21 +54,21 @@ def check_successors(
     plan: RecoveryPlan,
     facts: RecoveryReport,
     source: Source,
-    found: BackupInspection,
+    backup: BackupInspection,
     access: Access,
     expiring: Sequence[Expiring] = (),
 ) -> tuple[str, ...] | Refusal:
     """Return the warnings for a plan that begins a generation, or refuse it."""
-    members = sorted(
-        plan.initial_members or (instance.id for instance in facts.fleet.up)
-    )  # it may only save the source
-    of_all = _of_every_member(members, plan, facts, found)
-    of_each = {name: list(_of_a_member(name, plan, facts, source, found, access)) for name in members}
-    obstacles = (*of_all, *_by_instances(of_each))
+    # A plan that only saves its source has no initial members yet. Any instance that is up may become one.
+    members = sorted(plan.initial_members or (instance.id for instance in facts.fleet.up))
+    shared_obstacles = _shared_obstacles(members, plan, facts, backup)
+    own_obstacles = {name: list(_member_obstacles(name, plan, facts, source, backup, access)) for name in members}
+    obstacles = (*shared_obstacles, *_by_instances(own_obstacles))
 
+    # A quorum of the successors must be free of obstacles, and have agents that follow the record.
     not_following = agents.obstacles(facts, members) if agents.has_a_leader(facts) else {}
-    able = [name for name in members if not of_each[name] and name not in not_following]
-    can_form = not of_all and len(able) >= quorum_of(len(members))
+    able = [name for name in members if not own_obstacles[name] and name not in not_following]
+    can_form = not shared_obstacles and len(able) >= quorum_of(len(members))
     is_at_stake = _may_end_a_living_cluster(plan)
     if is_at_stake and not can_form:
         why = "; ".join((*obstacles, *agents.described(not_following)))
@@ -66,12 +76,14 @@ def check_successors(
     if ending := next(filter(_ends_too_soon, expiring), None):
         return Refusal(f"refusing to stop the cluster: {_describe_end(ending)}")
 
-    of_backup = _warnings_of_backup(members, plan, facts, found, access)
-    doubts = _doubts(facts, members, _needed_version(source, found), access) if is_at_stake else ()
+    of_backup = _warnings_of_backup(members, plan, facts, backup, access)
+    doubts = _doubts(facts, members, _needed_version(source, backup), access) if is_at_stake else ()
     return (*obstacles, *map(_describe_end, expiring), *of_backup, *doubts)
 
 
 def _may_end_a_living_cluster(plan: RecoveryPlan) -> bool:
+    """Return whether a failed start would cost a cluster that may be alive."""
+    # If an earlier run of a planned move has fenced the old site, that site cannot come back. A refusal saves nothing.
     is_fenced = plan.terms.is_lossless and not plan.terms.is_move_ahead
     return bool(plan.risk) and not is_fenced
 
@@ -81,57 +93,71 @@ def _ends_too_soon(credentials: Expiring) -> bool:
 
 
 def _warnings_of_backup(
-    members: Sequence[InstanceId], plan: RecoveryPlan, facts: RecoveryReport, found: BackupInspection, access: Access
+    members: Sequence[InstanceId], plan: RecoveryPlan, facts: RecoveryReport, backup: BackupInspection, access: Access
 ) -> list[str]:
     """Return each warning once, however many members it applies to."""
     accesses = [_access_of(facts.installations.get(name), access) for name in members] or [access]
-    lines = (line for of_member in accesses for line in source_checks.warnings(plan, found, of_member))
+    lines = (line for of_member in accesses for line in source_checks.warnings(plan, backup, of_member))
     return list(dict.fromkeys(lines))
 
 
 # ---- obstacles -------------------------------------------------------------------------------------------------------
 
 
-def _of_every_member(
-    members: Sequence[InstanceId], plan: RecoveryPlan, facts: RecoveryReport, found: BackupInspection
+def _shared_obstacles(
+    members: Sequence[InstanceId], plan: RecoveryPlan, facts: RecoveryReport, backup: BackupInspection
 ) -> list[str]:
+    """Return the obstacles that would keep the whole generation from working."""
+    # The smallest quota counts, because one member's NOSPACE alarm stops the writes of all. For a member that has not
+    # described its installation, this command's own setting stands in.
     quotas = (facts.installations.get(name, facts.policy).quota_bytes for name in members)
-    least_quota = min(quotas, default=facts.policy.quota_bytes)  # one member's alarm stops all
-    obstacles = list(source_checks.failures(found, least_quota))
+    least_quota = min(quotas, default=facts.policy.quota_bytes)
+    obstacles = list(source_checks.failures(backup, least_quota))
     if plan.terms.is_move_ahead:
         obstacles += (f"the old site is not stopped while this one is {hold}" for hold in plan.terms.holds)
     return obstacles
 
 
-def _of_a_member(
-    name: InstanceId, plan: RecoveryPlan, facts: RecoveryReport, source: Source, found: BackupInspection, access: Access
+def _member_obstacles(
+    name: InstanceId,
+    plan: RecoveryPlan,
+    facts: RecoveryReport,
+    source: Source,
+    backup: BackupInspection,
+    access: Access,
 ) -> Iterator[str]:
-    told = facts.installations.get(name)
+    """Yield why this one successor could not start from the source."""
+    installation = facts.installations.get(name)
+
+    # A planned move stops a working site, so each new agent must be known to run, and be free to start.
     if plan.terms.is_move_ahead:
         if not plan.serves and all(report.instance != name for report in facts.fresh):
             yield "the agent does not report: see `status`"
-        for hold in in_force(
-            *(instance.hold for instance in facts.fleet.up if instance.id == name), has_generation=True
-        ):
+        tags = (instance.hold for instance in facts.fleet.up if instance.id == name)
+        for hold in in_force(*tags, has_generation=True):
             yield f"the agent is {hold}"
+
     if source.is_empty and not plan.bump_revision:
         return  # nothing is restored
 
-    yield from _too_old(name, facts, source, found)
-    if told is not None:
-        yield from _of_an_installation(told, plan, source, found)
-    if told is not None and told.users.problem and isinstance(found.users, tuple):
-        yield from source_checks.unreadable_login(found, told.users)
+    yield from _too_old(name, facts, source, backup)
+    if installation is not None:
+        yield from _installation_obstacles(installation, plan, source, backup)
+    if installation is not None and installation.users.problem and isinstance(backup.users, tuple):
+        yield from source_checks.unreadable_login(backup, installation.users)
     else:
-        yield from source_checks.login_failures(found, _access_of(told, access))
+        yield from source_checks.login_failures(backup, _access_of(installation, access))
 
 
-def _too_old(name: InstanceId, facts: RecoveryReport, source: Source, found: BackupInspection) -> Iterator[str]:
+def _too_old(name: InstanceId, facts: RecoveryReport, source: Source, backup: BackupInspection) -> Iterator[str]:
+    """Yield an obstacle if this member's etcd is too old for the source."""
     versions = facts.etcd_versions
-    needed = _needed_version(source, found)
+    needed = _needed_version(source, backup)
+    # Only if no instance's version is known does that of the newest snapshot stand in.
     version = versions.get(name, "") if versions else facts.last_known_version
     if not is_newer_minor(needed, version):
         return
+
     way = ""
     if source.manifest is not None and source.manifest == source.stored and not source.imported:
         way = (
@@ -141,59 +167,63 @@ def _too_old(name: InstanceId, facts: RecoveryReport, source: Source, found: Bac
     yield f"etcd {version} is installed, and this snapshot needs {needed} or later{way}"
 
 
-def _needed_version(source: Source, found: BackupInspection) -> str:
+def _needed_version(source: Source, backup: BackupInspection) -> str:
     """Return the etcd that can read the source, or "". The manifest of a streamed file names none."""
-    return source.etcd_version if minor_of(source.etcd_version) else found.cluster_version
+    return source.etcd_version if minor_of(source.etcd_version) else backup.cluster_version
 
 
-def _of_an_installation(
-    told: Installation, plan: RecoveryPlan, source: Source, found: BackupInspection
+def _installation_obstacles(
+    installation: Installation, plan: RecoveryPlan, source: Source, backup: BackupInspection
 ) -> Iterator[str]:
-    if told.problem:
-        yield told.problem
-    if plan.bump_revision and told.bumps_revisions is False:
+    if installation.problem:
+        yield installation.problem
+    if plan.bump_revision and installation.bumps_revisions is False:
         yield "the restore tool cannot raise revisions: install the etcdutl of that instance's etcd"
-    needed = 2 * max(found.size_bytes or 0, source.size_bytes) + LOG_BYTES
-    if told.free_bytes is not None and told.free_bytes < needed:
+
+    # The fetched snapshot and the database that is restored from it are on the disk at the same time.
+    needed = 2 * max(backup.size_bytes or 0, source.size_bytes) + LOG_BYTES
+    if installation.free_bytes is not None and installation.free_bytes < needed:
         yield (
-            f"{size(told.free_bytes)} of disk space are free, and the restore needs {size(needed)}: "
+            f"{size(installation.free_bytes)} of disk space are free, and the restore needs {size(needed)}: "
             "enlarge the volume, or see `quarantine list`"
         )
 
 
-def _access_of(told: Installation | None, by_settings: Access) -> Access:
-    """Return an agent's own access. If it tells none, this command's settings stand in."""
-    if told is None:
+def _access_of(installation: Installation | None, by_settings: Access) -> Access:
+    """Return an agent's own access. If it has not described its installation, this command's settings stand in."""
+    if installation is None:
         return by_settings
-    users = told.users
+    users = installation.users
     logs_in = bool(users.certificate_user or users.login_user)
-    return replace(by_settings, logs_in=logs_in, kms_key_id=told.kms_key_id, credentials=users)
+    return replace(by_settings, logs_in=logs_in, kms_key_id=installation.kms_key_id, credentials=users)
 
 
-def _by_instances(found: Mapping[InstanceId, Sequence[str]]) -> Iterator[str]:
-    for line in dict.fromkeys(line for lines in found.values() for line in lines):
-        yield f"on {', '.join(name for name, lines in found.items() if line in lines)}, {line}"
+def _by_instances(lines_of: Mapping[InstanceId, Sequence[str]]) -> Iterator[str]:
+    """Yield each distinct line once, with the instances that it applies to."""
+    for line in dict.fromkeys(line for lines in lines_of.values() for line in lines):
+        yield f"on {', '.join(name for name, lines in lines_of.items() if line in lines)}, {line}"
 
 
 # ---- what cannot be known --------------------------------------------------------------------------------------------
 
 
 def _doubts(facts: RecoveryReport, members: Sequence[InstanceId], needed: str, access: Access) -> Iterator[str]:
-    told = {name: facts.installations[name] for name in members if name in facts.installations}
+    """Warn of what could not be checked. `needed` is the etcd version that the source needs, or ""."""
+    known = {name: facts.installations[name] for name in members if name in facts.installations}
     if needed and (unread := ", ".join(name for name in members if name not in facts.etcd_versions)):
         yield f"the etcd version of {unread} is unknown: it must be {needed} or later, or the cluster cannot start"
-    if untold := ", ".join(name for name in members if name not in told):
+    if untold := ", ".join(name for name in members if name not in known):
         yield (
             f"the restore tool, disk space, quota and login of {untold} are unchecked: their agents cannot be asked, "
             "or are of release 0.3.0 or older, which omits them. Run `doctor` there first"
         )
-    yield from _by_instances({name: list(_doubts_about(each, access)) for name, each in told.items()})
+    yield from _by_instances({name: list(_doubts_about(installation, access)) for name, installation in known.items()})
 
 
-def _doubts_about(told: Installation, access: Access) -> Iterator[str]:
-    if not told.problem and None in (told.free_bytes, told.bumps_revisions):
+def _doubts_about(installation: Installation, access: Access) -> Iterator[str]:
+    if not installation.problem and None in (installation.free_bytes, installation.bumps_revisions):
         yield "the agent could not check the disk space or the restore tool: run `doctor` there first"
-    if access.kms_key_id and not is_same_key(access.kms_key_id, told.kms_key_id):
+    if access.kms_key_id and not is_same_key(access.kms_key_id, installation.kms_key_id):
         yield (
             f"storage.kms_key_id is not {access.kms_key_id}, with which this command writes: "
             "no member starts unless the instance role may use that KMS key"

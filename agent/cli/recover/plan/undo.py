@@ -24,19 +24,25 @@ FROM_QUARANTINE = (
     "run `quarantine list` once `status` says Healthy, "
     "and pass the first name that is dated after this command to `recover --from`, as root"
 )
-"""The newest name may be that of an earlier recovery, until the agent has moved the data, or that of a later one."""
+"""It asks for the first name after this command, and not for the newest name.
+
+The newest may be that of an earlier recovery, until the agent has moved the data, or that of a later recovery.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Undo:
-    """The ways back. The log archive works from any machine, so it comes first unless a disk may have more."""
+    """The ways back to the data that a recovery replaces. There are two: the log archive, and one other way.
 
-    archived_at: datetime | None = None  # the end of the log archive; None: that is no way back
-    way: str = ""  # without the log archive; "": none is known
-    why_not: str = ""  # if there is no way
+    The log archive works from any machine, so it is offered first, unless a disk may have more.
+    """
+
+    archived_at: datetime | None = None  # when the log archive ends; None: it is no way back
+    way: str = ""  # the other way, through quarantine/ or a snapshot; "": none is known
+    why_not: str = ""  # why there is no way back, for the case that there is none
     also_lost: str = ""  # a suffix with what `way` lacks of the replaced data
-    way_has_more: bool = False  # than the log archive, unless the writes are stopped and archived
-    unread: str = ""  # why it is unknown whether the log archive is a way back
+    way_has_more: bool = False  # `way` may have later writes than the log archive, unless a stop archives them all
+    unread: str = ""  # the failed read that hides whether the log archive is a way back; "": none has failed
 
     def without_archive(self) -> Undo:
         return replace(self, archived_at=None)
@@ -47,18 +53,22 @@ class Undo:
             lacks = "" if archives_all else ", and the writes that the log archive lacks now"
             way = "run the `recover --at` command that this one prints at its end, while `snapshot list` has that time"
             return f"TO UNDO: {way}. {LOSES}{lacks}"
+
         doubt = f"whether the log archive offers one is unknown ({self.unread}): run this again once that can be read"
         if not self.way:
-            return (
-                f"UNDO UNKNOWN: no other way back is known, and {doubt}" if self.unread else f"NO UNDO: {self.why_not}"
-            )
+            if self.unread:
+                return f"UNDO UNKNOWN: no other way back is known, and {doubt}"
+            return f"NO UNDO: {self.why_not}"
         line = f"TO UNDO: {self.way}. {LOSES}{self.also_lost}"
         return f"{line}. There may be a better way, but {doubt}" if self.unread else line
 
     def notes(self, recorded_at: datetime) -> tuple[str, ...]:
-        """Return the way back once a record of this time is written. From its second on, `--at` means the new data."""
+        """Return the way back for the command's last line, once a record of this time is written."""
         if self.archived_at is None or self.way_has_more:
             return (f"to undo this, {self.way}. {LOSES}{self.also_lost}",) if self.way else ()
+
+        # From the record's full second on, `--at` means the new generation. For a record of 10:00:05.7, the last time
+        # that still means the old one is 10:00:04.999999.
         last = min(self.archived_at, recorded_at.replace(microsecond=0) - timedelta(microseconds=1))
         way = by_archive(f"--at {time_argument(last, exact=True)}")
         return (f"{way}. {LOSES}, and any writes of the old cluster after that time",)
@@ -73,6 +83,7 @@ OF_AN_EXCLUSION = Undo(
 
 
 def by_archive(option: str) -> str:
+    """Return the advice to undo a recovery with this `--at` option."""
     return f"to undo this, run `{RECOVER} {option}` once `status` says Healthy"
 
 
@@ -80,14 +91,16 @@ def of_a_replacement(facts: RecoveryReport, source: SnapshotName | None, exclude
     """Return the ways back to the newest generation's data. `exclude`: the instances that this command gives up."""
     archived_at = _archived_at(facts)
     disk = _best_disk(_without(facts, {*exclude, *facts.excluded_ids}))
-    ahead = set() if disk is None else _backups_ahead(facts, disk)
-    if disk is None or Place.SNAPSHOT in ahead:
+    backups_ahead = set() if disk is None else _backups_ahead(facts, disk)
+
+    # Beside the log archive, the way back is a snapshot if no disk has more, and otherwise that disk's quarantine.
+    if disk is None or Place.SNAPSHOT in backups_ahead:
         why_not = "no usable disk or backup is known to have more of the data that this replaces"
         return Undo(archived_at, _from_a_snapshot(facts, source), why_not, unread=_unread(facts))
 
     way = f"on {disk.what}, {FROM_QUARANTINE}"
-    unread = "" if _serves(facts) else _unread(facts)
-    if Place.ARCHIVE in ahead:
+    unread = "" if _serves(facts) else _unread(facts)  # no archive is ahead of a serving member
+    if Place.ARCHIVE in backups_ahead:
         return Undo(archived_at, way, also_lost=", and the later writes that the log archive has", unread=unread)
 
     also_lost = ", and any writes that only another disk has"
@@ -99,13 +112,15 @@ def _serves(facts: RecoveryReport) -> bool:
 
 
 def _without(facts: RecoveryReport, names: Collection[str]) -> RecoveryReport:
-    filed = tuple(each for each in facts.filed if each.report.instance not in names)
+    """Return the facts without the reports and answers of these instances."""
+    others = tuple(filed for filed in facts.filed if filed.report.instance not in names)
     answers = {name: status for name, status in facts.answers.items() if name not in names}
-    return replace(facts, filed=filed, answers=answers)
+    return replace(facts, filed=others, answers=answers)
 
 
 def _backups_ahead(facts: RecoveryReport, disk: Holding) -> set[Place]:
-    """Return the backups that have more than this disk. A serving member only seems behind, if it was asked first."""
+    """Return the kinds of backup that have more than this disk."""
+    # A serving member has every write. It may seem behind only because it answered before the backups were read.
     if _serves(facts):
         return set()
     backups = (holding for holding in holdings(facts) if holding.place in (Place.ARCHIVE, Place.SNAPSHOT))
@@ -113,6 +128,7 @@ def _backups_ahead(facts: RecoveryReport, disk: Holding) -> set[Place]:
 
 
 def _archived_at(facts: RecoveryReport) -> datetime | None:
+    """Return when the log archive ends, or None if `recover --at` could not return there."""
     last = facts.current_chunk
     if facts.live is not None or last is None or suggestions.option_to_reach(facts, last) is None:
         return None
@@ -129,17 +145,25 @@ def _unread(facts: RecoveryReport) -> str:
 
 
 def _best_disk(facts: RecoveryReport) -> Holding | None:
-    """Return the best survivor, the leader, or the member with the most entries. Only an agent quarantines data."""
+    """Return the disk whose quarantine will have the most data, or None. Its `what` is its instance's ID.
+
+    That is the best surviving member, or else the leader, or else the member with the most entries. A member outside
+    the fleet does not count, because only an agent quarantines data.
+    """
     survivor = next((holding for holding in holdings(facts) if holding.place is Place.DISK), None)
-    own = {name: each for name, each in facts.answers.items() if facts.fleet.mentions(name)}
-    if survivor is not None or not own:
+    of_fleet = {name: status for name, status in facts.answers.items() if facts.fleet.mentions(name)}
+    if survivor is not None or not of_fleet:
         return survivor
-    best = max(sorted(own), key=lambda name: (own[name].leads, own[name].committed_index))
-    return Holding(Place.MEMBER, best, None, own[best].revision)
+    best = max(sorted(of_fleet), key=lambda name: (of_fleet[name].leads, of_fleet[name].committed_index))
+    return Holding(Place.MEMBER, best, None, of_fleet[best].revision)
 
 
 def _from_a_snapshot(facts: RecoveryReport, source: SnapshotName | None) -> str:
-    """Retention keeps the newest valid snapshot of each generation. With `--as-of`, only past ones are listed."""
+    """Return the way back through the replaced generation's newest snapshot, or "" if there is none.
+
+    Retention keeps the newest valid snapshot of each generation, so this way lasts. With `--as-of`, the listed
+    snapshots are past ones, which the live bucket may lack.
+    """
     if facts.live is not None or facts.head is None:
         return ""
     newest = next(iter(newest_first(facts.listed, facts.head.generation)), None)
