@@ -1,9 +1,12 @@
 """`etcd-asg-agent recover --records`, and plain `recover` when the agents lack a record: writes the records again.
 
-    the newest record is   a quorum       `plan.records` makes the plan in
-    invalid                any            `invalid_records`
-    missing                answers        `with_quorum`
-    missing                does not       `without_quorum`; also if only voters without an agent answer
+An operator needs it after the bucket was emptied or a record was damaged, while members, disks or snapshots survive.
+There are three plans, each a module of `plan.records`:
+
+    the newest record   a quorum          the plan
+    is invalid          (either way)      `invalid_records`
+    is missing          answers           `with_quorum`
+    is missing          does not answer   `without_quorum`; also if only voters without an agent answer
 
 No member is stopped or changed, and nothing is overwritten. A run that was interrupted can be repeated.
 """
@@ -46,20 +49,24 @@ DONE = "the records are written; the agents resume within seconds, or after `hol
 
 
 def recover_records(here: ThisMachine, request: Request, more_json: Mapping[str, object]) -> int:
-    """Show the plan, and write it if it is confirmed and still the same. Return the exit code."""
+    """Show the plan, and write it if it is confirmed and still the same. Return the exit code.
+
+    `more_json` has further keys for the output of `--json`.
+    """
     plan = read_plan(here, request)
-    as_json = more_json if request.as_json else None
+    as_json = more_json if request.as_json else None  # None: print text
     console.say(*plan.summary, "", "what this writes, unless the bucket has it:", *_effects(plan))
     if request.dry_run:
         _print_result(plan, "nothing was done", as_json)
         return 0
 
+    # The one concern is the whole list that was shown. So any change of that list refuses the command.
     try:
         plan = confirmed(
             plan,
             ask=partial(confirm, plan, request.operator, here),
             plan_again=lambda _: read_plan(here, request),
-            concerns=lambda each: [Concern(tuple(_effects(each)), "the records to write are different")],
+            concerns=lambda records: [Concern(tuple(_effects(records)), "the records to write are different")],
         )
     except Declined as declined:
         _print_result(plan, str(declined), as_json)
@@ -79,6 +86,7 @@ def read_plan(here: ThisMachine, request: Request) -> Records:
     facts = with_reach(read_recovery_report(clients), here.why_unreachable)
     if facts.unreachable:
         raise Refused(f"the records depend on whether a quorum serves, but {facts.unreachable}", UnknownReason.OURS)
+
     plan = why_agents_cannot_go_on(facts) or _plan(clients, facts, request.exclude, operator)
     if isinstance(plan, Refusal):
         raise Refused(plan.why, UnknownReason.OURS)
@@ -88,23 +96,31 @@ def read_plan(here: ThisMachine, request: Request) -> Records:
 def _plan(
     clients: Wiring, facts: RecoveryReport, exclude: Collection[str], operator: Mapping[str, str]
 ) -> Records | Refusal:
+    """Choose the plan by the table above, and read what it needs."""
     bucket = clients.bucket
-    voters = (name for name, each in facts.answers.items() if not each.is_learner)
+    voters = (name for name, status in facts.answers.items() if not status.is_learner)
     serves = isinstance(facts.observed.membership, Membership) and any(map(facts.own_fleet.mentions, voters))
+
+    # Without a quorum, the newest generation counts that a snapshot or a disk shows. For the same one, the disks win.
     if not facts.invalid and not serves:
         on_disks = without_quorum.unrecorded_generation(facts)
         name = facts.unrecorded_snapshot
         if name is not None and name.generation > (on_disks or 0) and (manifest := bucket.manifest(name)) is not None:
-            left = _remains(clients, facts, name.generation, manifest.members)
-            return without_quorum.plan_from_snapshot(facts, manifest, left, exclude, operator)
+            remains = _remains(clients, facts, name.generation, manifest.members)
+            return without_quorum.plan_from_snapshot(facts, manifest, remains, exclude, operator)
         if on_disks is not None:
-            left = _remains(clients, facts, on_disks, without_quorum.members_on_disks(facts, on_disks))
-            return without_quorum.plan_from_disks(facts, on_disks, left, exclude, operator)
+            remains = _remains(clients, facts, on_disks, without_quorum.members_on_disks(facts, on_disks))
+            return without_quorum.plan_from_disks(facts, on_disks, remains, exclude, operator)
+
     if exclude:
         return Refusal("these records are written without any exclusion: leave out --exclude")
     if facts.invalid:
-        found = ((each, bucket.claim(each.generation, each.claim.instance)) for each in claims_to_spend(facts))
-        claimed = {each.claim.instance: each.generation for each, claim in found if claim not in (None, each.claim)}
+        # A claim to a skipped generation means that an instance may have started it, unless an earlier run spent it.
+        stored = ((spent, bucket.claim(spent.generation, spent.claim.instance)) for spent in claims_to_spend(facts))
+        claimed = {
+            spent.claim.instance: spent.generation for spent, claim in stored if claim not in (None, spent.claim)
+        }
+        # Of the remains, this plan reads only the ledger and the handover.
         return plan_superseding(facts, Remains({}, None, bucket.volumes(), bucket.handover(), ()), claimed, operator)
 
     generation = serving_generation(facts)
@@ -117,30 +133,37 @@ def _plan(
 def _remains(
     clients: Wiring, facts: RecoveryReport, generation: GenerationNumber, listed: Iterable[MemberEntry] = ()
 ) -> Remains:
-    """`listed`: the members that the disks or the snapshot name, if no quorum lists them."""
+    """Read what is left of this generation in the bucket and in EC2, and ask its members.
+
+    `listed` are the members that the disks or the snapshot name. They are used if no quorum lists the members.
+    """
     bucket = clients.bucket
     membership = facts.observed.membership
     ledger = bucket.volumes()
     may_keep = clients.settings.volumes.kept or bool(ledger) or any(filed.report.volume for filed in facts.filed)
+
     if isinstance(membership, Membership):
         asked = map(facts.policy.client_url_of, membership.members)
-        urls = _answering(clients, asked, lambda each: each.cluster_id == membership.cluster_id)
+        urls = _answering(clients, asked, lambda status: status.cluster_id == membership.cluster_id)
     else:
         outside = {member.id: member.client_url for member in outside_members(facts, listed, ledger)}
-        urls = _answering(clients, outside.values(), lambda each: each.member_id in outside)
+        urls = _answering(clients, outside.values(), lambda status: status.member_id in outside)
     return Remains(urls, bucket.formed(generation), ledger, bucket.handover(), _volumes(clients, needed=may_keep))
 
 
 def _answering(
     clients: Wiring, urls: Iterable[ClientUrl | None], is_ours: Callable[[MemberStatus], bool]
 ) -> dict[MemberId, ClientUrl]:
-    """Return where each member answers. EC2 does not list those without an agent."""
+    """Return the URL at which each member answers. Asking by URL also finds the members that EC2 does not list."""
     answers = clients.etcd.statuses(sorted({url for url in urls if url})).items()
-    return {each.member_id: url for url, each in answers if isinstance(each, MemberStatus) and is_ours(each)}
+    return {status.member_id: url for url, status in answers if isinstance(status, MemberStatus) and is_ours(status)}
 
 
 def _volumes(clients: Wiring, *, needed: bool) -> tuple[EbsVolume, ...]:
-    """A fleet that shows no sign of kept volumes may lack the permission to list them."""
+    """Return the cluster's volumes in EC2.
+
+    A fleet without kept volumes may lack the permission to list them. So a refusal counts only if they are `needed`.
+    """
     try:
         return clients.ebs.listed()
     except Refused:
@@ -152,11 +175,14 @@ def _volumes(clients: Wiring, *, needed: bool) -> tuple[EbsVolume, ...]:
 def _write(bucket: Bucket, plan: Records) -> None:
     """Write the documents, the record last. Raise Refused if another cluster's came first."""
     generation = plan.record.generation
-    for each in plan.skipped:
-        _require(bucket.write_claim(each.generation, each.claim), f"claim of {each.claim.instance}")
 
+    # These claims must be this command's own. Any other means that an instance is starting the skipped generation.
+    for skipped in plan.skipped:
+        _require(bucket.write_claim(skipped.generation, skipped.claim), f"claim of {skipped.claim.instance}")
+
+    # These only keep a member from starting as an initial member again. Any earlier claim does that as well.
     for claim in plan.claims:
-        bucket.write_claim(generation, claim)  # an earlier claim is as good
+        bucket.write_claim(generation, claim)
     if plan.formed is not None:
         bucket.write_formed(generation, plan.formed)
         formed = bucket.formed(generation)
@@ -184,13 +210,13 @@ def _effects(plan: Records) -> Iterator[str]:
     filed = f", as {record_key(plan.record.number)}" if record.filed_as else ""
     formed = "" if plan.formed is None else f", and formed.json with cluster {plan.formed.cluster_id}"
     yield f"  - the record of generation {record.generation}{filed}{formed}"
-    for one in plan.skipped:
-        yield f"  - a claim that keeps {one.claim.instance} from starting generation {one.generation}"
+    for skipped in plan.skipped:
+        yield f"  - a claim that keeps {skipped.claim.instance} from starting generation {skipped.generation}"
 
     yield from (f"  - the exclusion of {exclusion.instance}" for exclusion in plan.exclusions)
     yield from (f"  - the claim of {claim.instance}" for claim in plan.claims)
-    for each in plan.volumes:
-        yield f"  - the ledger of {each.volume}: {'retired' if each.retired else f'used by {each.instance}'}"
+    for entry in plan.volumes:
+        yield f"  - the ledger of {entry.volume}: {'retired' if entry.retired else f'used by {entry.instance}'}"
     if plan.handover is not None:
         yield f"  - the state of the handover: {plan.handover.phase}"
 

@@ -40,26 +40,33 @@ Only agents after 0.5.0 fence beside an unsound bucket, and none starts the next
 """
 
 PREVENT_STARTING = frozenset({Reason.PORT_TAKEN, Reason.UNFIT_FLAG, Reason.NO_AUTHORITY})
+"""The alerts with which an agent still fences its old member, but cannot start a new one."""
 
 CHEAP_BYTES = 256 * MIB
-"""A larger snapshot is not fetched only for a comparison: the cluster is down meanwhile."""
+"""The largest snapshot that is fetched from S3 only to compare its accounts.
+
+That is done when no member can give them, so the cluster is probably down, and the download would delay its recovery.
+"""
 
 # ---- the agents ------------------------------------------------------------------------------------------------------
 
 
 def with_reach(report: RecoveryReport, why_unreachable: Callable[[Fleet], str]) -> RecoveryReport:
-    """Return the report, with the reason if its quorum is silent because this machine cannot ask the members."""
+    """Return the report with `unreachable`: why this machine cannot ask the members, if no quorum has answered."""
     if living_cluster(report) is not None:
         return report
     why = why_unreachable(report.fleet)
-    if ANOTHER_NETWORK in why:  # what has answered says nothing about this cluster
+    if ANOTHER_NETWORK in why:  # the addresses lead to other machines, whose answers say nothing about this cluster
         observed = replace(report.observed, membership=Unknown(UnknownReason.UNREACHABLE, ANOTHER_NETWORK))
         report = replace(report, observed=observed, answers={}, client_urls={})
     return replace(report, unreachable=why)
 
 
 def with_agents(report: RecoveryReport, ask: Callable[[str], AgentAnswer]) -> RecoveryReport:
-    """Return the report, with the agents' conditions if the cluster has a leader. Without one, they file reports."""
+    """Return the report with the agents' conditions. They are asked only if the cluster has a leader.
+
+    Without a leader, the agents write reports instead.
+    """
 
     def condition(instance: Instance) -> tuple[InstanceId, AgentCondition | Unknown]:
         answer = ask(instance.private_ip) if instance.private_ip else AgentAnswer(AgentState.UNKNOWN)
@@ -72,35 +79,45 @@ def with_agents(report: RecoveryReport, ask: Callable[[str], AgentAnswer]) -> Re
 def with_rescues(
     report: RecoveryReport, ask: Callable[[str], AgentAnswer], exclude: Collection[InstanceId]
 ) -> RecoveryReport:
-    """Return the report, with those of these instances whose rescue fails. A report shows only damage of the data."""
-    holders = {each.instance for each in report.with_data}.intersection(exclude)
+    """Return the report with `failing_rescues`: the instances in `exclude` that have data whose rescue fails.
+
+    Their agents must be asked, because a report shows only damage of the data, and no other failure of a rescue.
+    """
+    holders = {disk.instance for disk in report.with_data}.intersection(exclude)
     answers = (
         (instance.id, ask(instance.private_ip))
         for instance in report.fleet.up
         if instance.id in holders and instance.private_ip
     )
-    return replace(report, failing_rescues=frozenset(name for name, each in answers if _rescue_fails(name, each.view)))
+    return replace(
+        report, failing_rescues=frozenset(name for name, answer in answers if _rescue_fails(name, answer.view))
+    )
 
 
 def _rescue_fails(instance: InstanceId, view: AgentView | None) -> bool:
-    """The same alert also stands for a replay, a restore, or another instance's volume, and then has other advice."""
+    """Return whether this instance's agent alerts that the recovery is stuck, and advises its own exclusion."""
     if view is None or view.instance != instance or view.activity.entry != Reason.RECOVERY_STUCK:
         return False
+
+    # The same alert also stands for a replay, a restore, or another instance's volume. Only the advice tells them
+    # apart: for a failed rescue, one of its commands names this instance.
     return any(instance in step.command for step in view.activity.advice)
 
 
 def condition_of(instance: InstanceId, answer: AgentAnswer) -> AgentCondition | Unknown:
+    """Return whether the agent that gave this answer would follow a record, or Unknown if the answer shows nothing."""
     view = answer.view
     if answer.state is AgentState.DOWN:
         return AgentCondition(Obstacle("the agent does not run", "start it"))
     if answer.state is AgentState.OLDER:
         return AgentCondition()
-    if view is None or view.instance != instance:
+    if view is None or view.instance != instance:  # another instance's agent may have answered at that address
         return Unknown(UnknownReason.UNREACHABLE)
     return AgentCondition(next(_obstacles(view), None), view.always_fences, view.installation)
 
 
 def _obstacles(view: AgentView) -> Iterator[Obstacle]:
+    """Yield why this agent would not follow a record."""
     alert = view.activity
     tls = view.tls
     if view.stuck:
@@ -109,6 +126,8 @@ def _obstacles(view: AgentView) -> Iterator[Obstacle]:
         yield Obstacle("the agent cannot read the bucket", "`status` shows why")
     if alert.hint is not None and alert.entry in PREVENT_FENCING | PREVENT_STARTING:
         yield Obstacle(f"the agent alerts with {alert.entry}", alert.hint, fences=alert.entry in PREVENT_STARTING)
+
+    # A peer fault that only comes from outdated CAs in the running etcd is no obstacle: the new member reads the files.
     if tls is not None and (tls.unusable or (tls.peer_fault and not tls.rejects_valid and not tls.reload_due)):
         yield Obstacle(f"TLS fails: {tls.unusable or tls.peer_fault}", "replace those files", fences=True)
 
@@ -118,30 +137,40 @@ def _obstacles(view: AgentView) -> Iterator[Obstacle]:
 
 @dataclass(frozen=True, slots=True)
 class AccountReader:
-    """Reads a database and not etcd's API, which shows no passwords and needs a quorum."""
+    """Reads the users and roles of the cluster to replace.
 
-    database: Path  # of this instance's member
-    snapshot: Callable[[ClientUrl], Iterable[bytes]]
+    It reads a database, and not etcd's API, which shows no password hashes and needs a quorum.
+    """
+
+    database: Path  # that of this instance's member
+    snapshot: Callable[[ClientUrl], Iterable[bytes]]  # streams a member's database
     inspect: Callable[[Manifest, OnBytes], BackupInspection]
 
     def __call__(self, report: RecoveryReport) -> Replaced | None:
         """Return the accounts of a member, or else of the newest snapshot. None: there is no cluster to replace."""
-        found = self._of_a_member(report)
+        live_accounts = self._of_a_member(report)
         newest = report.observed.manifest
-        if isinstance(found, Accounts) or not isinstance(newest, Manifest) or newest.size_bytes > CHEAP_BYTES:
-            return Replaced(found) if report.head or report.answers else None
+        if isinstance(live_accounts, Accounts) or not isinstance(newest, Manifest) or newest.size_bytes > CHEAP_BYTES:
+            return Replaced(live_accounts) if report.head or report.answers else None
+
         with progress("reading the newest snapshot", newest.size_bytes) as on_bytes:
             saved = _accounts_in(lambda: self.inspect(newest, on_bytes))
         return Replaced(saved, newest.name)
 
     def _of_a_member(self, report: RecoveryReport) -> Accounts | Unknown:
-        here = report.answers.get(report.observed.me.instance)
-        if here is not None and here.sees_a_leader:
+        """Return the accounts in this instance's own database, or else in a snapshot of the most advanced voter."""
+        own_status = report.answers.get(report.observed.me.instance)
+        if own_status is not None and own_status.sees_a_leader:
             with suppress(CallError, Damage, OSError):  # the operator may not be permitted to read it
                 return bolt.accounts(self.database)
-        voters = [name for name, each in report.answers.items() if not each.is_learner and name in report.client_urls]
+
+        voters = [
+            name for name, status in report.answers.items() if not status.is_learner and name in report.client_urls
+        ]
         if not voters:
             return Unknown(UnknownReason.UNREACHABLE, "no member answers, and no small snapshot can be read instead")
+
+        # Among voters that have applied as much, a follower is asked before the leader.
         best = max(voters, key=lambda name: (report.answers[name].applied_index, not report.answers[name].leads))
         fetch = partial(self._fetch, report.client_urls[best], report.answers[best].db_size_bytes)
         return _accounts_in(lambda: inspect_file(f"the database of {best}", BackupInspection(), fetch))
@@ -155,7 +184,7 @@ class AccountReader:
 
 
 def _accounts_in(inspect: Callable[[], BackupInspection]) -> Accounts | Unknown:
-    found = try_read(inspect)
-    if isinstance(found, Unknown):
-        return found
-    return found.users if isinstance(found.users, Unknown) else found.accounts
+    inspection = try_read(inspect)
+    if isinstance(inspection, Unknown):
+        return inspection
+    return inspection.users if isinstance(inspection.users, Unknown) else inspection.accounts

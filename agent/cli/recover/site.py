@@ -1,4 +1,8 @@
-"""The steps of `recover` that depend on where its backups are. `as_of` and `sites.restore` override them."""
+"""The steps of `recover` that depend on where its backups are.
+
+`Site` has them for the cluster's own bucket. `as_of.AsOf` overrides them for that bucket as it was, and
+`sites.restore.CopySite` for a copy of another site's bucket. `procedure` calls them in the order of this file.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +27,7 @@ REPEAT_UNLESS_IT_STARTS = (
 )
 
 Create = Callable[[GenerationRecord], tuple[str, ...]]
-"""Writes a record, and returns what the operator should know of that."""
+"""Writes a record, and returns notes for the command's last line, such as how to undo it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,18 +36,19 @@ class Written:
 
     notes: tuple[str, ...]
     keys: tuple[str, ...] = ()  # of the objects beside the record
-    is_complete: bool = True
+    is_complete: bool = True  # False: the record is written, but a later step has failed, as the notes say
 
 
 @dataclass(frozen=True)
 class Site:
-    """The cluster's own bucket, as it is now. Each method raises CallError."""
+    """The steps for backups in the cluster's own bucket, as it is now. Each method raises CallError."""
 
     here: ThisMachine
     request: Request
 
     @property
     def live(self) -> Wiring:
+        """The clients of the bucket that gets the new record."""
         return self.here.clients
 
     @property
@@ -59,12 +64,16 @@ class Site:
         return open_source(self.here, self.request, report)
 
     def lasting_hold(self) -> Hold | None:
+        """Return the hold that will still be in force after this command, and will delay the new generation."""
         return self.live.bucket.hold()
 
     # ---- after the last refusal --------------------------------------------------------------------------------------
 
     def final_state(self, source: Source) -> Source:
-        """Return the stored source that the record is to name. A planned move stops and fences the old site for it."""
+        """Return the stored source that the record is to name.
+
+        In a planned move this is irreversible: it stops and fences the old site, to get that site's last state.
+        """
         return source
 
     def write(self, report: RecoveryReport, record: GenerationRecord, source: Source, create: Create) -> Written:  # noqa: ARG002
@@ -72,6 +81,6 @@ class Site:
         return Written(create(record))
 
     def say_may_be_written(self, plan: RecoveryPlan) -> None:
-        """Say how to go on after `write` was interrupted. The steps that stop a cluster say that themselves."""
+        """Say how to go on after `write` was interrupted. With a stop, `write_stop` has said that already."""
         if plan.stops is None:
             console.note(f"GENERATION {plan.generation} MAY BE WRITTEN. {REPEAT_UNLESS_IT_STARTS}")

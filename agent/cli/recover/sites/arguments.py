@@ -1,4 +1,4 @@
-"""The options of `recover` for a copy."""
+"""The options of `recover` for restoring a copy of another site's bucket, and their checks."""
 
 from __future__ import annotations
 
