@@ -1,8 +1,12 @@
 """Reads the recovery report, the facts that an operator needs to replace a cluster, from the bucket, EC2 and etcd.
 
-It only reads. If the bucket or EC2 fails, the read fails: a cluster must not be replaced on a guess. An etcd that does
-not answer is left out, and `agent.cli.recover.plan.report` decides what that means. The log archive may be unknown.
-An invalid document of the newest generation is named instead, because a later generation is the way past it.
+It only reads. How a read fails depends on its kind:
+
+- A plain call raises if the bucket or EC2 fails: a cluster must not be replaced on a guess.
+- `unless_invalid` does so too, but returns Unknown for a document that cannot be parsed. The command must work beside
+  such a document, because a later generation is the way past it.
+- `try_read` returns Unknown for every failure. It is for facts that a plan can do without, such as the log archive.
+- An etcd that does not answer is left out, and `agent.cli.recover.plan.report` decides what that means.
 """
 
 from __future__ import annotations
@@ -46,26 +50,37 @@ def read_recovery_report(clients: Wiring, *, with_reports: bool = True) -> Recov
     """Return the recovery report. Errors of the bucket and of EC2 propagate."""
     bucket = clients.bucket
     policy = clients.policy
+
+    # 1. The newest generation and its documents.
     head, invalid = _newest_generation(clients)
     generation = FIRST_GENERATION if head is None else head.generation
     formed = unless_invalid(partial(bucket.formed, generation)) if head else None
     reports = bucket.each_report(generation) if with_reports else ()
-    filed = tuple(each for each in reports if isinstance(each, FiledReport))
+    filed = tuple(report for report in reports if isinstance(report, FiledReport))
     exclusions = unless_invalid(partial(bucket.exclusions, generation)) if head else ()
     ledger = unless_invalid(bucket.volumes)
+
+    # 2. Three manifests, for their member lists: that of the best snapshot, that of a later generation whose record is
+    # lost, and that of the newest snapshot of a serving member, which shows who the former members are.
     listed = bucket.snapshots()
     manifest = _newest_manifest(bucket, head, listed)
     unrecorded = newest_unrecorded(head, listed)
-    later = None if unrecorded is None else try_read(lambda: bucket.manifest(unrecorded))
+    unrecorded_manifest = None if unrecorded is None else try_read(lambda: bucket.manifest(unrecorded))
     served = (
         None if head is None else newest_served(head, listed, lambda name: try_read(partial(bucket.manifest, name)))
     )
-    named = named_instances(head, known_or(formed, None), filed, manifest, served, later)
-    fleet = clients.cloud.fleet(named | awaited_in(filed), desired_capacity_too=True)
-    handover = applying_to(head, bucket.handover()) if head else None
-    if handover is not None:  # without a quorum, `adopt` cannot correct its entry
-        handover = handover.without({each.report.member_id for each in filed if not is_outdated(each, policy)})
 
+    # 3. The fleet. EC2 is also asked by ID for each instance that a document names, because its listing may lack some.
+    known_instances = named_instances(head, known_or(formed, None), filed, manifest, served, unrecorded_manifest)
+    fleet = clients.cloud.fleet(known_instances | awaited_in(filed), desired_capacity_too=True)
+    handover = applying_to(head, bucket.handover()) if head else None
+    if handover is not None:
+        # A member that reports has an agent, even if the entry calls it unmanaged. `adopt` would correct that entry,
+        # but cannot without a quorum.
+        reporting = {stored.report.member_id for stored in filed if not is_outdated(stored, policy)}
+        handover = handover.without(reporting)
+
+    # 4. The members, and the rest of what the agents' rules read.
     unmanaged = sorted(unmanaged_urls(head, handover))
     answers = _statuses(clients, fleet, unmanaged)
     observed = Observation(
@@ -87,6 +102,9 @@ def read_recovery_report(clients: Wiring, *, with_reports: bool = True) -> Recov
         log_archive=None if head is None else try_read(lambda: archive_end(clients.chunks, generation)),
         membership=_membership(clients, answers),
     )
+
+    # 5. What only rare cases need. The documents' ages show how old an instance is that EC2 does not know. The claims
+    # and the bucket's rules show whether a generation without a source never started.
     if head is not None and fleet.unheard_of:
         observed = replace(observed, record_ages=try_read(partial(bucket.record_ages, head)))
     if head is not None and may_begin_empty(observed, head):
@@ -95,11 +113,12 @@ def read_recovery_report(clients: Wiring, *, with_reports: bool = True) -> Recov
             observed, claims=try_read(lambda: tuple(filter(None, claims))), bucket_rules=try_read(bucket.rules)
         )
 
+    # Unlike an agent, the command remembers no earlier listing. So it never takes an instance for gone only because EC2
+    # does not know it: that needs minutes of such answers.
+    memory = Memory(bucket=BucketMemory(head=head, formed=known_or(formed, None)))
     return RecoveryReport(
         observed=observed,
-        memory=Memory(
-            bucket=BucketMemory(head=head, formed=known_or(formed, None))
-        ),  # one read of EC2 cannot prove that an unlisted instance is gone
+        memory=memory,
         policy=policy,
         head=head,
         fleet=fleet,
@@ -107,13 +126,13 @@ def read_recovery_report(clients: Wiring, *, with_reports: bool = True) -> Recov
         listed=listed,
         exclusions=known_or(exclusions, ()),
         peer_urls={instance.id: clients.peer_url(instance.private_ip) for instance in fleet.up if instance.private_ip},
-        answers={each: status for each, (_, status) in answers.items()},
-        client_urls={each: url for each, (url, _) in answers.items()},
+        answers={name: status for name, (_, status) in answers.items()},
+        client_urls={name: url for name, (url, _) in answers.items()},
         listening=_listening(clients, fleet) if head is None else frozenset(),
         unmanaged_up=clients.etcd.listening(unmanaged) if unmanaged else frozenset(),
         imports=_imports_since(bucket, head, listed) if head and may_have_unmanaged_members(head, handover) else (),
         invalid=invalid,
-        invalid_documents=tuple(each for each in (ledger, formed, exclusions, *reports) if isinstance(each, Unknown)),
+        invalid_documents=tuple(read for read in (ledger, formed, exclusions, *reports) if isinstance(read, Unknown)),
     )
 
 
@@ -133,12 +152,14 @@ def _newest_generation(clients: Wiring) -> tuple[GenerationRecord | None, Mappin
     head = unless_invalid(partial(bucket.head, None))
     if not isinstance(head, Unknown):
         return head, {}
+
+    # The newest record is invalid. If its generation has a formed.json, even an invalid one, it has run.
     valid, invalid = bucket.newest_records()
     formed = max(
         (generation for generation in invalid if unless_invalid(partial(bucket.formed, generation)) is not None),
         default=None,
     )
-    observed = Observation(clients.clock.wall(), clients.clock.nonce(), clients.me)
+    observed = Observation(clients.clock.wall(), clients.clock.nonce(), clients.me)  # only dates and signs the record
     return presumed_record(observed, clients.policy, valid, formed), invalid
 
 
@@ -151,29 +172,31 @@ def _newest_manifest(
 
 
 def _imports_since(bucket: Bucket, head: GenerationRecord, listed: Sequence[ListedSnapshot]) -> tuple[Manifest, ...]:
+    """Return the manifests of the snapshots that were imported after this generation began."""
     names = sorted(
         snapshot.name for snapshot in listed if snapshot.sound and snapshot.name.generation == IMPORTED_GENERATION
     )
-    found = (try_read(partial(bucket.manifest, name)) for name in names if name.taken_at > head.created_at)
-    return tuple(manifest for manifest in found if isinstance(manifest, Manifest))
+    manifests = (try_read(partial(bucket.manifest, name)) for name in names if name.taken_at > head.created_at)
+    return tuple(manifest for manifest in manifests if isinstance(manifest, Manifest))
 
 
 Statuses = Mapping[InstanceId, tuple[ClientUrl, MemberStatus]]
 
 
 def _statuses(clients: Wiring, fleet: Fleet, unmanaged: Iterable[ClientUrl]) -> Statuses:
-    """Return the answers by instance. An unmanaged member is named by its URL."""
+    """Return each member's answer, with the URL that gave it. The key is its instance, or an unmanaged member's URL."""
     urls = [*_client_urls(clients, fleet), *((InstanceId(url), url) for url in unmanaged)]
     statuses = clients.etcd.statuses(sorted(url for _, url in urls))
-    found = ((name, url, statuses.get(url)) for name, url in reversed(urls))  # the preferred URL wins
-    return {name: (url, status) for name, url, status in found if isinstance(status, MemberStatus)}
+    # During a change of the TLS mode, an instance has two URLs. In reverse, the preferred one comes last, and wins.
+    answered = ((name, url, statuses.get(url)) for name, url in reversed(urls))
+    return {name: (url, status) for name, url, status in answered if isinstance(status, MemberStatus)}
 
 
 def _listening(clients: Wiring, fleet: Fleet) -> frozenset[InstanceId]:
     """Return the instances whose client port accepts connections, even if etcd then refuses the request."""
     urls = _client_urls(clients, fleet)
-    found = clients.etcd.listening(sorted(url for _, url in urls))
-    return frozenset(name for name, url in urls if url in found)
+    open_urls = clients.etcd.listening(sorted(url for _, url in urls))
+    return frozenset(name for name, url in urls if url in open_urls)
 
 
 def _client_urls(clients: Wiring, fleet: Fleet) -> list[tuple[InstanceId, ClientUrl]]:
@@ -182,7 +205,7 @@ def _client_urls(clients: Wiring, fleet: Fleet) -> list[tuple[InstanceId, Client
 
 
 def _membership(clients: Wiring, answers: Statuses) -> Membership | Unknown:
-    found = read_membership(clients.etcd, answers.values())
-    return (
-        found if isinstance(found, Membership) else Unknown(UnknownReason.UNREACHABLE, "no reachable etcd has a quorum")
-    )
+    membership = read_membership(clients.etcd, answers.values())
+    if isinstance(membership, Membership):
+        return membership
+    return Unknown(UnknownReason.UNREACHABLE, "no reachable etcd has a quorum")

@@ -1,7 +1,11 @@
 """Finds the bucket that a copy is made of, and fences its site.
 
-The fence is that bucket's next record. Agents of every release stop their members when they read it, and start nothing
-(`agent.model.bucket.sites`). A bucket counts only if it has a mark of the cluster that was restored.
+After `recover --from-copy`, the old site must not go on serving beside the new one. The *fence* is the next record in
+the old site's own bucket. Agents of every release stop their members when they read it, and start nothing
+(`agent.model.bucket.sites`).
+
+A wrong tag on the copy could lead to another cluster of the same name. So a bucket is fenced only if it has a *mark* of
+the cluster that was restored: that generation's token or cluster ID.
 """
 
 from __future__ import annotations
@@ -33,14 +37,18 @@ if TYPE_CHECKING:
     from agent.wiring.clients import Wiring
 
 NO_MEMBER = {InstanceId("i-00000000000000000"): PeerUrl("http://moved.invalid:2380")}
-"""Released agents accept no record without an initial member."""
+"""The made-up initial member of a fence, because older agents accept no record without one."""
 
 MOST_TRIES = 8
-"""The old site's agents may take the next number first. A generation that has lost its record needs one more, too."""
+"""How often `fence` looks at the records. It needs two looks: one to write, and one to see its record.
+
+It needs more if the old site's agents take the next number first, or if a generation has run under that number and
+has lost its record.
+"""
 
 
 def origin_of(copy: Objects) -> sites.Origin:
-    """Return what the copy's tag says. Raise CallError if it cannot be read, or is missing."""
+    """Return the bucket that the copy is made of, as its tag says. Raise CallError if that is unreadable or missing."""
     way = f"Only if that site is gone for good, --exclude {sites.OLD_SITE} restores without the tag"
     try:
         tags = copy.aws.call(copy.bucket_request("GetBucketTagging"), Bucket=copy.bucket).get("TagSet", ())
@@ -49,6 +57,7 @@ def origin_of(copy: Objects) -> sites.Origin:
     except Refused as refused:
         way = way if refused.unknown.why is UnknownReason.DENIED else "Check the URL of --from-copy"
         raise Refused(f"the copy's tag, which names the old site, cannot be read ({refused}). {way}") from refused
+
     origin = sites.Origin.from_tag(next((tag["Value"] for tag in tags if tag["Key"] == sites.COPY_TAG), ""))
     if origin is None:
         raise Refused(
@@ -60,11 +69,10 @@ def origin_of(copy: Objects) -> sites.Origin:
 
 
 def marks_of(bucket: S3Bucket, generation: GenerationNumber) -> set[str]:
-    """Return the random values of this generation, which no other cluster's bucket has."""
+    """Return the marks of this generation: random values that no other cluster's bucket has."""
     formed = unless_invalid(partial(bucket.formed, generation))
-    return {record.token for record in bucket.records([generation])} | (
-        {str(formed.cluster_id)} if isinstance(formed, Formed) else set()
-    )
+    tokens = {record.token for record in bucket.records([generation])}
+    return tokens | {str(formed.cluster_id)} if isinstance(formed, Formed) else tokens
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,11 +80,12 @@ class OldBucket:
     """The old site's bucket. Its methods raise CallError."""
 
     objects: Objects
-    options: AwsOptions  # with which it is reached
+    options: AwsOptions  # the profile and the region with which it is reached
     new_site: Wiring
 
     @classmethod
     def of(cls, origin: sites.Origin, copy: Objects, profile: str, new_site: Wiring) -> OldBucket:
+        """Return the client for the copy's origin. `profile` is `--old-profile`, or "" for this site's own."""
         options = AwsOptions(profile or new_site.settings.aws.profile, origin.location.region)
         aws = new_site.session_elsewhere(options)
         aws.expect_owner(origin.bucket, origin.location.account)
@@ -87,8 +96,8 @@ class OldBucket:
         return S3Bucket(self.objects)
 
     def last_data(self) -> LastData | None:
-        """Return its newest chunk or snapshot. None also if only its records may be read."""
-        self.bucket.newest_records()
+        """Return how far this bucket reaches. None: it has no snapshot, or only its records may be read."""
+        self.bucket.newest_records()  # outside the `try`: a denial of the records is an error, as a fence needs them
         try:
             return last_data_in(self.objects)
         except Refused as refused:
@@ -104,7 +113,10 @@ class OldBucket:
             raise Refused(f"{self.objects.url} cannot be recognised: {why}; {way}", UnknownReason.OURS)
 
     def planned_fence(self, generation: GenerationNumber, who: str, last_index: int) -> GenerationRecord:
-        """Return the record that fences this generation, which has ended with that entry and must be the newest."""
+        """Return the fence of a planned move, without writing it.
+
+        `generation` must still be the newest, and `last_index` is its last raft entry.
+        """
         head, invalid = self.bucket.newest_records()
         if head is None or invalid or head.generation != generation:
             raise Refused(f"generation {generation} is no longer its newest", UnknownReason.OURS)
@@ -114,14 +126,20 @@ class OldBucket:
         """Write the record that fences this generation and all later ones, unless it exists. Return its URL."""
         here = self.new_site.objects.url
         bucket = self.bucket
+        # Each turn writes a fence under the next number. Whether that has won shows when the next turn reads it.
         for _ in range(MOST_TRIES):
             head, invalid = bucket.newest_records()
             if head is not None and head.move is not None and head.move.to != here:
                 raise Refused(f"it has already moved to {head.move.to}, which may serve", UnknownReason.OURS)
+
+            # A fence counts if it is the newest record. A formed.json under its number shows that a generation with a
+            # lost record has that number too, and its members stop only for a higher one.
             if head is not None and head.move is not None and not invalid and bucket.formed(head.number) is None:
-                bucket.guard_move(head.number)
+                bucket.guard_move(head.number)  # keeps agents of release 0.1.0 from recovering past the fence
                 return f"{self.objects.url}/{record_key(head.number)}"
+
             number = GenerationNumber(max((generation, *invalid, 0 if head is None else head.number)) + 1)
+            # The last record that began a generation: the newest or, if that is a fence, the one that it names.
             after = GenerationNumber(0) if head is None else head.number if head.move is None else head.move.after
             record = self._record(number, sites.Move(here, after=after), who)
             self.writing_like(head).create_generation(record)
@@ -136,6 +154,7 @@ class OldBucket:
             raise Refused(f"{why}: stop them for good", UnknownReason.OURS)
 
     def _record(self, number: GenerationNumber, move: sites.Move, who: str) -> GenerationRecord:
+        """Return a fence with this number. Its location is that of no instance, so no agent starts it."""
         new = self.new_site
         observed = Observation(new.clock.wall(), new.clock.nonce(), OPERATOR)
         cause = Cause(MOVED, {**move.to_evidence(), "by": who})
@@ -144,15 +163,18 @@ class OldBucket:
         return replace(record_of(observed, policy, number, NO_MEMBER, cause, None), location=location)
 
     def writing_like(self, head: GenerationRecord | None) -> S3Bucket:
-        """Return a client that encrypts as that record is, which the old agents can read and the bucket accepts."""
+        """Return a client that encrypts its writes as the record `head` is encrypted.
+
+        The old site's agents can read that, and its bucket accepts it.
+        """
         objects = shallow_copy(self.objects)
-        found = {} if head is None else objects.get(record_key(head.number)) or {}
-        objects.encryption = {key: found[key] for key in ("ServerSideEncryption", "SSEKMSKeyId") if key in found}
+        stored = {} if head is None else objects.get(record_key(head.number)) or {}
+        objects.encryption = {key: stored[key] for key in ("ServerSideEncryption", "SSEKMSKeyId") if key in stored}
         return S3Bucket(objects)
 
 
 def last_data_in(objects: Objects) -> LastData | None:
-    """Return the newest chunk or snapshot of a bucket or its copy. The policy for a fence allows no manifest."""
+    """Return how far a bucket or its copy reaches, with its newest chunk or snapshot. None: it has no snapshot."""
     bucket = S3Bucket(objects)
     head = serving_record(bucket)[0]
     listed = bucket.snapshots()
@@ -162,6 +184,7 @@ def last_data_in(objects: Objects) -> LastData | None:
 
     generation = generation_of(head, name)
     end = archive_end(S3ChunkStore(objects), generation)
+    # The IAM policy for a fence does not allow reading a manifest. Without one, the archive is taken to be ahead.
     manifest = known_or(try_read(partial(bucket.manifest, name)), None)
     if end is None or end.header is None or (manifest is not None and not end.extends(manifest, listed)):
         return LastData(generation, name.revision, name.taken_at)
@@ -170,7 +193,10 @@ def last_data_in(objects: Objects) -> LastData | None:
 
 
 def serving_record(bucket: S3Bucket) -> tuple[GenerationRecord | None, sites.Move | None]:
-    """Return the newest valid record that began a generation, and the move if a later one fences it."""
+    """Return the newest valid record that began a generation, and the move if a later record has fenced it.
+
+    With a move, that generation no longer serves.
+    """
     head, _ = bucket.newest_records()
     return _serving(bucket, head), None if head is None else head.move
 
@@ -180,7 +206,7 @@ def _serving(bucket: S3Bucket, head: GenerationRecord | None) -> GenerationRecor
 
 
 def _account_of(clients: Wiring) -> str:
-    """It is only for people, so a failure of STS must not stop a fence."""
+    """Return the account ID, or "unknown". It only informs operators, so a failure of STS must not stop a fence."""
     try:
         return clients.account()
     except CallError:

@@ -32,14 +32,23 @@ from agent.wiring.clients import Wiring
 
 @dataclass(frozen=True)
 class TwoSites:
-    """`clients` are this site's. `needs` are the settings that the old site must have published for a planned move."""
+    """Finds the copy and the old site, and tells a first run from a repeat."""
 
     args: argparse.Namespace
-    clients: Wiring
-    needs: Sequence[str]
+    clients: Wiring  # this site's, at which the copy is restored
+    needs: Sequence[str]  # the settings that the old site must have published for a planned move
 
     def restored(self) -> OldSite | None:
-        """Return the old site if this cluster already comes from the copy, unless the operator gives its data up."""
+        """Return the old site if this run is a repeat, which restores nothing. None: the copy is to be restored.
+
+            this site                       --give-up                  result
+            is not from this copy           none                       None
+            is generation N from this copy  generation-N               None: restore again
+            the same                        none, or old-site          a repeat
+            the same                        as in the run that made N  a repeat
+
+        Raise Refused for any other `--give-up`, and for a repeat after the cluster has moved away from here.
+        """
         head, move = serving_record(self.clients.bucket)
         site = None if head is None else head.old_site
         if site is None or site.copy != self.args.from_copy:
@@ -47,6 +56,7 @@ class TwoSites:
                 why = "this site was not restored from that copy: leave out --give-up"
                 raise Refused(f"nothing was changed, because {why}", UnknownReason.OURS)
             return None
+
         if self.args.give_up == this_site(site):
             return None
         if move is not None:
@@ -60,18 +70,20 @@ class TwoSites:
         return site
 
     def _given_up_for(self, site: OldSite) -> str | None:
-        """Return the `--give-up` of the run that restored this generation. The same value is only a repeat of it."""
+        """Return the `--give-up` of the run that restored this generation, or None if it had none."""
         return next((record.provenance.gave_up for record in self.clients.bucket.records([site.generation])), None)
 
     @cached_property
     def copy(self) -> Objects:
-        """The copy must have the same owner as this site's bucket, or a stranger could have taken its name."""
+        """The copy, read-only."""
         clients = self.clients
         if self.args.from_copy == clients.objects.url:
             why = "--from-copy names this cluster's own bucket: --cluster and --region choose the site to restore at"
             raise Refused(why, UnknownReason.OURS)
+
         bucket, _, rest = self.args.from_copy.removeprefix("s3://").partition("/")
         prefix, _, name = rest.rpartition("/")
+        # The copy must have the same owner as this site's bucket, or a stranger could have taken its name.
         clients.aws.expect_owner(bucket, clients.settings.storage.owner)
         return ReadOnlyObjects(Objects(clients.aws, bucket, prefix, name))
 
@@ -82,16 +94,21 @@ class TwoSites:
         return OldBucket.of(origin_of(self.copy), self.copy, self.args.old_profile, self.clients)
 
     def copy_site(self, here: ThisMachine, request: Request, wanted: Selector | None) -> CopySite:
+        """Return the steps that restore the copy here. Raise CallError."""
         self._require_an_authority()
         args = self.args
         clients = self.clients
         old = self.old_bucket()
         who = request.operator.name
+
+        # 1. What happens to the old site, unless this is a planned move.
         way = OldSiteIs.EXCLUDED if old is None else OldSiteIs.FENCED
-        move = None
         if old is not None and old.objects.url == clients.objects.url:
             way = OldSiteIs.THIS_ONE
             old = None
+
+        # 2. Which backups are read. A planned move cannot wait for the replication, so it reads the old site's bucket.
+        move = None
         if not args.planned:
             backups = self._in_the_copy(wanted)
         elif old is None:
@@ -102,39 +119,57 @@ class TwoSites:
             way = OldSiteIs.STOPPED
             move = PlannedMove(old, backups, partial(self._old_site, old), here.cleanup, who)
 
-        request, chosen = replace(request, source=backups.name), chosen_in(backups, wanted, is_exact=bool(args.at))
-        found = CopySite(here, request, args.from_copy, backups, chosen, way, old, move, args.as_of is not None)
-        found = replace(found, gives_up=args.give_up or "")
-        if way is OldSiteIs.FENCED and wanted is None and args.as_of is None:
-            return found.or_old_bucket()
+        chosen = chosen_in(backups, wanted, is_exact=bool(args.at))
+        site = CopySite(
+            here=here,
+            request=replace(request, source=backups.name),
+            url=args.from_copy,
+            backups=backups,
+            wanted=chosen,
+            way=way,
+            old=old,
+            move=move,
+            is_past=args.as_of is not None,
+            gives_up=args.give_up or "",
+        )
 
-        is_own = way is OldSiteIs.EXCLUDED and found.is_copy_of(clients.bucket)  # the tag has not been read
-        return replace(found, way=OldSiteIs.THIS_ONE) if is_own else found
+        # 3. For the newest state, the old site's own bucket may still answer, and have more than the copy.
+        if way is OldSiteIs.FENCED and wanted is None and args.as_of is None:
+            return site.or_old_bucket()
+
+        # 4. With `--exclude old-site`, the copy's tag was not read. So only the marks show if it is this site's own.
+        is_own = way is OldSiteIs.EXCLUDED and site.is_copy_of(clients.bucket)
+        return replace(site, way=OldSiteIs.THIS_ONE) if is_own else site
 
     def _require_an_authority(self) -> None:
-        """Agents create the first one only without a hold and without a record, so no member would start."""
+        """Raise Refused if this site needs a certificate authority, and has none. No member could start then.
+
+        The agents would not create one: they do that only while there is neither a hold nor a record.
+        """
         clients = self.clients
         if clients.settings.tls.mode != "ca":
             return
 
-        found = try_read(clients.authorities.authorities)
-        if found is None:
+        authorities = try_read(clients.authorities.authorities)
+        if authorities is None:
             init = shlex.join(["etcd-asg-agent", "tls", "init", "--number", "1", *same_cluster(self.args)])
             why = "this site has no certificate authority, so no member could start"
             raise Refused(f"nothing was changed, because {why}. If it never had one, run `{init}`", UnknownReason.OURS)
-        if isinstance(found, Unknown):
-            why = f"no member starts without a certificate authority, and this site's is {found}"
+        if isinstance(authorities, Unknown):
+            why = f"no member starts without a certificate authority, and this site's is {authorities}"
             if self.args.planned:  # the old site serves, so a refusal costs nothing
-                raise Refused(f"nothing was changed, because {why}", found.why)
+                raise Refused(f"nothing was changed, because {why}", authorities.why)
             console.note(f"warning: {why}")
 
     def _in_the_copy(self, wanted: Selector | None) -> Backups:
+        """Return the backups in the copy: as they are, or as they were at the time of `--as-of`."""
         present = Backups(f"the copy {self.args.from_copy}", self.clients.reading(self.copy))
         return backups_as_of(present.clients, self.args.as_of, wanted, present.name) or present
 
     def _old_site(self, old: OldBucket) -> Wiring:
-        """Of `--set`, the login and this machine's files apply to both sites."""
-        both = [
+        """Return the old site's clients, built from the settings that it has published."""
+        # Only two kinds of `--set` apply there too: the login for etcd, and the paths on this machine.
+        shared = [
             setting
             for setting in self.args.settings
             if setting.startswith("auth.") or setting.partition("=")[0] in OF_THE_MACHINE
@@ -142,6 +177,6 @@ class TwoSites:
         owner = f"storage.owner={old.objects.aws.expected_owner(old.objects.bucket)}"
         there = argparse.Namespace(
             cluster=old.objects.url, profile=old.options.profile, region=old.options.region, config=DEFAULT_PATH,
-            settings=[*both, owner],
+            settings=[*shared, owner],
         )  # fmt: skip
         return Wiring(load_settings(there, needs=self.needs)).require_discovery()
