@@ -1,4 +1,8 @@
-"""Opens the source that `--from` or `--at` names. `KINDS` lists the kinds, and no later step tells them apart."""
+"""Opens the source that `--from` or `--at` names, and returns it as an `OpenedSource`.
+
+`KINDS`, at the end, lists what `--from` accepts. Later steps do not ask for the kind, but read the fields of `Source`.
+Files, folders and running members take more work to open, which `sources` does.
+"""
 
 from __future__ import annotations
 
@@ -38,28 +42,37 @@ if TYPE_CHECKING:
 
 
 def source_or_point(clients: Wiring, text: str) -> tuple[str | None, Point | None]:
-    """Return the values of `--from` and `--at` that `--from TEXT` stands for. A path comes before a point."""
+    """Return the values of `--from` and `--at` that `--from TEXT` stands for. One of the two is None.
+
+    A text such as "812" may be both a path and a revision. If that path exists, it wins.
+    """
     from agent.cli.recover.operators_data import find_path
 
     if not is_point(text):
         settings = clients.settings
         is_path = text != "survivor" and kind_of(text) is PATH and "://" not in text
+        # Off an instance, a path that does not exist probably means an instance's data. Say so before any plan.
         if is_path and not may_be_an_instance(settings) and find_path(text, clients.data_root) is None:
             raise Refused(
                 f"{text!r} is not a snapshot name, a time, a revision, or a file or folder on this machine: see "
                 f"`snapshot list`. For an instance's data or quarantine/, run this there: {session_line(settings)}"
             )
         return text, None
+
     if (path := find_path(text, clients.data_root)) is not None:
         console.note(f"{text!r} is the path {path}: for a time or a revision, use --at")
         return text, None
 
+    # A restore needs a whole database. So a revision inside a later snapshot's history is of no use here.
     chosen = choose(clients, point_argument(text), in_history=False)
     return (chosen.name, None) if isinstance(chosen, download.Source) else (None, chosen)
 
 
 def open_source(here: ThisMachine, request: Request, report: RecoveryReport) -> OpenedSource | None:
-    """Return the source, or None for the surviving members. Those are the default, if any may exist."""
+    """Return the source, or None if the agents are to recover from the surviving members.
+
+    That is the default if any may exist. Otherwise the operator must name a source, and this raises Refused.
+    """
     if request.at is not None:
         return _open_point(request.at, here, report, request.operator.name)
     if request.source is not None:
@@ -70,11 +83,14 @@ def open_source(here: ThisMachine, request: Request, report: RecoveryReport) -> 
 
 
 def _open_point(point: Point, here: ThisMachine, report: RecoveryReport, who: str) -> OpenedSource:
+    """Replay the log archive up to this point, and return the result."""
     if report.invalid:
         raise Refused(f"record {max(report.invalid)} is invalid: run `recover` without --at first, to supersede it")
 
-    here.stopper(who).operators_hold()  # refuses beside another run, before the replay takes its time
+    here.stopper(who).operators_hold()  # raises if another `recover` runs, before the replay takes its time
     replayed = here.replay(point)
+
+    # Add the number of keys then and now, for the plan. Revision 0 means the current one.
     members = report.observed.membership
     head = report.head
     reached = replayed.reached
@@ -87,11 +103,13 @@ def _open_point(point: Point, here: ThisMachine, report: RecoveryReport, who: st
 
 
 def _open_snapshot(text: str, here: ThisMachine, report: RecoveryReport) -> OpenedSource:
+    """Open a snapshot in the cluster's bucket. It is stored already."""
     name = resolve_name(text, report.head, report.listed)
     archived = archived_snapshot.find(name, report.listed)
     if archived is not None:
         advice = archived_snapshot.what_to_do(archived) + _older_hint(report, name)
         raise Refused(f"{archived_snapshot.because(archived)}; {advice}")
+
     manifest = here.clients.bucket.manifest(name)
     if manifest is None:
         raise Refused(f"{name} has no manifest, so it is not a snapshot: see `etcd-asg-agent snapshot list`")
@@ -106,6 +124,7 @@ def _inspect(store: SnapshotStore, backup: Manifest | str) -> BackupInspection:
 
 
 def _older_hint(report: RecoveryReport, name: SnapshotName) -> str:
+    """Return a suffix that offers the newest readable snapshot in place of this archived one, or ""."""
     older = None if report.head is None else newest_readable(report.head, report.listed)
     if older is None or older.name > name:
         return ""
@@ -114,13 +133,13 @@ def _older_hint(report: RecoveryReport, name: SnapshotName) -> str:
 
 
 def _open_s3(url: str, here: ThisMachine, report: RecoveryReport) -> OpenedSource:
-    """A file that does not fit on this machine is imported as a stream, whose digest is checked on the way."""
+    """Open a file in S3. If it does not fit on this machine, it is imported as a stream instead."""
     store = here.clients.store
     me = here.clients.me.instance
     with suppress(NoRoom), store.open_url(url) as pieces:
         return here.sources.open_stream(url, pieces, report)
 
-    here.sources.cleanup.close()
+    here.sources.cleanup.close()  # deletes the part that was downloaded
     inspect = cache(partial(_inspect, store, url))
 
     def stream() -> Manifest:
@@ -128,6 +147,7 @@ def _open_s3(url: str, here: ThisMachine, report: RecoveryReport) -> OpenedSourc
         with progress("importing the file", 0) as on_bytes:
             return commit_import(store, manifest, store.adopt(url, manifest.name, on_bytes))
 
+    # The stream's digest is checked on its way, so the stored snapshot is not read again.
     return OpenedSource(Source.of_unread_file(url), inspect, stream, verify=lambda _, stored: stored)
 
 
@@ -137,7 +157,10 @@ def _open_member(url: str, here: ThisMachine, report: RecoveryReport) -> OpenedS
 
 def _open_empty(_: str, here: ThisMachine, report: RecoveryReport) -> OpenedSource:
     def store() -> Manifest | None:
-        """Unless a cluster may be alive, this last resort must work even if S3 refuses snapshots."""
+        """Store an empty snapshot, whose restore raises the revisions. Return None if the recovery must do without.
+
+        Unless a cluster may be alive, this last resort must work even if S3 refuses snapshots.
+        """
         manifest = import_manifest(report.policy, here.clients.me.instance, report.observed.now, 0, like=None)
         try:
             return store_import(here.clients.store, manifest, empty_snapshot())
@@ -147,7 +170,8 @@ def _open_empty(_: str, here: ThisMachine, report: RecoveryReport) -> OpenedSour
             console.note(f"  ! {NOT_RAISED}. That needs an empty snapshot, and {refused}")
             return None
 
-    return OpenedSource(EMPTY, BackupInspection, store, compares_locks=False)
+    # An empty source has no users and no alarms, which is what a default `BackupInspection()` says.
+    return OpenedSource(EMPTY, inspect=BackupInspection, store=store, compares_locks=False)
 
 
 def _open_path(text: str, here: ThisMachine, report: RecoveryReport) -> OpenedSource:
@@ -163,7 +187,9 @@ def _open_path(text: str, here: ThisMachine, report: RecoveryReport) -> OpenedSo
 
 @dataclass(frozen=True, slots=True)
 class Kind:
-    accepts: Callable[[str], object]  # the text after `--from`
+    """One kind of value of `--from`."""
+
+    accepts: Callable[[str], object]  # true if the text after `--from` is of this kind
     open: Callable[[str, ThisMachine, RecoveryReport], OpenedSource]  # raises CallError
     help: Mapping[str, str]  # its lines in `recover --help`
 

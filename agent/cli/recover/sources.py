@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from agent.cli.recover.plan.report import RecoveryReport
     from agent.host.scratch_database import ReplayEtcd
 
-ROOM_CHECK_BYTES = 64 << 20
+ROOM_CHECK_BYTES = 64 << 20  # while a stream is written, the free space is checked once for this many bytes
 
 WITHOUT_THE_API = (
     "name its data directory once it is stopped, or a file from `etcdctl snapshot save`. Without a quorum, "
@@ -55,10 +55,13 @@ WITHOUT_THE_API = (
 
 @dataclass(frozen=True, slots=True)
 class Sources:
-    """Opens sources, or raises CallError. Their files last until `cleanup` is closed."""
+    """Opens sources, or raises CallError. Their files last until `cleanup` is closed.
+
+    The simulation has no real databases. It replaces the methods that touch one, such as `_measure` and `_as_snapshot`.
+    """
 
     data_root: Path | None  # None: off an instance
-    replays: ReplayEtcd
+    replays: ReplayEtcd  # the program for a temporary etcd
     etcd: EtcdClient
     store: SnapshotStore
     me: InstanceId
@@ -74,33 +77,44 @@ class Sources:
         return self._opened(text, self._copy_file(text, pieces), report)
 
     def still_running(self, imported: snapshot.Imported) -> tuple[ClientUrl, ...]:
-        """Return where members without an agent of the source's cluster run, or an etcd that does not name its own."""
+        """Return the URLs at which unmanaged members of the source's cluster may still run.
+
+        Every open port counts, unless the etcd there is known to be another cluster's. One that has started without a
+        quorum accepts connections, but does not answer.
+        """
         up = sorted(self.etcd.listening(imported.unmanaged))
         statuses = self.etcd.statuses(up).items()
         cluster = imported.cluster_id
-        others = {url for url, each in statuses if isinstance(each, MemberStatus) and each.cluster_id != cluster}
-        return tuple(url for url in up if cluster is None or url not in others)
+        of_other_clusters = {
+            url for url, status in statuses if isinstance(status, MemberStatus) and status.cluster_id != cluster
+        }
+        return tuple(url for url in up if cluster is None or url not in of_other_clusters)
 
     def _unmanaged_of(self, copy: Copy, report: RecoveryReport, *, is_ours: bool) -> tuple[ClientUrl, ...]:
         """Return the client URLs of the members outside the fleet that a data directory or a bare database lists.
 
-        Another etcd may have such an address by now. The agents' own data lists instances that are long gone, so there
-        only a member that answers counts.
+        They must be stopped before a new generation begins. `is_ours`: the data is known to be from the agents.
         """
         ids = {member.id for member in copy.members}
         addresses = {instance.private_ip for instance in report.fleet.up}
         outside = (member for member in copy.members if not report.fleet.mentions(member.name))
         urls = sorted({url for url in _own_urls(outside) if urlsplit(url).hostname not in addresses})
-        is_of_it = {
-            url: each.member_id in ids or each.cluster_id == copy.cluster_id
-            for url, each in self.etcd.statuses(urls).items()
-            if isinstance(each, MemberStatus)
+
+        # Another etcd may have such an address by now, so one that answers counts only if it is of the same cluster.
+        is_same_cluster = {
+            url: status.member_id in ids or status.cluster_id == copy.cluster_id
+            for url, status in self.etcd.statuses(urls).items()
+            if isinstance(status, MemberStatus)
         }
-        return tuple(url for url in urls if is_of_it.get(url, not is_ours))
+        # A silent member may still run. But the agents' own data lists instances that are long gone.
+        silent_one_counts = not is_ours
+        return tuple(url for url in urls if is_same_cluster.get(url, silent_one_counts))
 
     def _copy_path(self, path: Path) -> Copy:
+        """Make a database of a data directory or of a file."""
         with operators_data.refusing(f"reading {path}"):
             mode = path.stat().st_mode
+
         if stat.S_ISDIR(mode):
             member = operators_data.member_folder(path)
             folder = self._folder(operators_data.size_of_database(member) + HEADROOM_BYTES)
@@ -112,6 +126,7 @@ class Sources:
             if copy.doubt:
                 console.note(f"THE RESULT MAY DIFFER FROM THE MEMBER'S DATA: {copy.doubt}")
             return copy
+
         if not stat.S_ISREG(mode):
             raise Refused(f"{path} is a device or a pipe: mount it, or save it to a file", UnknownReason.MALFORMED)
 
@@ -124,6 +139,7 @@ class Sources:
             return operators_data.copy_file(what, _while_there_is_room(pieces, on_bytes), folder, self.replays)
 
     def open_member(self, text: str, report: RecoveryReport) -> OpenedSource:
+        """Open a snapshot of the running member at this client URL."""
         if not is_client_url(text):
             hint = "write it as https://10.0.1.5:2379, with one member, its port and no login"
             raise Refused(f"--from is not a member's client URL: {hint}", UnknownReason.OURS)
@@ -136,9 +152,10 @@ class Sources:
         with closing(self._snapshot_of(url)) as pieces:
             copy = self._copy_file(url, pieces)
 
-        own = next((member.name for member in copy.original.members if member.id == status.member_id), "")
+        # If this member is outside the fleet, it and its peers outside the fleet must stop before the recovery.
+        name = next((member.name for member in copy.original.members if member.id == status.member_id), "")
         outside = (member for member in members if not report.fleet.mentions(member.name))
-        unmanaged = () if report.fleet.mentions(own) else sorted({url, *_own_urls(outside)})
+        unmanaged = () if report.fleet.mentions(name) else sorted({url, *_own_urls(outside)})
         copy = replace(copy, kind=snapshot.ImportKind.MEMBER, cluster_id=status.cluster_id)
         return self._opened(url, copy, report, tuple(unmanaged))
 
@@ -147,6 +164,7 @@ class Sources:
             yield from self.etcd.snapshot(url)
 
     def _folder(self, size_bytes: int) -> Path:
+        """Return a new folder in TMPDIR. Raise NoRoom unless this many bytes fit there."""
         with scratch.refusing():
             scratch.require_room(size_bytes)
             temporary = tempfile.TemporaryDirectory(prefix="etcd-asg-agent-", dir=scratch.folder())
@@ -155,20 +173,30 @@ class Sources:
     def _opened(
         self, source: str, copy: Copy, report: RecoveryReport, unmanaged: tuple[ClientUrl, ...] = ()
     ) -> OpenedSource:
+        """Return the copy as a source, with a manifest that says where it is from. `source` is its path or URL."""
         with translate_copy_errors(source):
             size_bytes, contents, version = self._measure(copy.path)
+
+        # Whose data is it, and which of its members may still run?
         members = [member.id for member in copy.original.members]
         generation = generation_of(report, copy.cluster_id, members, copy.identity)
         root = self.data_root
         is_ours = generation is not None or (root is not None and Path(source).is_relative_to(root / quarantine.NAME))
         unmanaged = unmanaged or self._unmanaged_of(copy, report, is_ours=is_ours)
+
         minor = minor_of(version or "")
         manifest = replace(
             import_manifest(report.policy, self.me, report.observed.now, contents.revision, like=None),
             etcd_version=snapshot.UNKNOWN_VERSION if minor is None else dotted(minor),
             size_bytes=size_bytes,
             imported=snapshot.Imported(
-                _printable(source), copy.kind, copy.end, generation, copy.cluster_id, unmanaged, copy.has_v2_data
+                source=_printable(source),
+                kind=copy.kind,
+                end=copy.end,
+                generation=generation,
+                cluster_id=copy.cluster_id,
+                unmanaged=unmanaged,
+                drops_v2_data=copy.has_v2_data,
             ),
         )
         store = partial(self._store, manifest, copy.path)
@@ -190,8 +218,12 @@ class Sources:
 
 
 def _while_there_is_room(pieces: Iterable[bytes], on_bytes: Callable[[int], None]) -> Iterator[bytes]:
-    """Yield the pieces. The size of a stream is unknown, and etcd may be using the same disk."""
-    done = checked = 0
+    """Yield the pieces, and raise NoRoom before they fill the disk.
+
+    The size of a stream is not known in advance, and etcd may be using the same disk.
+    """
+    done = 0
+    checked = 0  # the free space is known to suffice up to here
     for piece in pieces:
         if done >= checked:
             scratch.require_room(ROOM_CHECK_BYTES)
@@ -206,17 +238,21 @@ def _own_urls(members: Iterable[Member]) -> Iterator[ClientUrl]:
     for member in members:
         hosts = {urlsplit(url).netloc.rpartition(":")[0] for url in member.peer_urls if is_client_url(url)}
         advertised = [urlsplit(url) for url in member.client_urls if is_client_url(url)]
-        at_hosts = {ClientUrl(f"{each.scheme}://{host}:{each.port}") for each in advertised for host in hosts}
+        at_hosts = {
+            ClientUrl(f"{url_parts.scheme}://{host}:{url_parts.port}") for url_parts in advertised for host in hosts
+        }
+        # Prefer what the member advertises. If none of that is at its own host, guess from the scheme and the port.
         yield from at_hosts.intersection(member.client_urls) or at_hosts
 
 
 def _printable(source: str) -> str:
-    """Return a path as text for the manifest. Its bytes may be in no encoding."""
+    """Return a path as text for the manifest. Its bytes may not be valid in any encoding."""
     return clipped(source.encode(errors="backslashreplace").decode())
 
 
 @contextmanager
 def _asking(url: ClientUrl) -> Iterator[None]:
+    """Raise a failed call to this member as Refused, with the other ways to get its data."""
     try:
         yield
     except CallError as trouble:

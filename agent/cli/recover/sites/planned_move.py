@@ -1,13 +1,16 @@
 """Moves a live cluster to this site without losing a write: `recover --from-copy --planned`.
 
     step                                          if the command ends here
-    1. stop the old site's writes (`write_stop`)  it is brought back; after a kill, by `hold off` there
+    1. stop the old site's writes (`write_stop`)  the old site is brought back; after a kill, by `hold off` there
     2. replay its last entry, and import that     the same
     3. decide on its fence, and write that        no site serves: the same command completes the move
     4. write this site's record
 
 The state comes from the old site's own bucket, so the move does not wait for the copy. Before step 1, `recover` imports
 the present state as it does any source, which shows that the operator may write here. After step 1, it plans no more.
+
+`recover` calls `open` for its plan, and `fence` for steps 1 to 3. A fence is *decided* once it is in the old site's
+hold. From then on the old site cannot be brought back, even if the fence is not yet written as a record.
 """
 
 from __future__ import annotations
@@ -45,13 +48,17 @@ from agent.model.observation import Observation
 if TYPE_CHECKING:
     from agent.wiring.clients import Wiring
 
-DECIDED = "THE MOVE IS NOT COMPLETE, AND BOTH SITES MAY BE DOWN. Unless told otherwise, run this command again"
-FENCED = "THE OLD SITE IS FENCED, AND NO SITE MAY SERVE YET. No write is lost: run this command again"
+# What the command says if it fails after the fence is decided, and after it is written.
+IF_DECIDED = "THE MOVE IS NOT COMPLETE, AND BOTH SITES MAY BE DOWN. Unless told otherwise, run this command again"
+IF_FENCED = "THE OLD SITE IS FENCED, AND NO SITE MAY SERVE YET. No write is lost: run this command again"
 
 
 @dataclass(frozen=True, slots=True)
 class _Imported:
-    """The result of step 2, as `write_stop.Prepared`. A cluster that could outdate it is not moved."""
+    """The result of step 2, as a `write_stop.Prepared`.
+
+    It is never outdated: that takes a delete during the stop, and a cluster that still takes deletes is not moved.
+    """
 
     manifest: Manifest
     keep: bool = False
@@ -62,13 +69,13 @@ class _Imported:
 
 @dataclass
 class PlannedMove:
-    """Its methods raise CallError."""
+    """One run of the steps above. Its methods raise CallError."""
 
     old: OldBucket
-    backups: Backups  # in the old site's bucket
-    old_site: Callable[[], Wiring]  # with its published settings
+    backups: Backups  # those in the old site's own bucket
+    old_site: Callable[[], Wiring]  # builds the old site's clients, which are not needed once the fence is decided
     cleanup: ExitStack
-    who: str
+    who: str  # the operator
     unfinished: str = ""  # what to say if the command fails now
 
     def open(self) -> OpenedSource:
@@ -76,13 +83,17 @@ class PlannedMove:
         self.cleanup.push(self._say_if_unfinished)
         generation = self._head.generation
         if self.decided_fence is None:
-            return self._state(self._movable(self._clients, generation)[1])
+            _, last = self._movable(self._clients, generation)
+            return self._state(last)
         last = self._fenced_end(generation, self.decided_fence)
-        self.unfinished = DECIDED
+        self.unfinished = IF_DECIDED
         return self._state(last)
 
     def fence(self, stored: Source) -> Source:
-        """Carry out steps 1 to 3, or what an earlier run has left of them. Return the old site's last state."""
+        """Carry out steps 1 to 3, or what an earlier run has left of them. Return the old site's last state, stored.
+
+        `stored` is the import of what `open` has returned. That is the last state only if the fence was decided then.
+        """
         if self.decided_fence is None:
             return Source.of_snapshot(self._stop_and_fence(self._clients, self._head.generation))
         self._complete(self._head, self.decided_fence)
@@ -90,6 +101,7 @@ class PlannedMove:
 
     @cached_property
     def _head(self) -> GenerationRecord:
+        """The record of the generation that moves."""
         head, _ = serving_record(self.old.bucket)
         if head is None:
             raise self._refusal("it has no generation")
@@ -100,9 +112,11 @@ class PlannedMove:
         return self.old_site()
 
     def _movable(self, clients: Wiring, generation: GenerationNumber) -> tuple[Membership, ChunkHeader]:
+        """Return the old site's members and the last chunk of its log archive. Raise Refused if it cannot move."""
         report = read_recovery_report(clients, with_reports=False)
         if why := why_not_movable(report, generation, clients.bucket.hold()):
             raise self._refusal(why)
+
         members = living_cluster(report)
         last = report.last_chunk
         assert members is not None
@@ -111,42 +125,51 @@ class PlannedMove:
 
     @cached_property
     def decided_fence(self) -> GenerationRecord | None:
-        """The fence that an earlier run has written, or has only put into the hold."""
-        decided, (newest, _) = self.old.bucket.stored_hold().decided, self.old.bucket.newest_records()
-        last = max(filter(None, (newest, decided)), key=lambda each: each.number, default=None)
+        """The fence that an earlier run has written, or has only put into the hold. None: there is none."""
+        decided = self.old.bucket.stored_hold().decided
+        newest, _ = self.old.bucket.newest_records()
+        last = max(filter(None, (newest, decided)), key=lambda record: record.number, default=None)
         return last if last is not None and last.move is not None else None
 
     def _fenced_end(self, generation: GenerationNumber, fence: GenerationRecord) -> ChunkHeader:
+        """Return the chunk with the fenced generation's last entry. Raise Refused unless it has every write."""
         move = fence.move
         assert move is not None
         if move.to != self.old.new_site.objects.url:
             raise self._refusal(f"it has already moved to {move.to}")
+
+        # Only a planned move's fence has a `last_index`. That is the last entry only if the hold has lasted until the
+        # fence was written: otherwise the cluster may have gone on.
         if move.last_index and not read_hold(self.old.bucket).has_held_for(fence):
             raise broken_stop(fence)
+
         end = archive_end(self.backups.clients.chunks, generation)
         if not move.last_index or end is None or end.last is None or end.last.end.index != move.last_index:
             raise self._refusal("it is fenced, and its log archive may lack its last writes")
         return end.last
 
     def _complete(self, head: GenerationRecord, fence: GenerationRecord) -> None:
-        """Finish step 3 of an earlier run. Its hold would keep the old instances in their terminating hooks."""
+        """Finish step 3 of an earlier run: write its fence if it is only decided, and release its hold."""
         bucket = self.old.writing_like(head)
         clock = self.old.new_site.clock
         complete_stop(bucket, clock.nonce(), fence)
         if bucket.newest_records()[0] != fence:
             raise Refused(f"things changed meanwhile {self._there}: run this command again", UnknownReason.OURS)
 
-        self._fenced_end(head.generation, fence)
-        self.unfinished = FENCED
+        self._fenced_end(head.generation, fence)  # checks again, with the fence written, that no write came after it
+        self.unfinished = IF_FENCED
+
+        # The hold would keep the old instances in their terminating hooks.
         release = StoredHold(released_by=Hold(self.who, "the cluster has moved", clock.wall().replace(microsecond=0)))
         try:
-            replace_hold(bucket, release, only=lambda found: found.decided == fence)
-        except CallError as trouble:  # the move comes first
+            replace_hold(bucket, release, only=lambda stored: stored.decided == fence)
+        except CallError as trouble:  # a hold that stays must not keep the new site from starting
             console.note(
                 f"warning: a hold may keep the old instances from terminating ({trouble}): run `{self._hold_off}`"
             )
 
     def _state(self, last: ChunkHeader) -> OpenedSource:
+        """Replay the old site's log archive up to this chunk, on the newest snapshot that it continues."""
         bucket = self.backups.clients.bucket
         new = self.old.new_site
         listed = bucket.snapshots()
@@ -158,13 +181,14 @@ class PlannedMove:
         states = BackupStates(self.backups, observed, new, self.cleanup)
         try:
             return states.at_entry(base.name, last)
-        except Refused as refused:  # one more try only, because the cluster may be stopped
+        except Refused as refused:  # only one older snapshot is tried, because the cluster may be down meanwhile
             if (older := next(bases, None)) is None:
                 raise
             console.note(f"{base.name} is skipped: {refused}")
             return states.at_entry(older.name, last)
 
     def _stop_and_fence(self, clients: Wiring, generation: GenerationNumber) -> Manifest:
+        """Carry out steps 1 to 3, and return the manifest of the imported last state."""
         members, _ = self._movable(clients, generation)
 
         def import_state(last: End) -> _Imported:
@@ -173,24 +197,36 @@ class PlannedMove:
             assert stored is not None
             return _Imported(verified(self.old.new_site.store, stored))
 
-        def fence(stopped: Stopped, _: _Imported) -> GenerationRecord:
+        def fence_record(stopped: Stopped, _: _Imported) -> GenerationRecord:
             assert isinstance(stopped.last, ChunkHeader)
             return self.old.planned_fence(generation, self.who, stopped.last.end.index)
 
-        parts = (clients.bucket, clients.chunks, clients.etcd, clients.clock, clients.policy, self.who)
         stopper = WriteStopper(
-            *parts, lambda line: console.note(f"{self._there}: {line}"), moves=True, hold_off=self._hold_off
+            holds=clients.bucket,
+            chunks=clients.chunks,
+            etcd=clients.etcd,
+            clock=clients.clock,
+            policy=clients.policy,
+            who=self.who,
+            say=lambda line: console.note(f"{self._there}: {line}"),
+            moves=True,
+            hold_off=self._hold_off,
         )
         try:
-            _, imported = stopper.stop_and_write(generation, members, import_state, fence, archives=True, is_point=True)
+            # `is_point`: like `--at`, a move cannot do without the log archive.
+            _, imported = stopper.stop_and_write(
+                generation, members, import_state, fence_record, archives=True, is_point=True
+            )
         except CallError as trouble:
             raise Refused(f"{self._there}: {trouble}", UnknownReason.FAILED) from trouble
 
-        self.unfinished = FENCED
+        self.unfinished = IF_FENCED
         return imported.manifest
 
+    # ---- messages ----------------------------------------------------------------------------------------------------
     @property
     def _options(self) -> str:
+        """The options that make a command act on the old site."""
         return shlex.join(("--cluster", self.old.objects.url, *self.old.options.arguments))
 
     @property
@@ -209,5 +245,6 @@ class PlannedMove:
         )
 
     def _say_if_unfinished(self, failure: type[BaseException] | None, *_: object) -> None:
+        """An exit callback of `cleanup`: if the command fails at any later step, say what state the move is in."""
         if failure is not None and self.unfinished:
             console.note(self.unfinished)

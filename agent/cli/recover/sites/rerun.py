@@ -1,4 +1,8 @@
-"""`recover --from-copy` for a cluster that already comes from that copy: it only fences or excludes the old site."""
+"""A repeat of `recover --from-copy`, at a site that already comes from that copy. It restores nothing.
+
+It only *settles* the old site, if the first run has not: it fences that site, or notes its exclusion.
+`plan.repeats` has the reasons, and `sites.settling` the writes.
+"""
 
 from __future__ import annotations
 
@@ -27,12 +31,14 @@ from agent.model.known import UnknownReason, known_or
 
 @dataclass(frozen=True, slots=True)
 class _Step:
+    """What a repeat will do."""
+
     report: RecoveryReport
-    plan: RecoveryPlan
-    ok: bool
-    why_none: str = ""  # why nothing is written
-    old: OldBucket | None = None  # to fence; None: it is excluded
-    was_excluded: bool = False
+    plan: RecoveryPlan  # only to show and confirm; it has no initial members
+    ok: bool  # False: the command exits with a failure, even if it writes
+    why_none: str = ""  # why nothing is written; "": the old site is to be settled
+    old: OldBucket | None = None  # the bucket to fence; None: the old site is to be excluded
+    was_excluded: bool = False  # an earlier run has excluded the old site
     concerns: tuple[Concern, ...] = ()
 
 
@@ -51,7 +57,7 @@ def settle_again(sites: TwoSites, site: OldSite, here: ThisMachine, request: Req
     if not step.why_none:
         ask = partial(confirm, step.plan, request.operator, here)
         try:
-            step = confirmed(step, ask=ask, plan_again=plan_again, concerns=lambda each: each.concerns)
+            step = confirmed(step, ask=ask, plan_again=plan_again, concerns=lambda planned: planned.concerns)
         except Declined as declined:
             step = replace(step, why_none=str(declined), ok=False)
     if step.why_none:
@@ -64,60 +70,85 @@ def settle_again(sites: TwoSites, site: OldSite, here: ThisMachine, request: Req
 
 
 def _read_step(sites: TwoSites, site: OldSite) -> _Step:
+    """Read both sites, and return what this repeat does. The first row that applies decides.
+
+        the old site is                         this run                    result
+        not moved here, or has later writes     --planned                   Refused
+        noted as excluded, but fenced since     plain                       nothing to do
+        excluded                                plain                       fails: choose with --give-up
+        noted as excluded, and may have more    --exclude old-site          fails: choose with --give-up
+        noted as fenced                         any                         nothing to do
+        noted as excluded                       excludes, or names a state  nothing to do
+        anything else                           any                         fences it, or notes its exclusion
+
+    A plain run has neither `--exclude old-site` nor `--give-up old-site`. "Noted" means that it has a `Settlement`.
+    """
     clients = sites.clients
     args = sites.args
     report = read_recovery_report(clients)
-    settled = clients.bucket.settlement(site.generation)
+    settlement = clients.bucket.settlement(site.generation)
     repeat = _read_repeat(sites, site)
     restored = f"generation {site.generation} was restored from this copy"
     losses = tuple(repeat.losses(report))
+
+    # `--planned` promises that no write is lost. That holds only if the first run was that move, and has them all.
     if args.planned and (repeat.later or not _was_planned(sites)):
         way = f"To move the old site here, and lose all that this site has written, add --give-up {this_site(site)}"
         raise Refused(
             f"nothing was changed: {restored}, without the old site's later writes. {way}", UnknownReason.OURS
         )
 
-    chooses = args.as_of or args.at or args.source
+    # A repeat restores nothing. So if the operator names a state to restore, "nothing to do" is a failure.
+    names_a_state = args.as_of or args.at or args.source
     excludes = OLD_SITE in args.exclude
     warnings = losses if repeat.may_lack_writes else ()
-    warnings += (f"to restore the chosen state, add --give-up {this_site(site)}",) if chooses else ()
+    warnings += (f"to restore the chosen state, add --give-up {this_site(site)}",) if names_a_state else ()
     plan = RecoveryPlan(site.generation, outcome=(f"{restored}: nothing is restored again",), warnings=warnings)
 
-    was_excluded = repeat.began_excluded if settled is None else settled.is_exclusion
-    is_outdated = was_excluded and excludes and repeat.may_lack_writes
-    fences_unasked = was_excluded and not excludes and args.give_up != OLD_SITE
-    if fences_unasked and settled is not None and known_or(try_read(partial(_move_here, sites)), None):
-        return _Step(report, plan, not chooses, f"nothing to do: {restored}, and the old site has been fenced since")
-    if fences_unasked or (is_outdated and settled is not None):
+    # An excluded site may be production, after a rehearsal here. So only `--give-up old-site` may fence it.
+    was_excluded = repeat.began_excluded if settlement is None else settlement.is_exclusion
+    exclusion_loses_writes = was_excluded and excludes and repeat.may_lack_writes
+    would_fence_unasked = was_excluded and not excludes and args.give_up != OLD_SITE
+    if would_fence_unasked and settlement is not None and known_or(try_read(partial(_move_here, sites)), None):
+        message = f"nothing to do: {restored}, and the old site has been fenced since"
+        return _Step(report, plan, ok=not names_a_state, why_none=message)
+    if would_fence_unasked or (exclusion_loses_writes and settlement is not None):
         message = "nothing was restored or fenced: the old site was excluded, and may have served since"
         plan = replace(plan, warnings=(*losses, repeat.how_to_fence))
         return _Step(report, plan, ok=False, why_none=f"{message}. Choose with --give-up whose writes are lost")
-    if settled is not None and (chooses or not settled.is_exclusion or excludes):
-        return _Step(report, plan, not chooses, f"nothing to do: {restored}, and the old site is {settled.how}")
+    if settlement is not None and (names_a_state or not settlement.is_exclusion or excludes):
+        message = f"nothing to do: {restored}, and the old site is {settlement.how}"
+        return _Step(report, plan, ok=not names_a_state, why_none=message)
 
+    # The old site is still to be settled.
     old = sites.old_bucket()
-    step = "the old site counts as gone for good: if it returns, nothing stops it"
-    if old is not None:
-        step = f"{old.objects.url} is FENCED: its members stop for good, and all writes that this site lacks are LOST"
+    if old is None:
+        outcome = "the old site counts as gone for good: if it returns, nothing stops it"
+        risk = ""
+    else:
+        url = old.objects.url
+        outcome = f"{url} is FENCED: its members stop for good, and all writes that this site lacks are LOST"
+        risk = f"{url} may still serve, and is fenced"
 
-    risk = "" if old is None else f"{old.objects.url} may still serve, and is fenced"
-    plan = replace(plan, outcome=(*plan.outcome, step), undo=None if old is None else FENCED, risk=risk)
+    plan = replace(plan, outcome=(*plan.outcome, outcome), undo=None if old is None else FENCED, risk=risk)
     later = [Concern("later writes", "the old site has writes that this site lacks")] if repeat.later else []
     concerns = (Concern(risk, risk), *later)
-    return _Step(report, plan, not is_outdated, old=old, was_excluded=was_excluded, concerns=concerns)
+    return _Step(report, plan, ok=not exclusion_loses_writes, old=old, was_excluded=was_excluded, concerns=concerns)
 
 
 def _read_repeat(sites: TwoSites, site: OldSite) -> Repeat:
-    """Neither the copy nor the old site's bucket need answer."""
+    """Read what the first run restored, and how far the old site has got. A bucket that does not answer is Unknown."""
     ends = {"the copy": try_read(partial(last_data_in, sites.copy))}
     if (old := known_or(try_read(sites.old_bucket), None)) is not None:
         ends["its own bucket"] = try_read(old.last_data)
+
     profile = ("--old-profile", sites.args.old_profile) if sites.args.old_profile else ()
     command = f"{site.command} {shlex.join([*same_cluster(sites.args), *profile])}".rstrip()
     return Repeat(site, next(iter(sites.clients.bucket.records([site.generation])), None), ends, command)
 
 
 def _was_planned(sites: TwoSites) -> bool:
+    """Return whether a planned move to this site has fenced the old one. Only its fence has a `last_index`."""
     move = _move_here(sites)
     return move is not None and move.last_index > 0
 

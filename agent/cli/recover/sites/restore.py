@@ -40,7 +40,7 @@ from agent.tls.pem import PEM_CERTIFICATE
 
 
 class _CopyStates(BackupStates):
-    """A copy's records arrive late, so its snapshots say which generation is the newest."""
+    """The states in a bucket copy. Its records may be late, so its snapshots say which generation is the newest."""
 
     def resolve(self, text: str) -> SnapshotName:
         if text != "latest":
@@ -56,21 +56,22 @@ class _CopyStates(BackupStates):
 
     def _with_log_after(self, base: SnapshotName, /) -> Observation:
         generation = copies.generation_of(known_or(self.observed.head, None), base)
-        return replace(
-            self.observed, log_archive=try_read(partial(archive_end, self.backups.clients.chunks, generation))
-        )
+        archive = try_read(partial(archive_end, self.backups.clients.chunks, generation))
+        return replace(self.observed, log_archive=archive)
 
 
 @dataclass(frozen=True)
 class CopySite(Site):
-    url: str  # of the copy
-    backups: Backups
-    wanted: Selector | None  # None: the newest state, with the log archive
-    way: OldSiteIs
-    old: OldBucket | None  # None: excluded, or this site
-    move: PlannedMove | None
-    is_past: bool
-    gives_up: str = ""
+    """`Site` for `recover --from-copy`. `sites.opening` builds it."""
+
+    url: str  # the copy's
+    backups: Backups  # what is restored: the copy, or the old site's own bucket
+    wanted: Selector | None  # the snapshot or point to restore; None: the newest state, with the log archive
+    way: OldSiteIs  # what the command does about the old site
+    old: OldBucket | None  # None: the old site is excluded, or is this one
+    move: PlannedMove | None  # set for `--planned`
+    is_past: bool  # the copy is read with `--as-of`
+    gives_up: str = ""  # the value of `--give-up`
 
     # ---- reading -----------------------------------------------------------------------------------------------------
 
@@ -79,34 +80,38 @@ class CopySite(Site):
 
     @cached_property
     def _copy(self) -> Copy:
-        """Read once, so that the plan is about the state that was replayed."""
+        """What the plan must know of the backups. It is read once, so that both plans describe the replayed state."""
         clients = self.backups.clients
         old = self.old
-        is_probed = old is not None and self.move is None
-        reaches = on_a_thread(partial(try_read, old.last_data)) if old is not None and is_probed else None
+
+        # The old site's region may not answer, so its bucket is asked on a thread, while the copy is read. A planned
+        # move need not ask: that bucket is its source.
+        old_reach = on_a_thread(partial(try_read, old.last_data)) if old is not None and self.move is None else None
         head, move = serving_record(clients.bucket)
         if self.move is not None and (fence := self.move.decided_fence) is not None:
             move = fence.move  # it may be only in the hold so far, and cannot be undone either
 
-        earlier = None if head is None else head.old_site
-        is_settled = earlier is None or isinstance(
-            try_read(partial(clients.bucket.settlement, earlier.generation)), Settlement
+        # The old site may itself come from a copy, of a third site that was never fenced.
+        site_before = None if head is None else head.old_site
+        is_settled = site_before is None or isinstance(
+            try_read(partial(clients.bucket.settlement, site_before.generation)), Settlement
         )
+
         new_tls = _tls_of(try_read(self.live.publications.newest)) or ClientTls("")
         listed = clients.bucket.snapshots()
         newest = copies.newest_snapshot(head, listed)
         end = newest and known_or(try_read(partial(archive_end, clients.chunks, newest.generation)), None)
         return Copy(
-            self.backups.name,
-            "" if old is None else old.objects.url,
-            self.way,
-            head,
-            listed,
+            name=self.backups.name,
+            old_site="" if old is None else old.objects.url,
+            way=self.way,
+            head=head,
+            listed=listed,
             new_tls=replace(new_tls, mode=self.live.settings.tls.mode),
             old_tls=_tls_of(try_read(clients.publications.newest)),
             move=move,
-            old_reaches=None if reaches is None else reaches.result(),
-            unfenced=None if is_settled else earlier,
+            old_reaches=None if old_reach is None else old_reach.result(),
+            unfenced=None if is_settled else site_before,
             is_past=self.is_past,
             doubts=self.backups.doubts,
             is_chosen=self.is_past or self.wanted is not None or bool(self.gives_up),
@@ -115,32 +120,35 @@ class CopySite(Site):
         )
 
     def or_old_bucket(self) -> CopySite:
-        """Return the source with the later state: the copy, or the old site's own bucket.
-
-        The copy is replayed first, so a region that fails meanwhile does not prevent the restore.
-        """
-        reaches = self._copy.old_reaches
-        if not isinstance(reaches, LastData):
+        """Return the steps for the backups with the later state: the copy, or the old site's own bucket."""
+        old_reaches = self._copy.old_reaches
+        if not isinstance(old_reaches, LastData):
             return self
 
-        own = known_or(try_read(self._reached), None)
-        if own is not None and not reaches.is_after(own):
+        # The copy is replayed first, so an old region that fails meanwhile does not prevent the restore.
+        in_copy = known_or(try_read(self._reached), None)
+        if in_copy is not None and not old_reaches.is_after(in_copy):
             return self
 
-        other = try_read(self._from_old_bucket)
-        theirs = other if isinstance(other, Unknown) else try_read(other._reached)  # noqa: SLF001 - same class
-        if isinstance(other, Unknown) or isinstance(theirs, Unknown):
-            console.note(f"warning: only the copy is used, because the state in the old site's own bucket is {theirs}")
+        # Then the old site's bucket is replayed. `in_old` is how far that gets, or the failure of either step.
+        from_old = try_read(self._from_old_bucket)
+        in_old = from_old if isinstance(from_old, Unknown) else try_read(from_old._reached)  # noqa: SLF001 - same class
+        if isinstance(from_old, Unknown) or isinstance(in_old, Unknown):
+            console.note(f"warning: only the copy is used, because the state in the old site's own bucket is {in_old}")
             return self
 
-        is_later = own is None or astuple(theirs) > astuple(own)  # a new user or lease has no new revision
-        return other if is_later else self
+        # Unlike `is_after`, this also compares the times at equal revisions: a new user or lease has no new revision.
+        is_later = in_copy is None or astuple(in_old) > astuple(in_copy)
+        return from_old if is_later else self
 
     def _from_old_bucket(self) -> CopySite:
-        """The policy for a fence allows no snapshot. With it, the old site's log continues the copy's snapshot."""
+        """Return these steps with the old site's own bucket as their backups."""
         old = self.old
         assert old is not None
         head, move = serving_record(old.bucket)
+
+        # A fence that names this site already shows that it is the right bucket. The check reads only the old
+        # generation and its marks, so `FIRST` is a placeholder.
         if move is None or move.to != self.live.objects.url:
             old.require_marks(OldSite(self.url, FIRST, *self._marks))
 
@@ -148,6 +156,9 @@ class CopySite(Site):
         name = "the old site's own bucket"
         newest = copies.newest_snapshot(head, old.bucket.snapshots())
         clients = self.live.reading(view)
+
+        # The IAM policy for a fence allows reading the log archive, but no snapshot. With only that policy, the old
+        # site's log archive is replayed on the copy's snapshot.
         if newest is None or isinstance(try_read(partial(old.bucket.manifest, newest)), Unknown):
             name, clients = f"{self.backups.name} and {name}", self.live.reading(self.backups.clients.objects, log=view)
 
@@ -155,15 +166,17 @@ class CopySite(Site):
         return replace(self, request=replace(self.request, source=name), backups=Backups(name, clients, doubts=doubts))
 
     def _reached(self) -> LastData:
+        """Return how far the wanted state reaches. This downloads and replays it."""
         assert self._state.source.manifest is not None
         return LastData.of(self._state.source.manifest, self._copy.head)
 
     def open(self, report: RecoveryReport) -> OpenedSource:  # noqa: ARG002
-        _ = self._marks  # a failed read must end the command before it changes anything
+        _ = self._marks  # `write` needs them, and a failed read must end the command before it changes anything
         return self._state if self.move is None else self.move.open()
 
     @cached_property
     def _state(self) -> OpenedSource:
+        """The wanted state as a database on this machine. It is made only once."""
         return self._states.open(self.wanted)
 
     @property
@@ -174,6 +187,7 @@ class CopySite(Site):
         return _CopyStates(self.backups, observed, live, self.here.cleanup)
 
     def is_copy_of(self, bucket: S3Bucket) -> bool:
+        """Return whether these backups are of the cluster in that bucket."""
         generation, marks = self._marks
         return not marks_of(bucket, generation).isdisjoint(marks)
 
@@ -183,10 +197,9 @@ class CopySite(Site):
         bucket = self.backups.clients.bucket
         copy = self._copy
         generation = copies.generation_of(copy.head, self._states.resolve("latest"))
-        manifests = islice(newest_manifests(bucket.manifest, copy.listed, generation), 1)
-        marks = marks_of(bucket, generation) | {
-            str(manifest.cluster_id) for manifest in manifests if manifest.cluster_id
-        }
+        newest = islice(newest_manifests(bucket.manifest, copy.listed, generation), 1)
+        marks = marks_of(bucket, generation)
+        marks |= {str(manifest.cluster_id) for manifest in newest if manifest.cluster_id}  # the record may be late
         return generation, tuple(sorted(marks))
 
     # ---- writing -----------------------------------------------------------------------------------------------------
@@ -195,8 +208,10 @@ class CopySite(Site):
         return source if self.move is None else self.move.fence(source)
 
     def write(self, report: RecoveryReport, record: GenerationRecord, source: Source, create: Create) -> Written:  # noqa: ARG002
+        """Write the record, with the old site's name in it. Then fence that site, or note its exclusion."""
         assert source.stored is not None
-        record = replace(record, created_at=self.live.clock.wall())  # a move takes its time after the last report
+        # The record has the time of the last report, but a planned move has stopped and fenced the old site since.
+        record = replace(record, created_at=self.live.clock.wall())
         began = f"it begins with {copies.describe_state(source.stored, record.created_at)}"
         if self.way is OldSiteIs.THIS_ONE:
             return Written((began, *create(record)))
@@ -205,6 +220,7 @@ class CopySite(Site):
         excluded = (*(record.provenance.excluded or ()), OLD_SITE) if self.way is OldSiteIs.EXCLUDED else None
         noted = Provenance(old_site=site, excluded=excluded, gave_up=self.gives_up or None)
         notes = create(replace(record, cause=record.cause.noting(noted)))
+
         who = self.request.operator.name
         why = self.request.why
         settled = settle(self.live, site, self.old, who, why, is_fenced=self.way is OldSiteIs.STOPPED)
@@ -219,7 +235,8 @@ class CopySite(Site):
 
 
 def _tls_of(published: Publication | Unknown | None) -> ClientTls | None:
+    """Return a site's TLS mode and CAs, from the settings that it has published. None: they are not available."""
     if not isinstance(published, Publication):
         return None
-    certificates = frozenset("".join(each.split()) for each in PEM_CERTIFICATE.findall(published.authorities))
+    certificates = frozenset("".join(pem.split()) for pem in PEM_CERTIFICATE.findall(published.authorities))
     return ClientTls(str(published.values.get("tls.mode", "")), certificates)

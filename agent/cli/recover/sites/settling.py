@@ -1,4 +1,7 @@
-"""Fences or excludes the old site of a restored cluster, and notes that in this site's bucket."""
+"""Fences or excludes the old site of a restored cluster, and notes that in this site's bucket.
+
+Until that note, the `Settlement`, exists, `status` at this site warns that the old site may still serve.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +29,11 @@ def settle(
     was_excluded: bool = False,
     is_fenced: bool = False,
 ) -> Written:
-    """Fence `old`, or without it note the exclusion. A failure is in the result. `is_fenced`: by a planned move."""
+    """Fence `old`, or note the old site's exclusion if `old` is None.
+
+    This site's record is written already, so a failure does not raise: the result says what is left to do.
+    `was_excluded`: an earlier run has excluded the old site. `is_fenced`: a planned move has fenced it.
+    """
     wrote: tuple[str, ...] = ()
     how = f"excluded: {why or 'no reason given'}"
     done = "the old site is excluded"
@@ -35,33 +42,41 @@ def settle(
             old.require_marks(site)
             wrote = (old.fence(site.old_generation, who),)
             changed("recover", f"`recover` fenced the old site {old.objects.url}")
+            # The fence is written. But it stops no member without an agent, so with those the site is not settled.
             old.require_only_agents()
             how, is_fenced = f"fenced by {wrote[0]}", True
             done = (
                 "the old site is fenced: each member stops when its agent reads that record. "
                 "Keep its instances and its bucket until `status` shows that this site serves"
             )
+
         settlement = Settlement(how, who, clients.clock.wall().replace(microsecond=0), is_exclusion=old is None)
         if clients.bucket.settle(site.generation, settlement):  # an earlier exclusion stays
             wrote += (settlement_key(site.generation),)
             if old is None:
                 changed("recover", f"`recover` noted that the old site is {how}")
     except CallError as trouble:
-        command, options = site.command, f"with --exclude {OLD_SITE} if that site is gone for good"
+        # Say how to finish. The command and its options depend on how far this run has got.
+        command = site.command
+        options = f"with --exclude {OLD_SITE} if that site is gone for good"
         if old is None:
             way = f"Run `{command} --exclude {OLD_SITE}` when that is fixed"
             return Written((f"the old site's exclusion is not noted ({trouble}). {way}",), wrote, False)
-        if was_excluded:
-            command, options = f"{command} --give-up {OLD_SITE}", "unless that site is gone for good"
+
+        if was_excluded:  # a plain repeat would not fence an excluded site
+            command += f" --give-up {OLD_SITE}"
+            options = "unless that site is gone for good"
         if old.options.profile != clients.settings.aws.profile:
             command += f" --old-profile {shlex.quote(old.options.profile)}"
         else:
             options += f", or {OTHER_ACCOUNT}"
+
         way = f"Run `{command}` again when that is fixed"
         if is_fenced:
             state = "the old site is fenced, but `status` here warns of it until that is noted"
         else:
-            state, way = "THE OLD SITE COUNTS AS NOT FENCED, AND BOTH SITES MAY SERVE", f"{way}, {options}"
-        return Written((f"{state} ({trouble}). {way}",), wrote, False)
+            state = "THE OLD SITE COUNTS AS NOT FENCED, AND BOTH SITES MAY SERVE"
+            way += f", {options}"
+        return Written((f"{state} ({trouble}). {way}",), wrote, is_complete=False)
 
     return Written((done,), wrote)
