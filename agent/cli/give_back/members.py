@@ -29,21 +29,25 @@ from agent.system.clock import SystemClock
 T = TypeVar("T")
 
 PATIENCE = timedelta(minutes=1)
+"""How long a search for a serving member may take."""
 PAUSE = timedelta(seconds=1)
-"""Before each search. An election takes about as long."""
+"""The wait before each round of that search. An election takes about as long."""
 
 
 @dataclass(slots=True)
 class Members:
-    """The calls of one run, from one thread. Methods raise a CallError if etcd refuses, or no member serves in time."""
+    """A connection to the cluster that fails over between its members. Use it from one thread.
 
-    etcd: KeyClient  # with its `cluster_id`
-    prefix: bytes  # one that the user may read
-    endpoint: ClientUrl  # in use
-    revision: int  # the highest seen
-    listing: Callable[[], Sequence[ClientUrl]]  # where members may answer now
-    listed: Sequence[ClientUrl]  # its last result
-    stop: threading.Event = field(default_factory=threading.Event)  # ends a search
+    Methods raise a CallError if etcd refuses, or no member serves in time.
+    """
+
+    etcd: KeyClient  # its `cluster_id` is set, so it accepts no other cluster's answer
+    prefix: bytes  # one that the user may read, for the read that checks a member
+    endpoint: ClientUrl  # the member in use
+    revision: int  # the highest that was seen
+    listing: Callable[[], Sequence[ClientUrl]]  # returns the URLs at which members may answer now
+    listed: Sequence[ClientUrl]  # the last result of `listing`
+    stop: threading.Event = field(default_factory=threading.Event)  # set by Ctrl-C; ends a search
     clock: Clock = field(init=False)
 
     def __post_init__(self) -> None:
@@ -66,7 +70,10 @@ class Members:
             after = page[-1].key
 
     def grant_lease(self, ttl_seconds: int) -> int:
-        """Return the ID of a new lease. One whose grant got no reply stays without keys, and expires."""
+        """Return the ID of a new lease.
+
+        This may be repeated like a read: a lease whose grant got no reply stays without keys, and expires.
+        """
 
         def grant(endpoint: ClientUrl) -> int:
             self._confirm(endpoint)
@@ -81,13 +88,14 @@ class Members:
         return revision, succeeded
 
     def read(self, call: Callable[[ClientUrl], T]) -> T:
-        """Return the result of a call that may be repeated. Only the refusal of a member that serves is final."""
+        """Make a call that is safe to repeat, and return its result. If it fails, try it again at another member."""
         began = self.clock.now()
         has_moved = False
         while True:
             try:
                 return call(self.endpoint)
             except CallError as trouble:
+                # Another member would repeat the refusal of one that serves.
                 if had_no_effect(trouble) and self._why_not(self.endpoint) is None:
                     raise
                 if has_moved and self._gives_up(began):
@@ -96,13 +104,16 @@ class Members:
                 has_moved = True
 
     def move(self, trouble: CallError, since: datetime | None = None) -> None:
-        """Go on at a member that serves. Each is asked at least once, and the one that had this trouble last."""
+        """Switch to a member that serves, after this trouble. Raise Unavailable if none does within `PATIENCE`.
+
+        That time counts from `since`. Each member is asked at least once, and the one in use last.
+        """
         since = since or self.clock.now()
         print_above(f"looking for a member that serves: {trouble}")
         failures = {self.endpoint: str(trouble)}
         while True:
             self.clock.sleep(PAUSE)
-            with suppress(CallError):  # the members may outlast EC2's API
+            with suppress(CallError):  # if EC2 does not answer, the last list is used
                 self.listed = self.listing()
             for endpoint in (*(url for url in self.listed if url != self.endpoint), self.endpoint):
                 if (why := self._why_not(endpoint)) is None:
@@ -121,10 +132,12 @@ class Members:
         return self.stop.is_set() or self.clock.now() >= since + PATIENCE
 
     def _why_not(self, endpoint: ClientUrl) -> str | None:
-        found = try_read(partial(self._confirm, endpoint))
-        return found.detail if isinstance(found, Unknown) else None
+        """Return why this member does not serve, or None if it does."""
+        result = try_read(partial(self._confirm, endpoint))
+        return result.detail if isinstance(result, Unknown) else None
 
     def _confirm(self, endpoint: ClientUrl) -> None:
+        """Raise a CallError unless this member serves."""
         _, revision = self.etcd.position(endpoint, self.prefix)
         if revision < self.revision:  # a restore by hand can keep the cluster's ID
             raise Unavailable(UnknownReason.FAILED, f"{endpoint} is back at revision {revision}, from {self.revision}")
@@ -132,5 +145,5 @@ class Members:
 
 
 def had_no_effect(trouble: CallError) -> bool:
-    """Return whether etcd has refused the call, or its credentials."""
+    """Return whether etcd has refused the call or its credentials, so that it certainly changed nothing."""
     return isinstance(trouble, Refused) or any(text in str(trouble) for text in AUTHENTICATION)
