@@ -1,7 +1,9 @@
 """Notes which keys clients delete while `give-back` runs.
 
-A condition cannot tell a missing key from one that a client has written and deleted since. A watch can.
-The watches follow the member in use. Each resumes after its last event, so it misses none.
+The command must not revive such a key. But a transaction's condition cannot tell a key that was missing all along from
+one that a client has written and deleted since the comparison. A watch can.
+
+The watches move with the command to the member in use. Each resumes after its last event, so it misses none.
 """
 
 from __future__ import annotations
@@ -20,10 +22,14 @@ from agent.model.ids import ClientUrl
 from agent.model.known import UnknownReason
 
 TIMEOUT = timedelta(minutes=1)
+"""How long the watches may take to show a write of this command."""
 SILENCE = timedelta(seconds=3)
 """After this wait for a watch, its member is checked."""
 CATCH_UP = timedelta(milliseconds=500)
-"""etcd sends a resumed watch its backlog every 100 ms. A key whose deletion shows in time needs no undo."""
+"""The pause after the watches have resumed. etcd sends a resumed watch its backlog every 100 ms.
+
+A key whose deletion is known before its write is just left out. Otherwise it is written, and must be deleted again.
+"""
 
 
 class Deletions:
@@ -33,15 +39,17 @@ class Deletions:
     """
 
     def __init__(self, members: Members, prefixes: Sequence[bytes], after: int) -> None:
-        """`follow` begins to watch."""
+        """Prepare to note the deletions after this revision. No watch runs until `follow` is called."""
         self._members = members
         self._watches = ExitStack()
-        self._endpoint: ClientUrl | None = None  # of the watches, once all are confirmed
+        self._endpoint: ClientUrl | None = None  # where the watches run; None until etcd has confirmed them all
+
+        # The watches' threads write the fields below, and notify `_changed`.
         self._changed = threading.Condition()
-        self._revisions = dict.fromkeys(prefixes, after)  # each watch has shown all events up to this one
-        self._last_deletion = 0  # its revision
-        self._confirmed: set[bytes] = set()
-        self._failure: CallError | None = None
+        self._revisions = dict.fromkeys(prefixes, after)  # by prefix: its watch has shown all events up to this one
+        self._last_deletion = 0  # the revision of the newest deletion that was seen
+        self._confirmed: set[bytes] = set()  # the prefixes whose watch etcd has confirmed
+        self._failure: CallError | None = None  # why a watch has ended
         with scratch.refusing():
             self._tables = scratch.temporary_tables()
             self._tables.execute("CREATE TABLE deleted (key, revision, PRIMARY KEY (key, revision))")
@@ -52,25 +60,27 @@ class Deletions:
 
     def has(self, key: bytes, after: int, before: float = math.inf) -> bool:
         """Return whether a deletion of the key between these revisions was seen so far."""
-        if self._last_deletion <= after:
+        if self._last_deletion <= after:  # saves the query
             return False
         query = "SELECT 1 FROM deleted WHERE key = ? AND revision > ? AND revision < ?"
         with self._changed, scratch.refusing():
             return self._tables.execute(query, (key, after, before)).fetchone() is not None
 
     def follow(self) -> None:
-        """Return once a member has served just now, and has the watches."""
+        """Make sure that the member in use serves, and that the watches run on it. Call this before each write."""
+        # A full disk is this machine's failure, so another member would not help.
         if isinstance(self._failure, scratch.NoRoom):
             raise self._failure
+
         if self._members.serving() != self._endpoint or self._failure is not None:
             has_begun = bool(self._confirmed)
             self._members.read(self._resume)
             if has_begun:
                 self._members.clock.sleep(CATCH_UP)
-                self._members.serving()
+                self._members.serving()  # the member may have failed during the pause
 
     def wait_for(self, revision: int, keys: Sequence[bytes]) -> None:
-        """Return once the watches of these keys have shown an event of this revision, and so every earlier one."""
+        """Wait until the watches of these keys have shown an event of this revision, and so every earlier one."""
         prefixes = [prefix for prefix in self._revisions if any(key.startswith(prefix) for key in keys)]
         end = self._members.clock.now() + TIMEOUT
         while not self._comes_true(lambda: all(self._revisions[prefix] >= revision for prefix in prefixes)):
@@ -79,28 +89,34 @@ class Deletions:
             self.follow()
 
     def _comes_true(self, condition: Callable[[], bool]) -> bool:
+        """Wait for the condition, for at most `SILENCE` or until a watch fails. Return whether it holds."""
         with self._changed:
             self._changed.wait_for(lambda: condition() or self._failure, SILENCE.total_seconds())
             return condition()
 
     def _resume(self, endpoint: ClientUrl) -> None:
+        """End the watches, and start them again at this member, each after its last event."""
         self._watches.close()
-        self._endpoint, self._confirmed, self._failure = None, set(), None
+        self._endpoint = None
+        self._confirmed = set()
+        self._failure = None
         threads = self._watches.enter_context(ExitStack())  # joined once the watches have ended
         for prefix, revision in self._revisions.items():
             events = self._watches.enter_context(self._members.etcd.watch(endpoint, prefix, revision))
-            thread = threading.Thread(None, self._read, "deletions", (prefix, events), daemon=True)
+            thread = threading.Thread(target=self._read, name="deletions", args=(prefix, events), daemon=True)
             thread.start()
             threads.callback(thread.join)
+
         if not self._comes_true(lambda: len(self._confirmed) == len(self._revisions)):
             raise self._failure or Unavailable(UnknownReason.TIMEOUT, f"Watch at {endpoint}: it is not confirmed")
         self._endpoint = endpoint
 
     def _read(self, prefix: bytes, events: Iterator[list[Event]]) -> None:
+        """Store the deletions that one watch shows, until it ends. This runs on that watch's thread."""
         try:
             for batch in events:
                 with self._changed, scratch.refusing():
-                    if deleted := [(each.key, each.revision) for each in batch if each.deleted]:
+                    if deleted := [(event.key, event.revision) for event in batch if event.deleted]:
                         self._tables.executemany("INSERT OR IGNORE INTO deleted VALUES (?, ?)", deleted)
                         self._last_deletion = max(self._last_deletion, deleted[-1][1])
                     if batch:

@@ -19,14 +19,17 @@ from agent.model.known import UnknownReason
 MOST_OPERATIONS = 64
 """The keys of one call. etcd's default limit is 128, which nested transactions share with the outer one."""
 
-PAGE = 256
+PAGE = 256  # the keys that `page` reads at once
 
 REQUIRE_LEADER = ("hasleader", "true")
 """Makes etcd end a stream once its member has no leader."""
 
 LARGE_REQUEST_BYTES = 1 << 20
 NAMED_BYTES = 4096
-"""A long key may not fit into a large request twice, so the condition there names only its beginning."""
+"""A write names its key twice: in the condition, and in the put. With a very long key, etcd may refuse that request.
+
+So in a request above `LARGE_REQUEST_BYTES`, the condition names only this many bytes of the key.
+"""
 
 
 class Write(NamedTuple):
@@ -34,12 +37,14 @@ class Write(NamedTuple):
 
     key: bytes
     value: bytes | None  # None: delete it
-    mod_revision: int  # as it was read; 0: it did not exist
-    read_at: int  # a revision of the cluster, at or before that read
+    mod_revision: int  # the revision of the key's last write, as it was read; 0: it did not exist
+    read_at: int  # a revision of the cluster, at or before that read; only a very long key's condition needs it
     lease: int = 0
 
 
 class Event(NamedTuple):
+    """A put or a deletion that a watch has shown."""
+
     key: bytes
     revision: int
     deleted: bool
@@ -63,21 +68,21 @@ class KeyClient(EtcdClient):
         request = lib.etcdrpc.TxnRequest()
         for key in keys:
             request.success.add().request_range.key = key
-        found = (response.response_range.kvs for response in self._transact(endpoint, request).responses)
-        return [_key_value(each[0]) if each else None for each in found]
+        results = (response.response_range.kvs for response in self._transact(endpoint, request).responses)
+        return [_key_value(pairs[0]) if pairs else None for pairs in results]
 
     def page(self, endpoint: ClientUrl, prefix: bytes, after: bytes | None) -> list[KeyValue]:
-        """Return the first keys with a prefix, or those after a key, in order. The read is linearizable."""
+        """Return one page of the keys with a prefix, in order: the first, or that after a key. It is linearizable."""
         span = _range(prefix) | ({} if after is None else {"key": after + b"\0"})
         return list(map(_key_value, self._read(endpoint, **span, limit=PAGE).kvs))
 
     def write(self, endpoint: ClientUrl, writes: Sequence[Write]) -> tuple[int, list[bool]]:
-        """Make the writes in one revision. Return it, and whether each took place: each has its own condition."""
+        """Make the writes in one revision. Return it, and whether write took place: each has its own condition."""
         request = lib.etcdrpc.TxnRequest()
-        for each in writes:  # filled in place: a message that is passed to another one is copied
+        for write in writes:  # filled in place: a message that is passed to another one is copied
             nested = request.success.add().request_txn
-            _require_unchanged(nested.compare.add(), each)
-            _set_operation(nested.success.add(), each)
+            _require_unchanged(nested.compare.add(), write)
+            _set_operation(nested.success.add(), write)
         answer = self._transact(endpoint, request)
         return answer.header.revision, [response.response_txn.succeeded for response in answer.responses]
 
@@ -94,7 +99,9 @@ class KeyClient(EtcdClient):
         The first list is empty, and confirms the watch. The stream has no deadline, and ends only by raising a
         CallError. Another thread may read it: leaving the block ends its wait.
         """
-        try:  # this logs in. The watch itself would report a compaction only after its confirmation
+        # A read comes first. It logs in, and it finds a compaction, which the watch would report only after its
+        # confirmation.
+        try:
             self._read(endpoint, key=_range(prefix)["key"], count_only=True, revision=after)
         except Refused as refusal:
             if "has been compacted" not in str(refusal):
@@ -106,10 +113,11 @@ class KeyClient(EtcdClient):
         with closing(self._links.dedicated(endpoint)) as link:
             request = lib.etcdrpc.WatchRequest(create_request=create)
             responses = link.watch().call(request, metadata=(*self._tokens.metadata(endpoint), REQUIRE_LEADER))
-            own = (
+            # A response with the cluster ID 0 is a proxy's, and cannot be checked.
+            checked = (
                 self._own(endpoint, response) if response.header.cluster_id else response for response in responses
-            )  # 0: a proxy
-            yield _events(own, f"Watch at {endpoint}")
+            )
+            yield _events(checked, f"Watch at {endpoint}")
 
     def _read(self, endpoint: ClientUrl, **request: Any) -> Any:
         link = self._links.to(endpoint)
@@ -124,6 +132,7 @@ class KeyClient(EtcdClient):
         return self._own(link.endpoint, self._call(link, method, request, deadline))
 
     def _own(self, endpoint: ClientUrl, answer: Any) -> Any:
+        """Return the answer. Raise Unavailable if it is from another cluster, which may have the same address."""
         if self.cluster_id not in (None, answer.header.cluster_id):
             other = ClusterId(answer.header.cluster_id)
             raise Unavailable(UnknownReason.FAILED, f"{endpoint} belongs to another cluster or generation, {other}")
@@ -133,15 +142,18 @@ class KeyClient(EtcdClient):
 def _range(prefix: bytes) -> dict[str, bytes]:
     """Return etcd's range of all keys with a prefix. A zero byte stands for the first key, and for no end."""
     stem = prefix.rstrip(b"\xff")
-    return {"key": prefix or b"\0", "range_end": stem[:-1] + bytes([stem[-1] + 1]) if stem else b"\0"}
+    end = stem[:-1] + bytes([stem[-1] + 1]) if stem else b"\0"  # "/a/" ends before "/a0"
+    return {"key": prefix or b"\0", "range_end": end}
 
 
 def _require_unchanged(compare: Any, write: Write) -> None:
-    """For a long key, no key that begins like it may have been written since."""
+    """Fill in the condition that the key is as it was read."""
     compare.target = compare.MOD
     if len(write.key) <= NAMED_BYTES or 2 * len(write.key) + len(write.value or b"") <= LARGE_REQUEST_BYTES:
         compare.key, compare.result, compare.mod_revision = write.key, compare.EQUAL, write.mod_revision
     else:
+        # The key is too long to name twice. A stricter condition stands in: no key with the same first `NAMED_BYTES`
+        # has been written since the read.
         similar = _range(write.key[:NAMED_BYTES])
         compare.key, compare.range_end = similar["key"], similar["range_end"]
         compare.result, compare.mod_revision = compare.LESS, write.read_at + 1
@@ -160,6 +172,7 @@ def _key_value(kv: Any) -> KeyValue:
 
 
 def _events(responses: Any, doing: str) -> Iterator[list[Event]]:
+    """Yield the events of each response. Raise a CallError when the stream ends, for whatever reason."""
     why = "etcd closed it"
     try:
         for response in responses:

@@ -16,22 +16,42 @@ from typing import Any, NamedTuple
 
 from agent.etcd.protobuf_fields import bytes_fields, fields, int_fields
 
-ROOT = b"/registry/"
+ROOT = b"/registry/"  # the API server's default --etcd-prefix
+
+# How a value begins.
 PROTOBUF = b"k8s\0"
 ENCRYPTED = b"k8s:enc:"
+
+# Kubernetes' resources, as keys name them.
 NAMESPACES = b"namespaces"
 SERVICES = b"services/specs"
 ENDPOINTS = b"services/endpoints"
 CLAIMS = b"persistentvolumeclaims"
 SECRETS = b"secrets"
 ACCOUNTS = b"serviceaccounts"
-TOKEN = "kubernetes.io/service-account-token"  # noqa: S105 - the type of a Secret
-ITS_ACCOUNT = "kubernetes.io/service-account.name"
 VOLUMES = b"persistentvolumes"
 DEFINITIONS = b"apiextensions.k8s.io/customresourcedefinitions"
 
+# A Secret of this type has a service account's token, and this annotation names the account.
+TOKEN = "kubernetes.io/service-account-token"  # noqa: S105 - the type of a Secret
+ACCOUNT_ANNOTATION = "kubernetes.io/service-account.name"
+
+# The numbers of the protobuf fields that are read, by message.
+_UNKNOWN_RAW = 2  # runtime.Unknown, the envelope of every object
+_METADATA, _SPEC = 1, 2  # any object
+_SECRET_TYPE = 3
+_META_UID, _META_DELETED_AT, _META_ANNOTATIONS, _META_OWNERS = 5, 9, 12, 13
+_TIME_SECONDS = 1
+_MAP_KEY, _MAP_VALUE = 1, 2
+_OWNER_KIND, _OWNER_NAME, _OWNER_UID = 1, 3, 4
+_SERVICE_PORTS, _SERVICE_IP, _SERVICE_HEALTH_PORT, _SERVICE_IPS = 1, 3, 12, 18
+_PORT_NODE_PORT = 5
+_CLAIM_VOLUME = 3
+
 
 class Name(NamedTuple):
+    """Names an object within its namespace."""
+
     resource: bytes  # as in the key
     name: bytes
 
@@ -54,6 +74,7 @@ class Namespace:
 
     @property
     def key(self) -> bytes:
+        """The key of the Namespace object itself."""
         return self.outside(NAMESPACES, self.name)
 
     def outside(self, resource: bytes, name: bytes) -> bytes:
@@ -61,22 +82,26 @@ class Namespace:
         return self.root + resource + b"/" + name
 
     def inside(self, resource: bytes, name: bytes) -> bytes:
+        """Return the key of an object in this namespace."""
         return self.outside(resource, self.name + b"/" + name)
 
     def name_of(self, key: bytes) -> Name | None:
-        """Return which of the namespace's objects a key has, or None if it has none of them."""
+        """Return the name of this key's object, or None if that is neither in the namespace nor the Namespace."""
         if key == self.key:
             return Name(NAMESPACES, self.name)
+
         parts = key.removeprefix(self.root).split(b"/")
-        levels = 2 if b"." in parts[0] or parts[0] == b"services" else 1
+        levels = 2 if b"." in parts[0] or parts[0] == b"services" else 1  # the parts that name the resource
         is_inside = key.startswith(self.root) and len(parts) == levels + 2 and parts[levels] == self.name
         return Name(b"/".join(parts[:levels]), parts[-1]) if is_inside else None
 
     def has(self, key: bytes) -> bool:
-        return self.name in key and self.name_of(key) is not None
+        return self.name in key and self.name_of(key) is not None  # the first test is only faster
 
 
 class Owner(NamedTuple):
+    """One of an object's ownerReferences."""
+
     uid: str
     kind: str = ""
     name: str = ""
@@ -84,52 +109,66 @@ class Owner(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Object:
+    """What `give-back` needs to know of one Kubernetes object."""
+
     uid: str
     owners: tuple[Owner, ...] = ()
-    deleted_at: datetime | None = None  # its deletionTimestamp
-    addresses: tuple[str, ...] = ()  # of a Service, in words: what no other Service may have
-    volume: str = ""  # of a claim
-    account: str = ""  # of a Secret with a service account's token
+    deleted_at: datetime | None = None  # its deletionTimestamp: it is Terminating
+    addresses: tuple[str, ...] = ()  # a Service's IP addresses and node ports, in words; no other Service may have them
+    volume: str = ""  # a PersistentVolumeClaim's volume
+    account: str = ""  # the service account whose token a Secret has
 
 
 def decode(value: bytes, resource: bytes = b"") -> Object | None:
-    """Return the object, or None if it is encrypted or in another format."""
+    """Return the object, or None if it is encrypted or in another format.
+
+    Without its `resource`, only the fields that every object has are read.
+    """
     try:
-        found = _from_protobuf(value, resource) if value.startswith(PROTOBUF) else _from_json(value, resource)
+        decoded = _from_protobuf(value, resource) if value.startswith(PROTOBUF) else _from_json(value, resource)
     except (ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError):
         return None
-    return found if found.uid else None
+    return decoded if decoded.uid else None
 
 
 def _from_protobuf(value: bytes, resource: bytes) -> Object:
-    """The numbers are those of runtime.Unknown, ObjectMeta, Secret, ServiceSpec and PersistentVolumeClaimSpec."""
-    whole = bytes_fields(bytes_fields(value[len(PROTOBUF) :])[2])
-    metadata = whole[1]
-    spec = whole.get(2, b"")
-    deleted = [datetime.fromtimestamp(int_fields(each).get(1, 0), UTC) for each in _all(metadata, 9)]
+    whole = bytes_fields(bytes_fields(value[len(PROTOBUF) :])[_UNKNOWN_RAW])
+    metadata = whole[_METADATA]
+    spec = whole.get(_SPEC, b"")
+    deleted = [
+        datetime.fromtimestamp(int_fields(time).get(_TIME_SECONDS, 0), UTC) for time in _all(metadata, _META_DELETED_AT)
+    ]
+
     addresses: tuple[str, ...] = ()
     if resource == SERVICES:
-        ports = [int_fields(each).get(5) for each in _all(spec, 1)] + [int_fields(spec).get(12)]
-        addresses = _addresses([each.decode() for each in _all(spec, 3) + _all(spec, 18)], ports)
+        ports = [int_fields(port).get(_PORT_NODE_PORT) for port in _all(spec, _SERVICE_PORTS)]
+        ports.append(int_fields(spec).get(_SERVICE_HEALTH_PORT))
+        ips = [ip.decode() for ip in _all(spec, _SERVICE_IP) + _all(spec, _SERVICE_IPS)]
+        addresses = _addresses(ips, ports)
 
-    is_token = resource == SECRETS and whole.get(3) == TOKEN.encode()
-    annotations = dict(_texts(each, 1, 2) for each in _all(metadata, 12)) if is_token else {}
+    annotations: dict[str, str] = {}
+    if resource == SECRETS and whole.get(_SECRET_TYPE) == TOKEN.encode():
+        annotations = dict(_texts(pair, _MAP_KEY, _MAP_VALUE) for pair in _all(metadata, _META_ANNOTATIONS))
+
+    owners = (_texts(owner, _OWNER_UID, _OWNER_KIND, _OWNER_NAME) for owner in _all(metadata, _META_OWNERS))
     return Object(
-        bytes_fields(metadata)[5].decode(),
-        tuple(Owner(*_texts(each, 4, 1, 3)) for each in _all(metadata, 13)),
-        next(iter(deleted), None),
-        addresses,
-        bytes_fields(spec).get(3, b"").decode() if resource == CLAIMS else "",
-        annotations.get(ITS_ACCOUNT, ""),
+        uid=bytes_fields(metadata)[_META_UID].decode(),
+        owners=tuple(Owner(*texts) for texts in owners),
+        deleted_at=next(iter(deleted), None),
+        addresses=addresses,
+        volume=bytes_fields(spec).get(_CLAIM_VOLUME, b"").decode() if resource == CLAIMS else "",
+        account=annotations.get(ACCOUNT_ANNOTATION, ""),
     )
 
 
 def _texts(message: bytes, *numbers: int) -> list[str]:
-    found = bytes_fields(message)
-    return [found.get(number, b"").decode() for number in numbers]
+    """Return these fields of a protobuf message as texts. A missing field is ""."""
+    by_number = bytes_fields(message)
+    return [by_number.get(number, b"").decode() for number in numbers]
 
 
 def _all(message: bytes, number: int) -> list[bytes]:
+    """Return every value of a protobuf field that may be repeated or missing."""
     return [value for field, value in fields(message) if field == number and isinstance(value, bytes)]
 
 
@@ -138,19 +177,20 @@ def _from_json(value: bytes, resource: bytes) -> Object:
     metadata = whole["metadata"]
     spec = whole.get("spec", {}) if resource in (SERVICES, CLAIMS) else {}
     deleted = metadata.get("deletionTimestamp")
-    ports = [each.get("nodePort") for each in spec.get("ports", ())] + [spec.get("healthCheckNodePort")]
+    ports = [port.get("nodePort") for port in spec.get("ports", ())] + [spec.get("healthCheckNodePort")]
     owners = metadata.get("ownerReferences") or ()
     is_token = resource == SECRETS and whole.get("type") == TOKEN
     return Object(
-        str(metadata["uid"]),
-        tuple(Owner(*(str(owner.get(field, "")) for field in Owner._fields)) for owner in owners),
-        datetime.fromisoformat(deleted) if deleted else None,
-        _addresses([spec.get("clusterIP"), *spec.get("clusterIPs", ())], ports),
-        str(spec.get("volumeName", "")),
-        str(metadata.get("annotations", {}).get(ITS_ACCOUNT, "")) if is_token else "",
+        uid=str(metadata["uid"]),
+        owners=tuple(Owner(*(str(owner.get(field, "")) for field in Owner._fields)) for owner in owners),
+        deleted_at=datetime.fromisoformat(deleted) if deleted else None,
+        addresses=_addresses([spec.get("clusterIP"), *spec.get("clusterIPs", ())], ports),
+        volume=str(spec.get("volumeName", "")),
+        account=str(metadata.get("annotations", {}).get(ACCOUNT_ANNOTATION, "")) if is_token else "",
     )
 
 
 def _addresses(ips: list[Any], ports: list[Any]) -> tuple[str, ...]:
-    found = [f"IP address {each}" for each in ips if each and each != "None"]
-    return tuple(dict.fromkeys(found + [f"node port {port}" for port in ports if port]))
+    """Return each of a Service's addresses once, in words. A headless Service has the IP address "None"."""
+    addresses = [f"IP address {ip}" for ip in ips if ip and ip != "None"]
+    return tuple(dict.fromkeys(addresses + [f"node port {port}" for port in ports if port]))

@@ -1,6 +1,7 @@
 """Lists the recent deletions below some prefixes, each with the command that undoes it. It reads only the bucket.
 
-The log archive has requests without results, so it only shows which states to open. Their history has the counts.
+The log archive has only requests. It does not say whether a deletion took effect, or how many keys it removed. So it
+serves only to choose the *states* to open: snapshots, or replays. The history in their databases has the deletions.
 """
 
 from __future__ import annotations
@@ -26,12 +27,13 @@ from agent.model.units import counted, timestamp
 from agent.system.quoting import abridged
 
 MOST_STATES = 5
-"""Each costs the download of a snapshot, and perhaps a replay."""
+"""The most states to open. Each costs the download of a snapshot, and perhaps a replay."""
 SHOWN = 5
 """Of each state, this many of the newest deletions are shown, and as many of the largest."""
 NEAR_REVISIONS = 20
+"""Deletions of single keys that are at most this many revisions apart are listed as one."""
 
-ASKS = (
+WHAT_THE_COMMANDS_DO = (
     "Each command restores every key below the prefix that existed just before that deletion and is missing now, "
     "even one that was deleted later. It lists the keys, and asks."
 )
@@ -42,22 +44,26 @@ ENDING = (
 
 
 class Deletion(NamedTuple):
-    first: int  # revision
-    last: int
-    keys: int
-    example: bytes
+    """One deletion of several keys, or a series of deletions of one key each."""
+
+    first: int  # its first revision
+    last: int  # its last revision
+    keys: int  # how many were deleted
+    example: bytes  # one of those keys
 
 
 def grouped(revisions: Iterable[tuple[int, int, bytes, int]]) -> Iterator[Deletion]:
-    """Yield the rows of `KeyIndex.deletions`, with those of a client that deletes key by key as one.
+    """Yield the deletions in the rows of `KeyIndex.deletions`. A client that deletes key by key gives one series.
 
-    The state before such a series has the last value of each of its keys.
+    A row has the revision, the number of deleted keys, one of those keys, and the revision of their last write.
     """
     series: Deletion | None = None
-    for revision, keys, example, written in revisions:
+    for revision, keys, example, last_written in revisions:
         if keys > 1:
             yield Deletion(revision, revision, keys, example)
-        elif series and written < series.first and revision - series.last <= NEAR_REVISIONS:
+        # The state before a series must have the last value of all its keys. So a key that was written during the
+        # series begins a new one.
+        elif series and last_written < series.first and revision - series.last <= NEAR_REVISIONS:
             series = series._replace(last=revision, keys=series.keys + 1)
         else:
             yield from filter(None, [series])
@@ -66,59 +72,77 @@ def grouped(revisions: Iterable[tuple[int, int, bytes, int]]) -> Iterator[Deleti
 
 
 def list_deletions(past: Past, prefixes: Sequence[bytes], command: Callable[[str], str]) -> None:
-    """Print the deletions as they are found. Raise Refused at the end if a state could not be read."""
+    """Print the deletions as they are found. Raise Refused at the end if a state could not be read.
+
+    `command` returns the whole command for the option that names a source.
+    """
     console.note("searching the backups for deletions, newest first. Ctrl-C is safe: the search changes nothing.")
     listed: list[dict[str, object]] = []
     console.record(deletions=listed, written=0)
-    unread_to = defaultdict(lambda: sys.maxsize, past.ends())  # a revision, by generation
+
+    # By generation: the newest revision that no opened state has covered yet, or 0 if none is left. It falls with each
+    # state, and `places` reads it as it goes, so that no deletion is listed twice.
+    unread_to = defaultdict(lambda: sys.maxsize, past.ends())
     opened = 0
     failure = None
     for place, _ in places(past, partial(_may_delete, tuple(prefixes)), unread_to.__getitem__):
         generation = place.stretch.base.name.generation
-        if not unread_to[generation] or (failure and place.entry is not None):  # a snapshot needs no etcd here
+        # After a failure no more replays are tried: this machine may have no etcd. A snapshot needs none.
+        is_replay = place.entry is not None
+        if not unread_to[generation] or (failure and is_replay):
             continue
-        if (opened := opened + 1) > MOST_STATES:
+        opened += 1
+        if opened > MOST_STATES:
             console.say("Older backups were not searched.")
             break
+
         try:
             with past.open(place) as copy, copy.index(None, lambda key: key.startswith(tuple(prefixes))) as index:
-                found = sorted(grouped(index.deletions(unread_to[generation])), reverse=True)
+                deletions = sorted(grouped(index.deletions(unread_to[generation])), reverse=True)
                 unread_to[generation] = min(unread_to[generation], index.database.compact_revision)
         except CallError as trouble:
             failure = failure or trouble
             continue
-        shown = {*found[:SHOWN], *sorted(found, key=lambda each: -each.keys)[:SHOWN]}
-        for each in sorted(shown, reverse=True):
-            by = _archived_at(past.chunks, copy, each.last) or index.as_of
-            listed.append(_show(each, by, command(copy.option(each.first - 1))))
-        if len(found) > len(shown):
-            console.say(f"Not shown: {counted(len(found) - len(shown), 'deletion')} of no more keys than these.")
 
-    console.say(ASKS if listed else f"No deletion below {' or '.join(map(abridged, prefixes))} was found.", *ENDING)
+        largest = sorted(deletions, key=lambda deletion: -deletion.keys)[:SHOWN]
+        shown = {*deletions[:SHOWN], *largest}
+        for deletion in sorted(shown, reverse=True):
+            deleted_by = _archived_at(past.chunks, copy, deletion.last) or index.as_of
+            listed.append(_show(deletion, deleted_by, command(copy.option(deletion.first - 1))))
+        if len(deletions) > len(shown):
+            console.say(f"Not shown: {counted(len(deletions) - len(shown), 'deletion')} of no more keys than these.")
+
+    nothing = f"No deletion below {' or '.join(map(abridged, prefixes))} was found."
+    console.say(WHAT_THE_COMMANDS_DO if listed else nothing, *ENDING)
     if failure:
         raise Refused(f"the list may be incomplete: {failure}")
 
 
-def _show(deletion: Deletion, by: datetime, command: str) -> dict[str, object]:
-    """Print a deletion, and return it for `--json`."""
+def _show(deletion: Deletion, deleted_by: datetime, command: str) -> dict[str, object]:
+    """Print a deletion, and return it for `--json`. `deleted_by` is a time by which it had happened."""
     first, last, keys, example = deletion
     at = f"revision {first}" if first == last else f"revisions {first} to {last}"
-    line = f"{counted(keys, 'key')} deleted at {at}, by {timestamp(by)}: {abridged(example)}{', ...' * (keys > 1)}"
+    more = ", ..." if keys > 1 else ""
+    line = f"{counted(keys, 'key')} deleted at {at}, by {timestamp(deleted_by)}: {abridged(example)}{more}"
     console.rows([line, f"  {command}"])
-    return {"revision": first, "last_revision": last, "keys": keys, "by": by.isoformat(), "command": command}
+    return {"revision": first, "last_revision": last, "keys": keys, "by": deleted_by.isoformat(), "command": command}
 
 
 def _may_delete(prefixes: tuple[bytes, ...], entry: bytes) -> bool:
-    """Every entry is parsed, because the deletion of a wider range does not contain the prefix."""
-    deletions = (each for each in key_requests(entry, [b""]) if each.value is None)
+    """Return whether this raft entry asks to delete a key below one of the prefixes."""
+    # The empty word selects every entry. A transaction that deletes a wider range need not contain the prefix.
+    deletions = (request for request in key_requests(entry, [b""]) if request.value is None)
     return any(deletion.key.startswith(prefixes) or any(map(deletion.covers, prefixes)) for deletion in deletions)
 
 
 def _archived_at(chunks: ChunkStore, copy: Copy, revision: int) -> datetime | None:
-    """Return the time of the first chunk that is known to have the revision, if the one before it is still there."""
+    """Return the time of the first chunk that is known to have the revision, or None if that cannot be found.
+
+    It is found as the chunk after the last one with an earlier revision, which must still exist.
+    """
     with suppress(CallError):
         end = archive_end(chunks, copy.generation)
-        before = end and end.header and last_or_oldest(chunks, end.header, lambda each: each.revision < revision)
+        before = end and end.header and last_or_oldest(chunks, end.header, lambda chunk: chunk.revision < revision)
         first = chunks.header(copy.generation, before.number + 1) if isinstance(before, ChunkHeader) else None
         if isinstance(first, ChunkHeader):
             return first.at

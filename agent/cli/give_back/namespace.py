@@ -1,4 +1,8 @@
-"""Plans `give-back --namespace`: which objects return, in which order, and what Kubernetes will not have again."""
+"""Plans `give-back --namespace`: which objects return, in which order, and what Kubernetes will not have again.
+
+An object is *refused* if it must not be written: another one has its name now, or another Service has its address.
+It is *lost* if Kubernetes would delete it again, because its owner is refused. `order` works that out.
+"""
 
 from __future__ import annotations
 
@@ -17,16 +21,17 @@ from agent.model.faults import Refused
 from agent.model.units import counted
 from agent.system.quoting import abridged
 
-SHOWN = 20
+SHOWN = 20  # the most objects that a note lists
 
 Get = Callable[[Sequence[bytes]], Sequence[KeyValue | None]]
+"""Reads these keys from the running cluster. None stands for a missing key."""
 
 
 def current_namespace(namespace: Namespace, get: Get) -> KeyValue | None:
     """Return the cluster's Namespace, if it has one. Raise Refused if that is being deleted."""
     (pair,) = get([namespace.key])
-    found = decode(pair.value) if pair else None
-    if found and found.deleted_at is not None:
+    current = decode(pair.value) if pair else None
+    if current and current.deleted_at is not None:
         raise Refused(
             f"nothing was changed: {namespace} is still Terminating, so Kubernetes would delete its objects again. "
             f"Run this once it is gone; `kubectl describe {namespace}` shows what it waits for. "
@@ -40,13 +45,13 @@ class Plan:
     """Compares a namespace's objects with the cluster. Methods raise a CallError if etcd or a file fails."""
 
     namespace: Namespace
-    index: KeyIndex
+    index: KeyIndex  # the namespace's keys in the source
     get: Get
-    below: Callable[[bytes], Iterable[KeyValue]]
+    below: Callable[[bytes], Iterable[KeyValue]]  # reads all keys with a prefix from the running cluster
     overwrite: bool
-    with_leases: bool
-    notes: list[str] = field(default_factory=list)
-    _counts: Counter[str] = field(default_factory=Counter)
+    with_leases: bool  # False: keys with a lease are left out, so the operator is not asked about them
+    notes: list[str] = field(default_factory=list)  # for the operator; `order` fills them
+    _counts: Counter[str] = field(default_factory=Counter)  # of the objects that are "leased", "replaced", "encrypted"
     _taken: dict[bytes, str] = field(default_factory=dict)  # why each of these Services cannot return
 
     def order(self) -> Order:
@@ -55,7 +60,7 @@ class Plan:
         order = Order(self.namespace, self._items())
         if lost := sum(1 for _ in order.keys(lost=True)):
             self.notes.append(f"Left out, because the owner does not return: {counted(lost, 'object')}.")
-            self.notes += (f"  {abridged(each)}" for each in islice(order.keys(lost=True), SHOWN))
+            self.notes += (f"  {abridged(key)}" for key in islice(order.keys(lost=True), SHOWN))
 
         self._note_other_owners(order)
         if count := self._counts["leased"]:
@@ -76,12 +81,13 @@ class Plan:
             raise Refused("nothing was changed: another Service has just got an address of these: run this again")
 
     def _note_other_owners(self, order: Order) -> None:
+        """Warn of owners that are not among the objects, such as those that belong to no namespace."""
         count = sum(1 for _ in order.other_owners())
         if not count:
             return
         self.notes.append(f"warning: these objects name {counted(count, 'owner')} that this command does not find:")
         for key, owner in islice(order.other_owners(), SHOWN):
-            kind, name, uid = (abridged(each.encode()) for each in (owner.kind, owner.name, owner.uid))
+            kind, name, uid = (abridged(text.encode()) for text in (owner.kind, owner.name, owner.uid))
             self.notes.append(f"  {kind} {name} with UID {uid}, the owner of {abridged(key)}")
         example = abridged(self.namespace.outside(b"GROUP/PLURAL", b"NAME"))
         self.notes += (
@@ -90,15 +96,17 @@ class Plan:
         )
 
     def _items(self) -> Iterator[Item]:
-        definitions: set[bytes] = set()
+        """Yield the source's objects, and count or note the special ones on the way."""
+        definitions: set[bytes] = set()  # the CustomResourceDefinitions that were checked already
         for batch in batches(self.index.existing(), weight, MOST_OPERATIONS):
-            for entry, current in zip(batch, self.get([each.key for each in batch]), strict=True):
+            for entry, current in zip(batch, self.get([entry.key for entry in batch]), strict=True):
                 pair = self.index.read(entry)
                 name = self.namespace.name_of(entry.key)
                 assert name is not None
                 if pair.lease and not self.with_leases:
                     self._counts["leased"] += 1
                     continue
+
                 content = decode(pair.value, name.resource)
                 self._counts["encrypted"] += content is None
                 if current is None:
@@ -106,8 +114,11 @@ class Plan:
                 yield Item(entry.key, name, content, self._is_refused(entry.key, content, current))
 
     def _is_refused(self, key: bytes, old: Object | None, current: KeyValue | None) -> bool:
+        """Return whether the `old` object must not be written, and add the note or the count that says why."""
         new = decode(current.value) if current else None
         is_replaced = old is not None and new is not None and old.uid != new.uid
+
+        # A Namespace that exists is never replaced, even with `--overwrite`.
         if current is not None and new is None and key == self.namespace.key:
             self.notes.append(f"warning: {self.namespace} exists, and is encrypted. Check that it is not Terminating.")
             return True
@@ -118,6 +129,8 @@ class Plan:
             return True
 
         self._counts["replaced"] += is_replaced
+
+        # A Service that would be written must not share an address with another, or it would get that one's traffic.
         if key in self._taken and (current is None or self.overwrite):
             self.notes.append(
                 f"warning: {abridged(key)} is left out: {self._taken[key]}. Create it again with kubectl."
@@ -127,7 +140,7 @@ class Plan:
         return is_replaced and not self.overwrite
 
     def _note_needs(self, name: Name, content: Object | None, definitions: set[bytes]) -> None:
-        """Warn if the object needs one outside the namespace that is gone."""
+        """Warn if the object needs a CustomResourceDefinition or a PersistentVolume that the cluster lacks."""
         if name.definition is not None and name.definition not in definitions:
             definitions.add(name.definition)
             if self._lacks(DEFINITIONS, name.definition):
@@ -141,19 +154,21 @@ class Plan:
         return self.get([self.namespace.outside(resource, name)])[0] is None
 
     def _taken_addresses(self) -> dict[bytes, str]:
-        """Return the Services whose IP address or node port another one has now."""
+        """Return the keys of the source's Services whose IP address or node port another has now, each with why."""
         folder = self.namespace.inside(SERVICES, b"")
-        services = (self.index.read(each) for each in self.index.existing() if each.key.startswith(folder))
-        wanted = {address: service.key for service in services for address in _addresses(service)}
-        others = self.below(self.namespace.outside(SERVICES, b"")) if wanted else ()
+        services = (self.index.read(entry) for entry in self.index.existing() if entry.key.startswith(folder))
+        wanted_by = {address: service.key for service in services for address in _addresses(service)}
+
+        # Addresses belong to the whole cluster, so the Services of all namespaces are read.
+        current = self.below(self.namespace.outside(SERVICES, b"")) if wanted_by else ()
         return {
-            wanted[address]: f"its {address} now belongs to {abridged(each.key)}"
-            for each in others
-            for address in _addresses(each)
-            if wanted.get(address, each.key) != each.key
+            wanted_by[address]: f"its {address} now belongs to {abridged(service.key)}"
+            for service in current
+            for address in _addresses(service)
+            if address in wanted_by and wanted_by[address] != service.key
         }
 
 
 def _addresses(service: KeyValue) -> tuple[str, ...]:
-    found = decode(service.value, SERVICES)
-    return () if found is None else found.addresses
+    decoded = decode(service.value, SERVICES)
+    return () if decoded is None else decoded.addresses

@@ -1,7 +1,10 @@
 """Finds a later state than the source of `give-back` that has values which the source and the cluster lack.
 
-A key counts if the command would write it from that state. Keys with a lease count only if the operator has asked for
-them: clients write them all the time.
+Say an operator names the snapshot of 10:00, but the keys were still updated until they were deleted at 10:30. The state
+of 10:29 is then the better source. To find it, this module plays through the later write requests without etcd.
+
+A key *counts* in a state if the command would write it from there: the cluster lacks it or, with `--overwrite`, has
+another value. Keys with a lease count only if the operator has asked for them: clients write them all the time.
 """
 
 from __future__ import annotations
@@ -20,19 +23,31 @@ from agent.etcd.files.key_requests import KeyRequest
 from agent.etcd.key_value import KeyValue
 
 P = TypeVar("P")
+"""The caller's name for the place of a request in the cluster's past."""
 
 TABLES = """
 CREATE TABLE cluster (key PRIMARY KEY, digest);
 CREATE TABLE source (key PRIMARY KEY, digest);
 CREATE TABLE state (key PRIMARY KEY, counts, ended)"""
-"""`ended` is the revision that a conditional deletion expected. Whether or not it took effect, that version is gone."""
+"""The tables are on disk, and have digests in place of values.
+
+- `cluster`: the keys that were read from the running cluster so far. A missing key has no digest.
+- `source`: the keys of the source.
+- `state`: the keys that may exist after the requests so far, and whether each counts.
+
+A conditional deletion may have failed, so it keeps its key's row. `ended` is the revision at which it expected the key.
+That version is gone either way: it was deleted, or the deletion failed because it had been replaced.
+"""
 IN_RANGE = "WHERE key >= :key AND key < :end"
-NO_END = b"\xff" * 64
-SHOWN = 5
+NO_END = b"\xff" * 64  # stands for the end of all keys. To miss one beyond it can only affect a warning
+SHOWN = 5  # the most keys that `compare` returns
 
 
 class Newer:
-    """Methods raise a CallError if etcd or a temporary file fails."""
+    """Looks for the best later state, and compares it with the source. `get` reads keys from the running cluster.
+
+    Methods raise a CallError if etcd or a temporary file fails.
+    """
 
     def __init__(
         self, get: Callable[[Sequence[bytes]], Sequence[KeyValue | None]], *, overwrite: bool, with_leases: bool = False
@@ -48,93 +63,115 @@ class Newer:
         self._tables.close()
 
     def fullest(self, source: Iterable[KeyValue], later: Iterable[tuple[P, KeyRequest]]) -> P | None:
-        """Return the place of the new value after which most keys count; of several, the last. None: there is none.
+        """Return the place of the best later state, or None if no later request writes a new value that counts.
 
-        So it is the last such write before a large deletion, whatever clients wrote and deleted afterwards.
+        `later` are the requests after the source, in order, each with its place. The best state is right after such a
+        new value, when the most keys count; of several, the last. So it is the last update before a large deletion,
+        whatever clients wrote and deleted afterwards.
         """
         later = iter(later)
         first = next(later, None)
         if first is None:
             return None
 
-        start = ((None, KeyRequest(each.key, each.value, is_leased=bool(each.lease))) for each in source)
+        # The source's keys are played first, as puts without a place.
+        start = ((None, KeyRequest(pair.key, pair.value, is_leased=bool(pair.lease))) for pair in source)
         requests: Iterable[tuple[P | None, KeyRequest]] = chain(start, [first], later)
+
         best = None
-        most = 0
-        count = 0
+        keys_at_best = 0
+        keys_that_count = 0
         with scratch.refusing():
-            for batch in batches(requests, lambda each: _weight(each[1]), MOST_OPERATIONS):
-                self._read_cluster({each.key for _, each in batch if self._may_count(each)})
+            for batch in batches(requests, lambda placed: _weight(placed[1]), MOST_OPERATIONS):
+                self._read_cluster({request.key for _, request in batch if self._may_count(request)})
                 for place, request in batch:
                     change, is_new = self._apply(request, is_source=place is None)
-                    count += change
-                    if is_new and count >= most:
-                        best, most = place, count
+                    keys_that_count += change
+                    if is_new and keys_that_count >= keys_at_best:
+                        best = place
+                        keys_at_best = keys_that_count
 
         return best
 
     def compare(self, differences: Iterable[Difference]) -> tuple[Counter[Kind], list[bytes]]:
-        """Return how many keys that count the later state adds, changes and lacks, and a few of the former."""
+        """Return how many keys a later state adds, changes and lacks, and a few of the added or changed ones.
+
+        `differences` are those between the source and that state. Keys that do not count are left out.
+        """
         counts = Counter[Kind]()
         shown = list[bytes]()
         with scratch.refusing():
             for difference in differences:
                 pair = difference.after or difference.before
-                if (
-                    pair is None
-                    or (pair.lease and self._skips_leased)
-                    or difference.kind not in (Kind.ADDED, Kind.CHANGED, Kind.DELETED)
-                ):
+                is_other_kind = difference.kind not in (Kind.ADDED, Kind.CHANGED, Kind.DELETED)
+                if pair is None or is_other_kind or (pair.lease and self._skips_leased):
                     continue
+
                 self._read_cluster({difference.key})
-                if self._counts(difference.key, _digest(pair.value)):
+                if self._would_write(difference.key, _digest(pair.value)):
                     counts[difference.kind] += 1
-                    shown += [difference.key] * (difference.after is not None and len(shown) < SHOWN)
+                    if difference.after is not None and len(shown) < SHOWN:
+                        shown.append(difference.key)
 
         return counts, shown
 
     def _apply(self, request: KeyRequest, *, is_source: bool) -> tuple[int, bool]:
-        """Return by how much the number of keys that count changes, and whether a new value counts."""
+        """Play one request on the table `state`.
+
+        Return by how much the number of keys that count changes, and whether it writes a value that counts and is new:
+        one that the source does not have.
+        """
         key = request.key
         execute = self._tables.execute
-        span = {"key": key, "end": {b"": key + b"\0", b"\0": NO_END}.get(request.end, request.end)}
-        ended, before = execute(f"SELECT max(ended), total(counts) FROM state {IN_RANGE}", span).fetchone()  # noqa: S608
+
+        # In etcd, an empty end means only this key, and a zero byte means all keys from this one on.
+        end = {b"": key + b"\0", b"\0": NO_END}.get(request.end, request.end)
+        span = {"key": key, "end": end}
+        ended, counted = execute(f"SELECT max(ended), total(counts) FROM state {IN_RANGE}", span).fetchone()  # noqa: S608
+        counted_before = int(counted)
+
+        # A deletion. Even if it is conditional, its keys stop counting until they are written again.
         if request.value is None:
-            change = (
-                "UPDATE state SET counts = 0, ended = max(ended, :ended)"
-                if request.is_conditional
-                else "DELETE FROM state"
-            )
+            if request.is_conditional:
+                change = "UPDATE state SET counts = 0, ended = max(ended, :ended)"
+            else:
+                change = "DELETE FROM state"
             execute(f"{change} {IN_RANGE}", {**span, "ended": request.expects})
-            return -int(before), False
+            return -counted_before, False
+
+        # A put whose condition must have failed: its key has no row, or it expects a version that is gone.
         if request.needs_key and (ended is None or 0 < request.expects <= ended):
             return 0, False
 
+        # Any other put is taken to succeed.
         digest = _digest(request.value)
-        counts = self._may_count(request) and self._counts(key, digest)
+        counts = self._may_count(request) and self._would_write(key, digest)
         execute("REPLACE INTO state VALUES (?, ?, 0)", (key, counts))
         if is_source:
             execute("INSERT INTO source VALUES (?, ?)", (key, digest))
 
-        is_old = execute("SELECT 1 FROM source WHERE key = ? AND digest = ?", (key, digest)).fetchone()
-        return counts - int(before), counts and not is_old
+        is_in_source = execute("SELECT 1 FROM source WHERE key = ? AND digest = ?", (key, digest)).fetchone()
+        return int(counts) - counted_before, counts and not is_in_source
 
     def _may_count(self, request: KeyRequest) -> bool:
         return request.value is not None and not (request.is_leased and self._skips_leased)
 
-    def _counts(self, key: bytes, digest: bytes) -> bool:
+    def _would_write(self, key: bytes, digest: bytes) -> bool:
+        """Return whether the command would write this value. `_read_cluster` must have read the key."""
         (current,) = self._tables.execute("SELECT digest FROM cluster WHERE key = ?", (key,)).fetchone()
         return current is None or (self.overwrite and current != digest)
 
     def _read_cluster(self, keys: set[bytes]) -> None:
+        """Add those of these keys to the table `cluster` that it lacks. So each key is read from etcd only once."""
         unread = [
             key for key in keys if not self._tables.execute("SELECT 1 FROM cluster WHERE key = ?", (key,)).fetchone()
         ]
-        digests = (each and _digest(each.value) for each in (self._get(unread) if unread else ()))
+        digests = (pair and _digest(pair.value) for pair in (self._get(unread) if unread else ()))
         self._tables.executemany("INSERT INTO cluster VALUES (?, ?)", zip(unread, digests, strict=True))
 
 
 def _weight(request: KeyRequest) -> float:
+    """Return the number of keys that this request counts as in a batch, like `comparison.weight`."""
     return max(1, (len(request.key) + len(request.value or b"")) / KEY_BYTES)
 
 
