@@ -43,8 +43,13 @@ def choose(
     settings: Settings,
     plan: Plan | None,
 ) -> Choice | None:
-    """Show what would change, and ask. Return None if there is nothing to write. Raise Refused without consent."""
+    """Show what would change, and ask. Return what to write, or None if that is nothing or this is a dry run.
+
+    Raise Refused without consent, or if the keys cannot be written safely. `plan` is set for `--namespace`.
+    """
     console.record(notes=list(notes))
+
+    # 1. List the keys. If some that would be written had a lease, the operator must choose what to do with those.
     choice = Choice(args.overwrite, None)
     most = None if args.dry_run else SHOWN
     states = _list_states(comparison, choice, most)
@@ -54,16 +59,17 @@ def choose(
         console.say("" if choice.leases is None else f"--leases {choice.leases}: {LEASE_CHOICES[choice.leases]}")
 
     console.say(*notes)
-    if not states and args.namespace is None:
+    if not states and args.namespace is None:  # `states` counts all of the source's keys
         raise Refused("the source has no key with this prefix: check it with `space`, or use an older snapshot")
 
+    # 2. Say how much that is, and check that the database has room for it.
     count = sum(map(choice.selects, comparison))
-    console.record(keys={str(each): states[each] for each in State}, to_write=count)
+    console.record(keys={str(state): states[state] for state in State}, to_write=count)
     if not count:
         console.say("Nothing to write.")
         return None
 
-    stored_bytes = sum(each.entry.stored_bytes for each in comparison if choice.selects(each))
+    stored_bytes = sum(key.entry.stored_bytes for key in comparison if choice.selects(key))
     console.say(
         f"To write: {counted(count, 'key')}, {size(stored_bytes)}, at most {counted(args.rate, 'key')} a second."
     )
@@ -74,8 +80,9 @@ def choose(
         console.say("Dry run: nothing was changed.")
         return None
 
+    # 3. Ask. The prompt may take long, so the checks are repeated after it.
     def check_again(chosen: Choice) -> Choice:
-        """The keys are not compared again: each write is conditional on what was shown."""
+        # The keys are not compared again: each write is conditional on what was shown.
         target.check(stored_bytes)
         if plan is not None:
             plan.check_again()
@@ -87,30 +94,32 @@ def choose(
 
 
 def _list_states(comparison: Comparison, choice: Choice, most: int | None) -> Counter[State]:
-    states = Counter(each.state for each in comparison)
+    """List the keys that are missing or differ, at most `most` of each. Return the number of keys in each state."""
+    states = Counter(key.state for key in comparison)
     fate = "the cluster's values will be lost" if choice.overwrite else "not written without --overwrite"
     for state, text in ((State.MISSING, "missing in the cluster"), (State.DIFFERS, f"with another value ({fate})")):
-        _list(text, (each for each in comparison if each.state is state), states[state], most)
+        _list(text, (key for key in comparison if key.state is state), states[state], most)
     console.say(f"{counted(states[State.SAME], 'key')} with the same value")
     return states
 
 
 def _leased(comparison: Comparison, choice: Choice) -> Iterator[Compared]:
-    return (each for each in comparison if each.lease and choice.selects(each))
+    return (key for key in comparison if key.lease and choice.selects(key))
 
 
 def _list(text: str, keys: Iterable[Compared], count: int, most: int | None) -> None:
+    """Print how many `keys` there are, and at most `most` of them. None: all."""
     console.say(f"{counted(count, 'key')} {text}")
-    for each in islice(keys, min(count, most or count)):
-        lease = f", lease {lease_text(each.lease)}" if each.lease else ""
-        console.rows([f"  {abridged(each.entry.key)}  {size(each.entry.value_bytes)}{lease}"])
+    for key in islice(keys, min(count, most or count)):
+        lease = f", lease {lease_text(key.lease)}" if key.lease else ""
+        console.rows([f"  {abridged(key.entry.key)}  {size(key.entry.value_bytes)}{lease}"])
     if most is not None and count > most:
         console.say(f"  and {count - most:,} more, which --dry-run lists")
 
 
 def _ask_about_leases(args: argparse.Namespace) -> Leases | None:
     """Return the operator's choice, or None in a dry run."""
-    console.say("Choose what to do with them:", *(f"  {each:<5}  {text}" for each, text in LEASE_CHOICES.items()))
+    console.say("Choose what to do with them:", *(f"  {choice:<5}  {text}" for choice, text in LEASE_CHOICES.items()))
     if args.dry_run:
         return None
     names = " or ".join(Leases)

@@ -42,7 +42,7 @@ class Past(States):
 
     @cached_property
     def stretches(self) -> list[Stretch]:
-        """The stretches of all readable snapshots of this cluster, oldest first."""
+        """The stretches of all readable snapshots of this cluster, oldest first. Imported snapshots have none."""
         head = self.snapshots.head
         listed = self.snapshots.listed
         names = sorted(snapshot.name for snapshot in listed if snapshot.sound and not snapshot.archived)
@@ -52,6 +52,7 @@ class Past(States):
             if name.generation != IMPORTED_GENERATION and (head is None or name.generation <= head.generation)
         ]
         manifests = list(valid_manifests(self.snapshots.bucket.manifest, own))
+
         try:
             return list(stretches(self.chunks, manifests))
         except CallError as trouble:
@@ -59,11 +60,16 @@ class Past(States):
             return [Stretch(manifest) for manifest in manifests]
 
     def ends(self, newest: int = sys.maxsize) -> dict[int, int]:
-        """Return where each generation's past ends, if an operator undid the rest on the way to generation `newest`."""
+        """Return the last revision that was not undone, for each generation of which an operator undid writes.
+
+        Only the recoveries up to generation `newest` count. `undone_past.last_revisions` has an example. This also
+        warns, once, of each recovery whose source is unknown.
+        """
         newest = min(newest, self.snapshots.head.generation if self.snapshots.head else 0)
-        numbers = [GenerationNumber(each) for each in range(1, newest + 1)]
+        numbers = [GenerationNumber(number) for number in range(1, newest + 1)]
         bucket = self.snapshots.bucket
         ends, unknown = last_revisions(bucket.records(numbers) if newest > 1 else (), newest, bucket.manifest)
+
         for number in sorted({*unknown} - self._warned_of):
             console.say(UNKNOWN_SOURCE.format(number))
         self._warned_of.update(unknown)
@@ -71,6 +77,7 @@ class Past(States):
 
     @contextmanager
     def open(self, place: Place) -> Iterator[Copy]:
+        """Provide this state as a database: by a download, or by a replay, which needs etcd on this machine."""
         base = place.stretch.base
         end = place.stretch.end
         entry = place.entry
