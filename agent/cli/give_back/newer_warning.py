@@ -1,6 +1,9 @@
 """Warns if the bucket has a later state than the source of `give-back`, with values that the command would not write.
 
-The archive's requests show where to look, and a replay to there shows what took effect. No failure stops the command.
+`newer_state` has an example, and finds the best such state from the requests after the source. Requests do not show
+what took effect, so that state is then opened, by a replay if necessary, and compared with the source.
+
+This is only advice. No failure stops the command, and the search has a time limit.
 """
 
 from __future__ import annotations
@@ -32,7 +35,7 @@ from agent.model.units import counted, timestamp
 from agent.system.quoting import abridged
 
 MOST_SECONDS = 20
-"""For reading the later writes, not for loading the source. A replay follows only if some of them count."""
+"""The time for reading the later writes. It covers neither loading the source, nor the replay of a better state."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,18 +43,18 @@ class Selection:
     """The keys that the operator has named."""
 
     prefixes: Sequence[bytes]  # none begins with another
-    namespace: Namespace | None = None  # only its keys count
+    namespace: Namespace | None = None  # if set, only its keys are selected
 
     def has(self, key: bytes) -> bool:
         return any(map(key.startswith, self.prefixes)) if self.namespace is None else self.namespace.has(key)
 
     @property
     def words(self) -> Sequence[bytes]:
-        """Each of its keys contains one of these."""
+        """Byte strings of which each selected key contains one. A raft entry without any need not be parsed."""
         return self.prefixes if self.namespace is None else [b"/" + self.namespace.name]
 
     def ends_with(self, request: KeyRequest) -> bool:
-        """Return whether the request begins the deletion of the namespace. What follows is not worth giving back."""
+        """Return whether this request begins the deletion of the namespace. No later state is worth giving back."""
         if self.namespace is None or not request.covers(self.namespace.key):
             return False
         version = None if request.value is None else decode(request.value)
@@ -59,35 +62,44 @@ class Selection:
 
 
 class Archived(NamedTuple):
+    """The place of a request in the log archive. That of a request in the source's own database is a revision."""
+
     place: Place
-    chunk: ChunkHeader
+    chunk: ChunkHeader  # the chunk that has it
 
 
 @dataclass(slots=True)
 class NewerCheck:
+    """One check of one source. Call `run` once."""
+
     past: Past
-    copy: Copy
-    index: KeyIndex  # of the source
+    copy: Copy  # the source's database, which may have later revisions than the source
+    index: KeyIndex  # the selected keys at the source's revision
     selection: Selection
     command: Callable[[str], str]  # returns the whole command with this option for its source
-    elapsed: Callable[[], float]
+    elapsed: Callable[[], float]  # a clock, in seconds
     is_latest: bool = False  # the operator has written `latest`, and may take that for the newest state
+
     _notes: list[str] = field(default_factory=list)
-    _ends: dict[int, int] = field(default_factory=dict)  # see `Past.ends`
-    _gap: tuple[datetime, SnapshotName] | None = None  # from the first gap's start to the snapshot after the last
-    _deadline: float = 0
+    _ends: dict[int, int] = field(default_factory=dict)  # by generation, the last revision that no `recover` undid
+    _gap: tuple[datetime, SnapshotName] | None = None
+    """If the log archive has gaps after the source: when the first begins, and the snapshot that follows the last."""
+    _deadline: float = 0  # by `elapsed`
 
     def run(self, newer: Newer) -> list[str]:
         """Return the lines to show."""
         try:
             self._explain_latest()
             self._ends = self.past.ends()
-            if self.index.revision > self._end_of(self.copy.generation):  # the operator has named an undone state
+            # Writes that a `recover` undid are not recommended. But if the source itself is such a state, the operator
+            # wants those writes, so all of its generation is searched.
+            if self.index.revision > self._end_of(self.copy.generation):
                 del self._ends[self.copy.generation]
             if (best := self._fullest(newer)) is not None:
                 self._compare(newer, best)
         except CallError as trouble:
             self._notes.append(f"warning: whether the bucket has newer values is unknown: {trouble}")
+
         if self._gap is not None:
             since, name = self._gap
             when = f"between {timestamp(since)} and {timestamp(name.taken_at)}"
@@ -97,7 +109,10 @@ class NewerCheck:
         return self._notes
 
     def _explain_latest(self) -> None:
-        """This also covers what the comparison leaves out: keys with a lease, and chunks that cannot be read."""
+        """Note that `latest` is not the newest state, if the log archive goes on after that snapshot.
+
+        This note is needed even if the check finds nothing: it skips keys with a lease, and chunks that cannot be read.
+        """
         as_of = self.index.as_of
         for_ever = datetime.max.replace(tzinfo=UTC)
         if self.is_latest and not has_no_chunk_between(self.past.chunks, self.copy.generation, as_of, for_ever):
@@ -107,20 +122,23 @@ class NewerCheck:
             )
 
     def _end_of(self, generation: int) -> int:
+        """Return the generation's last revision that is worth giving back."""
         return self._ends.get(generation, sys.maxsize)
 
     def _fullest(self, newer: Newer) -> int | Archived | None:
+        """Return the place of the best later state, or None if there is none."""
         self._deadline = self.elapsed() + MOST_SECONDS
         with closing(self._requests()) as requests:
-            later = takewhile(lambda each: not self.selection.ends_with(each[1]), requests)
+            later = takewhile(lambda placed: not self.selection.ends_with(placed[1]), requests)
             return newer.fullest(self._source(), later)
 
     def _source(self) -> Iterator[KeyValue]:
-        with self._untimed():
+        with self._untimed():  # this includes the caller's work on these keys, as it should
             yield from self.index.pairs()
 
     @contextmanager
     def _untimed(self) -> Iterator[None]:
+        """Extend the deadline by the time that the block takes."""
         began = self.elapsed()
         yield
         self._deadline += self.elapsed() - began
@@ -129,13 +147,15 @@ class NewerCheck:
         return self.elapsed() > self._deadline
 
     def _note_unchecked(self, what: str, option: str) -> None:
+        """Note that the time is up before `what`. `option` names the source from which a second run can go on."""
         self._notes.append(f"{what} was not checked for newer values: the check ends after {MOST_SECONDS} s.")
         self._notes.append(
             f"If the keys were lost after that, check on from a later source: try {option} with --dry-run."
         )
 
     def _requests(self) -> Generator[tuple[int | Archived, KeyRequest], None, None]:
-        """Yield what follows the source: in its own database with the revision, and then in the archive."""
+        """Yield the requests after the source, each with its place, until the time is up."""
+        # First those that the source's own database has in its history.
         last = min(self.index.database.revision, self._end_of(self.copy.generation))
         if self.index.revision < last:
             with ExitStack() as stack:
@@ -147,6 +167,7 @@ class NewerCheck:
                         self._note_unchecked(f"What follows revision {revision}", self.copy.option(revision))
                         return
 
+        # Then those in the log archive.
         with (
             closing(self._entries()) as entries,
             progress("checking for newer values", 0, unit=counting("entries")) as on_entries,
@@ -156,7 +177,7 @@ class NewerCheck:
                     console.note(f"checking the log archive for newer values, for up to {MOST_SECONDS} s ...")
                 on_entries(count)
                 for request in key_requests(entry, self.selection.words):
-                    if request.end or self.selection.has(request.key):
+                    if request.end or self.selection.has(request.key):  # a deleted range may cover selected keys
                         yield archived, request
                 if self._is_late():
                     chunk = archived.chunk
@@ -164,25 +185,33 @@ class NewerCheck:
                     return
 
     def _entries(self) -> Generator[tuple[Archived, bytes], None, None]:
-        """Yield the archive's entries after the source, and note its gaps."""
-        own = self.copy.generation
-        source = (own, self.index.database.revision)
-        lacks_since: datetime | None = self.index.as_of
-        for stretch in self.past.stretches if own != IMPORTED_GENERATION else ():
+        """Yield the log archive's entries after the source's database, and note its gaps in `_gap`."""
+        generation = self.copy.generation
+        stretches = self.past.stretches if generation != IMPORTED_GENERATION else ()  # no archive follows an import
+        source = (generation, self.index.database.revision)
+        unread_since: datetime | None = self.index.as_of  # when the entries so far end; None: at the next snapshot
+        for stretch in stretches:
             name = stretch.base.name
-            reached = self.copy.entry if stretch.base.name.generation == own else 0
-            if name.generation < own or name.revision > self._end_of(name.generation):
+            if name.generation < generation or name.revision > self._end_of(name.generation):
                 continue
-            if lacks_since is not None and (name.generation, name.revision) > source:
-                self._gap = (self._gap[0] if self._gap else lacks_since, name)
-            at = max(name.taken_at, self.index.as_of)
-            for index, entry, chunk in stretch.entries(self.past.chunks, reached, self._end_of(name.generation)):
-                reached = index
-                at = chunk.at
-                yield Archived(Place(stretch, index), chunk), entry
-            lacks_since = at if stretch.has_gap(reached) else None
+
+            # The entries have not led up to this snapshot, which is later than the source. So some are missing.
+            if unread_since is not None and (name.generation, name.revision) > source:
+                first_gap_at = self._gap[0] if self._gap else unread_since
+                self._gap = (first_gap_at, name)
+
+            last_index = self.copy.entry if name.generation == generation else 0  # skips what the source has
+            last_at = max(name.taken_at, self.index.as_of)
+            for entry_index, entry, chunk in stretch.entries(
+                self.past.chunks, last_index, self._end_of(name.generation)
+            ):
+                last_index = entry_index
+                last_at = chunk.at
+                yield Archived(Place(stretch, entry_index), chunk), entry
+            unread_since = last_at if stretch.has_gap(last_index) else None
 
     def _compare(self, newer: Newer, best: int | Archived) -> None:
+        """Open the best later state, and warn if it really has newer values than the source."""
         with ExitStack() as stack:
             try:
                 copy = self.copy if isinstance(best, int) else stack.enter_context(self.past.open(best.place))
@@ -193,14 +222,16 @@ class NewerCheck:
                     f"warning: {has}, but the replay failed: {trouble}. On an instance, this names that state."
                 )
                 return
+
             later = stack.enter_context(copy.index(best if isinstance(best, int) else None, self.selection.has))
-            if later.revision > (end := self._end_of(copy.generation)):  # a chunk may reach beyond the end
+            if later.revision > (end := self._end_of(copy.generation)):  # a chunk may reach into undone writes
                 later = stack.enter_context(copy.index(end, self.selection.has))
             counts, keys = newer.compare(differences(self.index, later))
+
         if keys:
             has = f"{counted(counts[Kind.CHANGED], 'newer value')} and {counted(counts[Kind.ADDED], 'more key')}"
             self._notes.append(f"warning: the source is older than {copy.describe(later.revision)}, which has {has}:")
-            self._notes += (f"  {abridged(each)}" for each in keys)
+            self._notes += (f"  {abridged(key)}" for key in keys)
             lacks = f", which lacks {counts[Kind.DELETED]:,} of the source's keys" if counts[Kind.DELETED] else ""
             self._notes += (f"To give back that state{lacks}:", f"  {self.command(copy.option(later.revision))}")
             if counts[Kind.CHANGED] and not newer.overwrite:

@@ -6,7 +6,7 @@ import sys
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass
-from itertools import groupby, zip_longest
+from itertools import groupby
 
 from agent.archive.cursor import Cursor
 from agent.archive.search import archive_end, reach_finder
@@ -17,16 +17,18 @@ from agent.model.bucket.snapshot import Manifest
 
 @dataclass(frozen=True, slots=True)
 class Stretch:
+    """A snapshot, and the part of the log archive that follows it."""
+
     base: Manifest
     end: ChunkHeader | None = None  # the last chunk of the series that continues the snapshot; None: there is none
-    joins_at: int | None = None  # the index of the next snapshot, if the same series continues that one
+    joins_at: int | None = None  # the raft index of the next snapshot, if the same series continues that one
 
     def entries(
         self, store: ChunkStore, after: int = 0, revision: int = sys.maxsize
     ) -> Generator[tuple[int, bytes, ChunkHeader], None, None]:
-        """Yield each entry after this index, with its index and its chunk.
+        """Yield each of the stretch's entries after the index `after`, with its index and its chunk.
 
-        A missing entry ends them, and so does the end of the first chunk that is known to reach the revision.
+        They end early at a missing entry, or with the first chunk that is known to reach `revision`.
         """
         first = max(after, self.base.raft_index)
         last = 0 if self.end is None else min(self.end.end.index, self.joins_at or sys.maxsize)
@@ -39,17 +41,22 @@ class Stretch:
                         return
 
     def has_gap(self, reached: int | None) -> bool:
-        """Return whether entries may be missing between this one, the last that was read, and the next snapshot."""
+        """Return whether entries may be missing before the next snapshot. `reached` is the last index that was read."""
         return self.joins_at is None or max(reached or 0, self.base.raft_index) < self.joins_at
 
 
 def stretches(store: ChunkStore, snapshots: Sequence[Manifest]) -> Iterator[Stretch]:
     """Yield the stretch of each snapshot. Both are oldest first."""
-    for generation, same in groupby(snapshots, lambda each: each.name.generation):
+    for generation, of_generation in groupby(snapshots, lambda manifest: manifest.name.generation):
         newest = archive_end(store, generation)
-        bases = list(same)
+        bases = list(of_generation)
         last = None if newest is None else newest.header
+        # `whole_past` also finds the series from before a rollback, or behind a chunk in an archive storage class.
         end_after = None if last is None else reach_finder(store, last, whole_past=True)
-        continued = [(base, None if end_after is None else end_after(base)) for base in bases]
-        for (base, end), (later, its_end) in zip_longest(continued, continued[1:], fillvalue=(bases[0], None)):
-            yield Stretch(base, end, later.raft_index if end is not None and end == its_end else None)
+        ends = [None if end_after is None else end_after(base) for base in bases]
+
+        # Two snapshots with the same end are in the same series, so the entries lead from one to the next.
+        for position, (base, end) in enumerate(zip(bases, ends, strict=True)):
+            following = position + 1
+            is_joined = end is not None and following < len(bases) and ends[following] == end
+            yield Stretch(base, end, joins_at=bases[following].raft_index if is_joined else None)

@@ -26,9 +26,11 @@ LOGIN = "check auth.user and auth.password_file, the certificates, and that the 
 
 @dataclass(frozen=True, slots=True)
 class Target:
+    """The running cluster that gets the keys."""
+
     members: Members
     quota_bytes: int
-    is_own: bool  # the bucket shows that it is the newest generation
+    is_own: bool  # the bucket shows that this cluster is the newest generation
 
     def check(self, stored_bytes: int) -> list[str]:
         """Return what to warn of. Raise Refused if the keys could fill the database, which stops all clients' writes.
@@ -36,10 +38,10 @@ class Target:
         Free pages do not count as room: the quota limits the file, and a large value needs pages in a row.
         """
         endpoint = self.members.serving()
-        found = [] if self.is_own else [f"warning: the bucket does not show that {endpoint} is of this cluster."]
+        warnings = [] if self.is_own else [f"warning: the bucket does not show that {endpoint} is of this cluster."]
         status = try_read(partial(self.members.etcd.status, endpoint))
         if isinstance(status, Unknown):
-            return [*found, f"warning: check that the database has room for the keys: its size is {status}."]
+            return [*warnings, f"warning: check that the database has room for the keys: its size is {status}."]
 
         needed = stored_bytes * PAGE_OVERHEAD
         room = max(0, self.quota_bytes - status.db_size_bytes)
@@ -50,35 +52,40 @@ class Target:
             hint = "compact and defragment it first, or raise etcd.quota_backend_bytes and restart the agents and etcd"
             raise Refused(f"nothing was changed: these keys could fill the database ({why}): {hint}; see `space`")
 
-        return found
+        return warnings
 
 
 def find_target(etcd: KeyClient, named: Sequence[ClientUrl], prefix: bytes, clients: Wiring) -> Target:
     """Find the first endpoint that serves the prefix, and bind the client to its cluster.
 
-    An endpoint that EC2 lists must be of the newest generation.
+    `named` are the URLs of `--endpoint`, which may be any cluster's. Without them, an endpoint that EC2 lists must be
+    of the newest generation.
     """
     head = clients.bucket.head(None)
     formed = None if head is None else clients.bucket.formed(head.generation)
     listing = partial(_endpoints, etcd, named, clients)
-    failures = []
-    is_local = False
     listed = listing()
+
+    failures = []
+    is_our_fault = False  # a call has failed for this machine's own settings, such as its login
     for endpoint in listed:
-        found = try_read(partial(etcd.position, endpoint, prefix))
-        if isinstance(found, Unknown):
-            is_local |= found.why is UnknownReason.OURS
-            failures.append(found.detail)
-        elif (is_own := formed is not None and found[0] == formed.cluster_id) or named:
-            etcd.cluster_id, revision = found
+        position = try_read(partial(etcd.position, endpoint, prefix))
+        if isinstance(position, Unknown):
+            is_our_fault |= position.why is UnknownReason.OURS
+            failures.append(position.detail)
+            continue
+
+        cluster_id, revision = position
+        is_own = formed is not None and cluster_id == formed.cluster_id
+        if is_own or named:
+            etcd.cluster_id = cluster_id
             members = Members(etcd, prefix, endpoint, revision, listing, listed)
             summary = read_any_summary(clients) if is_own else None
             return Target(members, quota_in_force(summary, clients.settings), is_own)
-        else:
-            failures.append(f"the bucket does not show that {endpoint} belongs to the newest generation")
+        failures.append(f"the bucket does not show that {endpoint} belongs to the newest generation")
 
     why = f"no member can be used ({failures[0]})" if failures else "EC2 lists no running instance"
-    hint = LOGIN if is_local else "see `status`, or name a member with --endpoint"
+    hint = LOGIN if is_our_fault else "see `status`, or name a member with --endpoint"
     raise Unavailable(UnknownReason.FAILED, f"nothing was changed: {why}; {hint}")
 
 

@@ -1,7 +1,10 @@
 """Finds the parts of a cluster's past that an operator has undone with `recover --at` or `recover --from`.
 
-Writes that any other recovery lost still count as the past: no operator chose to drop them.
-Revisions do not tell the generation of a source, because they need not rise from one generation to the next.
+`give-back` does not offer such writes by itself. Writes that any other recovery lost still count as the past: no
+operator chose to drop them.
+
+The generation of a recovery's source is taken from its record. Revisions do not show it, because they need not rise
+from one generation to the next.
 """
 
 from __future__ import annotations
@@ -18,6 +21,8 @@ ReadManifest = Callable[[SnapshotName], Manifest | None]
 
 
 class State(NamedTuple):
+    """A state that a recovery went back to."""
+
     generation: int  # IMPORTED_GENERATION: it is not known to be a state of this cluster
     revision: int
 
@@ -25,52 +30,65 @@ class State(NamedTuple):
 def last_revisions(
     records: Iterable[GenerationRecord], newest: int, read_manifest: ReadManifest
 ) -> tuple[dict[int, int], list[int]]:
-    """Return the last revision that led to generation `newest`, for each one with undone writes. 0: none did.
+    """Return the last revision that was not undone, for each generation with undone writes. 0: all were undone.
+
+    Say generation 3 began from revision 70 of generation 1. With `newest` 3, the result is {1: 70, 2: 0}.
 
     Also return the generations whose source is unknown. Each counts as if it had undone nothing.
     """
-    by_number = {int(each.generation): each for each in records}
+    by_number = {int(record.generation): record for record in records}
     ends: dict[int, int] = {}
     unknown: list[int] = []
+
+    # Walk back from the newest generation. `source` is the state that an operator went back to, until the walk reaches
+    # its generation. The generations on the way are undone as a whole, so their own records do not matter.
     source: State | None = None
     for number in range(newest, 0, -1):
         if source is not None:
             ends[number] = source.revision if source.generation == number else 0
             if source.generation != number:
                 continue
+
         record = by_number.get(number)
         source = None
         if number > 1 and (record is None or _is_chosen(record)):
             source = None if record is None else _returned_to(record, by_number, read_manifest)
-            unknown += [number] * (source is None)
+            if source is None:
+                unknown.append(number)
 
     return ends, unknown
 
 
 def _is_chosen(record: GenerationRecord) -> bool:
+    """Return whether an operator chose this generation's source."""
     return record.cause.kind == "operator" and record.provenance.source != "survivor"
 
 
 def _returned_to(record: GenerationRecord, records: Mapping[int, GenerationRecord], read: ReadManifest) -> State | None:
     """Return the state that an operator chose, as it was before any kept keys were added. None: it is unknown."""
-    if record.seed is None:
+    if record.seed is None:  # `--from empty`
         return State(IMPORTED_GENERATION, 0)
 
+    # `recover --at` notes its point in the record.
     noted = record.provenance
     if noted.point_generation is not None and noted.point_revision is not None:
         return State(noted.point_generation, noted.point_revision)
 
+    # A snapshot of a generation names its own state. But if the record's evidence was dropped for its size, nothing
+    # shows whether the operator chose that snapshot, or it is a surviving member's.
     key = noted.kept_in or record.seed.manifest
     name = SnapshotName.parse(key.removesuffix(MANIFEST))
     if name is None:
         return None
     if name.generation != IMPORTED_GENERATION:
-        return None if noted.left_out else State(name.generation, name.revision)  # it may be a survivor's
+        return None if noted.left_out else State(name.generation, name.revision)
 
-    for number, earlier in sorted(records.items()):  # only the first record of a snapshot with kept keys has its source
+    # An import may be an earlier recovery's source with kept keys. Only that recovery's record says what it was before.
+    for number, earlier in sorted(records.items()):
         if number < record.generation and earlier.seed and earlier.seed.manifest == key and _is_chosen(earlier):
             return _returned_to(earlier, records, read)
 
+    # Otherwise the import's manifest says where it is from, unless it has kept keys, which hide that.
     manifest = try_read(partial(read, name))
     if not isinstance(manifest, Manifest) or manifest.kept_from is not None:
         return None
