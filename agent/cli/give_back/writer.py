@@ -29,6 +29,8 @@ MOST_UNKNOWN = 3
 
 
 class Outcome(StrEnum):
+    """What happened to one key. The values are shown to the operator."""
+
     WRITTEN = "written"
     CHANGED = "left out: changed meanwhile"
     LEASE_ENDED = "left out: the lease has expired or was revoked"
@@ -40,13 +42,14 @@ class Outcome(StrEnum):
 class Writer:
     """One run of writes. Its methods raise a CallError if no member serves, etcd refuses, or the watch fails."""
 
-    index: KeyIndex
+    index: KeyIndex  # the source
     members: Members
     deletions: Deletions
     compared_at: int  # the cluster's revision before the comparison and the watch began
-    leases: Leases | None
-    family: Callable[[bytes], object] | None = None  # of a key, if later keys need the earlier ones
-    _lease_for: dict[int, int | None] = field(default_factory=dict)  # by the old lease; None: it has ended
+    leases: Leases | None  # None: no key to write had a lease
+    family: Callable[[bytes], object] | None = None
+    """Returns a key's family (see `order`). It is set for a namespace, whose later objects need the earlier ones."""
+    _lease_for: dict[int, int | None] = field(default_factory=dict)  # the lease to use for an old one; None: it ended
     _unknown_batches: int = 0
 
     def run(
@@ -61,14 +64,18 @@ class Writer:
             clock.sleep(next_at - clock.now())
 
     def _batches(self, keys: Iterable[Compared], most: int) -> Iterator[list[Compared]]:
-        """Yield the keys of each transaction. Neighbours of one family share one if they fit."""
+        """Yield the keys of each transaction, with a weight of at most `most` unless one family is larger."""
         if (family := self.family) is None:
             return batches(keys, _own_weight, most)
-        families = (each for _, each in groupby(keys, lambda each: family(each.entry.key)))
-        parts = (part for each in families for part in batches(each, _own_weight, MOST_OPERATIONS))
-        return ([each for part in together for each in part] for together in batches(parts, _weight, most))
+
+        # A low rate must not split a family. Only etcd's limit for one transaction does.
+        families = (members for _, members in groupby(keys, lambda key: family(key.entry.key)))
+        parts = (part for members in families for part in batches(members, _own_weight, MOST_OPERATIONS))
+        return ([key for part in together for key in part] for together in batches(parts, _weight, most))
 
     def _require_known(self) -> None:
+        """Raise Unavailable if earlier writes without a reply forbid going on."""
+        # Kubernetes would delete the objects whose owner turns out to be missing.
         if self._unknown_batches and self.family is not None:
             raise Unavailable(UnknownReason.FAILED, "a write got no reply, and the other objects may need its keys")
         if self._unknown_batches >= MOST_UNKNOWN:
@@ -78,9 +85,13 @@ class Writer:
         """Write the batch in one transaction, and yield each key's outcome, also if the run ends in an error."""
         self._require_known()
         self.deletions.follow()
-        prepared = {each.entry.key: self._prepared(each) for each in batch}
-        writes = [each for each in prepared.values() if isinstance(each, Write)]
-        outcomes = {key: each if isinstance(each, Outcome) else Outcome.UNKNOWN for key, each in prepared.items()}
+
+        # Each key to write is UNKNOWN until something shows its outcome, so a failure below reports it as such.
+        prepared = {key.entry.key: self._prepared(key) for key in batch}
+        writes = [step for step in prepared.values() if isinstance(step, Write)]
+        outcomes = {key: step if isinstance(step, Outcome) else Outcome.UNKNOWN for key, step in prepared.items()}
+
+        # There are three cases: etcd replies, etcd refuses the whole transaction, or no reply comes.
         try:
             reply: tuple[int, list[bool]] | CallError = self.members.write(writes) if writes else (0, [])
         except CallError as trouble:
@@ -90,62 +101,81 @@ class Writer:
             return
 
         try:
-            outcomes.update(
-                self._read_back(writes, reply) if isinstance(reply, CallError) else self._settled(writes, *reply)
-            )
+            if isinstance(reply, CallError):
+                outcomes.update(self._read_back(writes, reply))
+            else:
+                outcomes.update(self._settled(writes, *reply))
         except CallError:
             yield from outcomes.items()
             raise
 
-        self._unknown_batches += Outcome.UNKNOWN in outcomes.values()
+        if Outcome.UNKNOWN in outcomes.values():
+            self._unknown_batches += 1
         yield from outcomes.items()
 
     def _one_by_one(self, batch: Sequence[Compared], refusal: CallError) -> Iterator[tuple[bytes, Outcome]]:
-        """Find the keys for which etcd has refused a whole transaction. Raise a refusal that concerns all keys."""
+        """Write the keys of a refused transaction singly, to find those that it was refused for. Yield the outcomes.
+
+        Only an ended lease and a size concern single keys. Any other refusal is raised.
+        """
         is_lease = NO_LEASE in str(refusal)
         if not is_lease and not any(text in str(refusal) for text in TOO_LARGE):
             raise refusal
+
         if len(batch) > 1:
-            for each in batch:
-                yield from self._write([each])
+            for key in batch:
+                yield from self._write([key])
             return
+
         if is_lease:
             self._lease_for[batch[0].lease] = None
         yield batch[0].entry.key, Outcome.LEASE_ENDED if is_lease else Outcome.TOO_LARGE
 
     def _prepared(self, key: Compared) -> Write | Outcome:
+        """Return the write for this key, or the outcome if it is to be left out."""
         if self.deletions.has(key.entry.key, after=key.mod_revision):
             return Outcome.CHANGED
-        lease = key.current_lease or self._lease(key.lease)  # a client's lock must still expire
+
+        # A key that has a lease now keeps it, whatever `--leases` says. Otherwise a client's lock would never expire.
+        lease = key.current_lease or self._lease(key.lease)
         if lease is None:
             return Outcome.LEASE_ENDED
         return Write(key.entry.key, self.index.read(key.entry).value, key.mod_revision, self.compared_at, lease)
 
-    def _lease(self, old: int) -> int | None:
-        """Return the lease for a key that had this one. Keys that shared a lease share the new one."""
-        if not old or self.leases is Leases.DROP:
+    def _lease(self, old_lease: int) -> int | None:
+        """Return the lease for a key that had this one: 0 for none, and None if the key must be left out.
+
+        Keys that shared a lease share the new one.
+        """
+        if not old_lease or self.leases is Leases.DROP:
             return 0
-        if self.leases is Leases.RENEW and old not in self._lease_for:
-            ttl = self.index.lease_ttl(old)
-            self._lease_for[old] = None if ttl is None else self.members.grant_lease(ttl)
-        return self._lease_for.get(old, old)
+        if self.leases is Leases.RENEW and old_lease not in self._lease_for:
+            ttl = self.index.lease_ttl(old_lease)
+            self._lease_for[old_lease] = None if ttl is None else self.members.grant_lease(ttl)
+        return self._lease_for.get(old_lease, old_lease)
 
     def _settled(
         self, writes: Sequence[Write], revision: int, succeeded: Sequence[bool]
     ) -> Iterator[tuple[bytes, Outcome]]:
-        """Undo the writes that have revived a key which a client deleted after the comparison."""
-        self.deletions.wait_for(revision, [each.key for each in compress(writes, succeeded)])
-        for each, took_place in zip(writes, succeeded, strict=True):
-            if took_place and self.deletions.has(each.key, after=each.mod_revision, before=revision):
-                yield each.key, self._undo(each.key, revision)
+        """Yield the outcomes of a transaction that etcd has committed at this revision.
+
+        A write may have revived a key that a client deleted just before, which the watch had not shown yet. So this
+        waits for the watch, and deletes such a key again.
+        """
+        self.deletions.wait_for(revision, [write.key for write in compress(writes, succeeded)])
+        for write, took_place in zip(writes, succeeded, strict=True):
+            if took_place and self.deletions.has(write.key, after=write.mod_revision, before=revision):
+                yield write.key, self._undo(write.key, revision)
             else:
-                yield each.key, Outcome.WRITTEN if took_place else Outcome.CHANGED
+                yield write.key, Outcome.WRITTEN if took_place else Outcome.CHANGED
 
     def _undo(self, key: bytes, revision: int) -> Outcome:
+        """Delete the key that this command wrote at this revision, unless a client has written it since."""
         self.members.serving()
         try:
-            self.members.write([Write(key, None, revision, revision)])
+            self.members.write([Write(key, value=None, mod_revision=revision, read_at=revision)])
         except CallError as trouble:
+            # Without a reply, read the key. If this command's version is still there, the deletion may yet commit.
             self.members.move(trouble)
             (now,) = self.members.get([key])
             if now is not None and now.mod_revision == revision:
@@ -153,19 +183,21 @@ class Writer:
         return Outcome.CHANGED
 
     def _read_back(self, writes: Sequence[Write], trouble: CallError) -> Iterator[tuple[bytes, Outcome]]:
-        """Yield the keys that are as a write without a reply leaves them, and were not deleted before.
+        """After a transaction without a reply, yield the keys that are known to be written. The others stay unknown.
 
-        A revived key is not deleted again, because a client may have written the same value.
+        A key counts if it has the value and the lease of its write, and no client had deleted it before. A revived key
+        is not deleted again here, because a client may have written the same value.
         """
         self.members.move(trouble)
-        found = list(zip(writes, self.members.get([write.key for write in writes]), strict=True))
-        if any(each.mod_revision == (now.mod_revision if now else 0) for each, now in found):
+        read = list(zip(writes, self.members.get([write.key for write in writes]), strict=True))
+        if any(write.mod_revision == (now.mod_revision if now else 0) for write, now in read):
             return  # the transaction would have changed that key, so it may still be under way
-        for each, now in found:
-            if now is not None and (now.value, now.lease) == (each.value, each.lease):
-                self.deletions.wait_for(now.mod_revision, [each.key])
-                if not self.deletions.has(each.key, after=each.mod_revision, before=now.mod_revision):
-                    yield each.key, Outcome.WRITTEN
+
+        for write, now in read:
+            if now is not None and (now.value, now.lease) == (write.value, write.lease):
+                self.deletions.wait_for(now.mod_revision, [write.key])
+                if not self.deletions.has(write.key, after=write.mod_revision, before=now.mod_revision):
+                    yield write.key, Outcome.WRITTEN
 
 
 def _own_weight(key: Compared) -> float:

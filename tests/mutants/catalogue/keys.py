@@ -30,7 +30,7 @@ MUTANTS = (
         "give-back-undoes-for-an-old-deletion",
         "A key that a client has deleted and written again is deleted by the command.",
         LATE_WATCH,
-        replaces("Writer._settled", "each.mod_revision", "0"),
+        replaces("Writer._settled", "write.mod_revision", "0"),
     ),
     Mutant(
         "give-back-follows-another-generation",
