@@ -16,13 +16,14 @@ from agent.etcd.key_value import KeyValue
 T = TypeVar("T")
 
 KEY_BYTES = 8 << 10
-"""A larger key and value count as several keys, so that batches and the rate are bounded in bytes too."""
+"""The bytes that count as one key. A larger key and value count as several, so batches and the rate bound bytes too."""
 
 SAME_VALUE = -1
+"""Stands in for a key's `mod_revision` if the cluster has the snapshot's value. That saves storing its state."""
 
 
 class State(StrEnum):
-    """A snapshot's key in the cluster."""
+    """How a key of the snapshot compares with the cluster."""
 
     MISSING = "missing"
     DIFFERS = "differs"
@@ -30,11 +31,11 @@ class State(StrEnum):
 
 
 STATES = {0: State.MISSING, SAME_VALUE: State.SAME}
-"""By `Compared.mod_revision`."""
+"""By `Compared.mod_revision`. Any real revision means that the values differ."""
 
 
 class Leases(StrEnum):
-    """What to do with a key that had a lease."""
+    """What to do with a key that had a lease. `preview.LEASE_CHOICES` explains each choice."""
 
     SKIP = "skip"
     KEEP = "keep"
@@ -43,10 +44,12 @@ class Leases(StrEnum):
 
 
 class Compared(NamedTuple):
+    """One key of the snapshot, with what the comparison has found in the cluster."""
+
     entry: Entry
-    lease: int  # in the snapshot
-    mod_revision: int  # in the cluster; 0: it is missing; or SAME_VALUE
-    current_lease: int  # in the cluster
+    lease: int  # its lease in the snapshot; 0: none
+    mod_revision: int  # the revision of its last write in the cluster; 0: it is missing; or SAME_VALUE
+    current_lease: int  # its lease in the cluster; 0: none
 
     @property
     def state(self) -> State:
@@ -61,6 +64,7 @@ class Choice:
     leases: Leases | None  # None: not chosen yet
 
     def selects(self, key: Compared) -> bool:
+        """Return whether this key is to be written."""
         wanted = key.state is State.MISSING or (key.state is State.DIFFERS and self.overwrite)
         return wanted and not (key.lease and self.leases is Leases.SKIP)
 
@@ -75,15 +79,21 @@ class Comparison:
         on_keys: Callable[[int], None] = lambda _: None,
         entries: Callable[[], Iterator[Entry]] | None = None,
     ) -> None:
-        """`entries` yields the keys to compare, in the order of writing; by default all."""
+        """Compare all keys. `get` reads keys from the cluster, and `on_keys` gets the progress.
+
+        `entries` yields the keys to compare, in the order of writing; by default all. Keys are not kept in memory, so
+        it is called again for each iteration, and must always yield the same order.
+        """
         self.index = index
         self._entries = entries or index.existing
-        self.is_of_kubernetes = False
+        self.is_of_kubernetes = False  # a key or a value looks like one of Kubernetes'
+
+        # The fields of `Compared`, with one item for each key.
         self._leases = array("q")
         self._revisions = array("q")
         self._current_leases = array("q")
         for batch in batches(self._entries(), weight, MOST_OPERATIONS):
-            for entry, current in zip(batch, get([each.key for each in batch]), strict=True):
+            for entry, current in zip(batch, get([entry.key for entry in batch]), strict=True):
                 self._note(index.read(entry), current)
             on_keys(len(self._leases))
 
@@ -111,12 +121,12 @@ def batches(items: Iterable[T], weight_of: Callable[[T], float], most: float) ->
     batch: list[T] = []
     total = 0.0
     for item in items:
-        own = weight_of(item)
-        if batch and total + own > most:
+        item_weight = weight_of(item)
+        if batch and total + item_weight > most:
             yield batch
             batch = []
             total = 0.0
         batch.append(item)
-        total += own
+        total += item_weight
     if batch:
         yield batch

@@ -37,7 +37,7 @@ def write_record(
     locks: Locks,
     record: GenerationRecord,
 ) -> tuple[str, ...]:
-    """Write the record, after stopping the cluster if the plan says so. Return what the operator should know of it."""
+    """Write the record, after stopping the cluster if the plan says so. Return notes, such as how to undo it."""
     if plan.stops is None:
         record = _with_stored_source(stopper.holds, locks.in_record(record))
         if not stopper.holds.create_generation(record):
@@ -48,6 +48,7 @@ def write_record(
     assert report.head is not None
     assert plan.undo is not None
 
+    # With a stop, the record is completed only once the cluster's last state is known.
     def with_kept(stopped: Stopped, kept: Locks) -> GenerationRecord:
         checked = _with_stored_source(stopper.holds, kept.in_record(record))
         return replace(checked, created_at=stopped.earliest_record(stopper.clock.wall()))
@@ -56,13 +57,17 @@ def write_record(
     stopped, kept = stopper.stop_and_write(
         report.head.generation, plan.stops, prepare, with_kept, archives=plan.archives, is_point=source.needs_archive
     )
+
     _require_source_in_time(stopper.holds, kept.in_record(record))
     notes = (by_archive(stopped.end_option),) if plan.archives else plan.undo.notes(record.created_at)
     return (*notes, f"it kept its quorum, and such a cluster {DELETES_GO_ON}") if stopped.takes_deletes else notes
 
 
 def _with_stored_source(bucket: S3Bucket, record: GenerationRecord) -> GenerationRecord:
-    """Return the record, or raise Refused if its snapshot is gone. Until a record names it, retention may delete it."""
+    """Return the record unchanged, or raise Refused if its snapshot is gone.
+
+    Until a record names that snapshot, retention may delete it.
+    """
     name = source_snapshot_of(record)
     if name is not None and bucket.manifest(name) is None:
         raise Refused(f"things changed meanwhile ({name} is not in the bucket any more): run this command again")
@@ -70,7 +75,10 @@ def _with_stored_source(bucket: S3Bucket, record: GenerationRecord) -> Generatio
 
 
 def _require_source_in_time(bucket: S3Bucket, record: GenerationRecord) -> None:
-    """Raise Refused if the snapshot expired during the write. An import is not read, so as to delay no fence."""
+    """Raise Refused if the source snapshot has expired between the last check and the record's write.
+
+    An imported snapshot is not read again. It is the source of `--from-copy`, whose fence must follow at once.
+    """
     name = source_snapshot_of(record)
     if name is not None and name.generation != IMPORTED_GENERATION and try_read(partial(bucket.manifest, name)) is None:
         raise Refused(
@@ -80,22 +88,27 @@ def _require_source_in_time(bucket: S3Bucket, record: GenerationRecord) -> None:
 
 
 def write_exclusions(clients: Wiring, plan: RecoveryPlan) -> tuple[str, ...]:
-    for each in plan.exclusions:
-        if clients.bucket.exclude(plan.generation, each):  # otherwise the exclusion already exists
-            changed("recover", f"`recover` excluded {each.instance}: {each.why or 'no reason given'}")
+    """Write the plan's exclusions, and return their keys."""
+    for exclusion in plan.exclusions:
+        if clients.bucket.exclude(plan.generation, exclusion):  # otherwise it already exists
+            changed("recover", f"`recover` excluded {exclusion.instance}: {exclusion.why or 'no reason given'}")
     return tuple(exclusion_key(plan.generation, exclusion) for exclusion in plan.exclusions)
 
 
 def next_record(report: RecoveryReport, plan: RecoveryPlan, source: Source, request: Request) -> GenerationRecord:
+    """Return the next generation's record. It names the source snapshot only if that is stored."""
     snapshot = None
     cause = Cause("operator", _evidence(report, request))
     if source.stored is not None:
         name = source.stored.name
         digest = source.stored.sha256
         snapshot = SourceSnapshot(name.manifest_key, name.revision, digest, "operator", plan.bump_revision)
-        if (made := source.stored.replayed) is not None:
-            doubt = made.doubt or None
-            cause = cause.noting(Provenance(replayed_until=made.at, replay_stopped=made.stopped, replay_doubt=doubt))
+        if (replayed := source.stored.replayed) is not None:
+            doubt = replayed.doubt or None
+            cause = cause.noting(
+                Provenance(replayed_until=replayed.at, replay_stopped=replayed.stopped, replay_doubt=doubt)
+            )
+
     cause = cause.noting(plan.terms.provenance)
     return record_of(report.observed, report.policy, plan.generation, plan.initial_members, cause, snapshot)
 
