@@ -1,4 +1,8 @@
-"""`etcd-asg-agent give-back`: writes keys from a snapshot or the log archive back to the running cluster."""
+"""`etcd-asg-agent give-back`: writes keys from a snapshot or the log archive back to the running cluster.
+
+Unlike `recover`, it stops nothing and leaves all other keys alone. Clients go on writing meanwhile, so the hard part is
+never to overwrite or revive what a client changes during the run. `_give_back` has the steps, and `writer` those rules.
+"""
 
 from __future__ import annotations
 
@@ -20,13 +24,14 @@ from agent.cli.give_back.members import Members
 from agent.cli.give_back.namespace import Plan, current_namespace
 from agent.cli.give_back.newer_state import Newer
 from agent.cli.give_back.newer_warning import NewerCheck, Selection
+from agent.cli.give_back.order import Order
 from agent.cli.give_back.preview import LEASE_CHOICES, choose
 from agent.cli.give_back.search import Found, Search
 from agent.cli.give_back.source import Past
 from agent.cli.give_back.target import find_target
 from agent.cli.give_back.writer import Outcome, Writer
 from agent.cli.keys.download import Source, add_base64_argument, key_bytes
-from agent.cli.keys.index import KeyIndex
+from agent.cli.keys.index import Entry, KeyIndex
 from agent.cli.shared import console
 from agent.cli.shared.etcd_arguments import add_tls_arguments, check_tls_arguments, is_client_url, tls_files
 from agent.cli.shared.exit_codes import EXIT_INTERRUPTED
@@ -70,14 +75,17 @@ It reads the bucket, and needs etcd's client port with the login of [auth] or a 
 needs etcd on this machine. Exit code 0 if it knows the outcome for all keys, even if it left some to other clients;
 130 if it was stopped; otherwise 1."""
 
+# In keys a second.
 DEFAULT_RATE = 500
 MOST_RATE = 100_000
-LEASE_CHOICES_HELP = ". ".join(f"{each}: {text}" for each, text in LEASE_CHOICES.items())
+
+LEASE_CHOICES_HELP = ". ".join(f"{choice}: {text}" for choice, text in LEASE_CHOICES.items())
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.description = DESCRIPTION
 
+    # Which keys, and from which state.
     parser.add_argument(
         "--prefix",
         action="append",
@@ -92,6 +100,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     source.add_argument("--from", dest="source", type=selector_argument, metavar=SELECTOR_METAVAR, help=HISTORY_HELP)
     source.add_argument("--at", type=point_argument, metavar=METAVAR, help=HELP)
 
+    # What is written. `--only-missing` only names the default, so no code reads it.
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--only-missing", action="store_true", help="write only keys that the cluster lacks (default)")
     mode.add_argument("--overwrite", action="store_true", help="also replace values that differ; they are lost")
@@ -113,6 +122,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--yes", action="store_true", help="do not ask")
 
+    # Where it is written.
     parser.add_argument(
         "--endpoint",
         action="append",
@@ -124,6 +134,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_tls_arguments(parser, "etcd (default: as in [tls])")
     add_base64_argument(parser)
     add_settings_arguments(parser)
+
+    # `elapsed` is the clock for the time limit of `NewerCheck`. It is among the arguments so that tests can replace it.
     parser.set_defaults(command=partial(_give_back, parser), elapsed=SystemClock().elapsed)
     console.add_recorded_json(parser)
 
@@ -141,17 +153,22 @@ def _namespace_name(text: str) -> bytes:
 
 
 def _selection(parser: argparse.ArgumentParser, args: argparse.Namespace) -> Selection:
-    named = {key_bytes(each, args) for each in args.prefix}
+    """Return the keys that `--prefix` and `--namespace` name."""
+    named = {key_bytes(text, args) for text in args.prefix}
     if args.namespace is None:
         if not named:
             parser.error("pass --prefix P to list the recent deletions below it, or pass --namespace")
         # A script must not take the list for a restore, or for the rehearsal of one.
         if (args.yes or args.dry_run) and args.source is None and args.at is None:
             parser.error("--yes and --dry-run need --from or --at. Leave them out to list the recent deletions")
-        return Selection(sorted(each for each in named if not each.startswith(tuple(named - {each}))))
+        # A prefix below another one adds no key, and is dropped.
+        return Selection(sorted(prefix for prefix in named if not prefix.startswith(tuple(named - {prefix}))))
     if len(named) > 1:
         parser.error("with --namespace, --prefix is the API server's --etcd-prefix: pass only one")
-    root = b"/".join([b"", *filter(None, next(iter(named), ROOT).split(b"/")), b""])
+
+    # The root gets exactly one slash at each end: "registry" and "/registry//" both become "/registry/".
+    levels = filter(None, next(iter(named), ROOT).split(b"/"))
+    root = b"/".join([b"", *levels, b""])
     return Selection([root], Namespace(args.namespace, root))
 
 
@@ -161,37 +178,52 @@ def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int
     selection = _selection(parser, args)
     settings = load_settings(args, needs=("etcd.quota_backend_bytes",))
     clients = Wiring(settings)
+
+    # Without a source, the command only lists the deletions that could be undone.
     if selection.namespace is None and args.source is None and args.at is None:
         list_deletions(Past(clients), selection.prefixes, partial(_command, args))
         return 0
-    if not args.endpoint:  # the operator's own user need not be an administrator
+
+    if not args.endpoint:  # without a login, because the operator's own etcd user need not be an administrator
         require_members(clients, "`give-back`", logs_in=False)
 
     past = Past(clients)
     source = args.at if args.source is None else states.choose(clients, args.source)
     with ExitStack() as stack:
+        # 1. Find a member that serves. This comes first, so that a failure needs no download.
         tls = tls_files(args) or clients.client_tls
         etcd = stack.enter_context(closing(KeyClient(tls, login=login(settings))))
-        target = find_target(etcd, args.endpoint, selection.prefixes[0], clients)  # it fails before any download
+        target = find_target(etcd, args.endpoint, selection.prefixes[0], clients)
         members = target.members
+
+        # 2. Open the earlier state. If the operator has named it, warn if the bucket has newer values of its keys.
         found = stack.enter_context(_source(past, selection, source, members))
         index = stack.enter_context(found.copy.index(found.revision, selection.has))
         notes = found.notes + _without_keys(index, selection)
         with_leases = args.leases not in (None, Leases.SKIP)
         if found.is_as_named:
             newer = Newer(members.get, overwrite=args.overwrite, with_leases=with_leases)
-            command, is_latest = partial(_command, args), args.source == Source("latest")
+            command = partial(_command, args)
+            is_latest = args.source == Source("latest")
             with closing(newer):
                 notes += NewerCheck(past, found.copy, index, selection, command, args.elapsed, is_latest).run(newer)
-        url, revision = members.serving(), members.revision
+
+        # 3. Watch for deletions before the comparison begins. A key that a client deletes from now on must stay so.
+        url = members.serving()
+        revision = members.revision
         deletions = stack.enter_context(closing(Deletions(members, selection.prefixes, revision)))
         deletions.follow()
-        writer = Writer(index, members, deletions, revision, None)
-        plan, entries = None, None
+
+        # 4. The objects of a namespace are written in an order that Kubernetes accepts, and some are left out.
+        plan = entries = family = None
         if selection.namespace is not None:
             plan = Plan(selection.namespace, index, members.get, members.below, args.overwrite, with_leases)
             order = stack.enter_context(closing(plan.order()))
-            entries, writer.family, notes = lambda: index.these(order.keys()), order.family, notes + plan.notes
+            entries = partial(_entries_in_order, index, order)
+            family = order.family
+            notes += plan.notes
+
+        # 5. Compare with the cluster, show the result, and ask.
         with progress("comparing", 0, unit=KEYS) as on_keys:
             comparison = Comparison(index, members.get, on_keys, entries)
         console.say(f"from {found.copy.describe(index.revision)}")
@@ -200,17 +232,20 @@ def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int
         choice = choose(comparison, target, args, notes, settings, plan)
         if choice is None:
             return 0
-        writer.leases = choice.leases
+
+        # 6. Write. Ctrl-C only sets `stop`, so that the outcome of the current batch is still found out.
+        writer = Writer(index, members, deletions, compared_at=revision, leases=choice.leases, family=family)
         stop = members.stop
-        with signals.set_by_signals(stop):  # the current batch is settled first
+        with signals.set_by_signals(stop):
             outcomes = writer.run(filter(choice.selects, comparison), args.rate, members.clock, stop.is_set)
             repeat = _how_to_repeat(found.copy.option(index.revision), choice)
             origin = found.copy.describe(index.revision)
-            return _follow(outcomes, sum(map(choice.selects, comparison)), repeat, stop, origin)
+            return _write_and_report(outcomes, sum(map(choice.selects, comparison)), repeat, stop, origin)
 
 
 @contextmanager
 def _source(past: Past, selection: Selection, source: Source | Point | None, members: Members) -> Iterator[Found]:
+    """Provide the state to give back: the named one or, for a namespace, the one that the search finds."""
     if selection.namespace is None:
         assert source is not None
         with past.named(source) as (copy, revision):
@@ -221,22 +256,26 @@ def _source(past: Past, selection: Selection, source: Source | Point | None, mem
             yield found
 
 
+def _entries_in_order(index: KeyIndex, order: Order) -> Iterator[Entry]:
+    return index.these(order.keys())
+
+
 def _without_keys(index: KeyIndex, selection: Selection) -> list[str]:
     """Return a warning for each prefix without a key, which may be mistyped."""
     empty = [
         prefix for prefix in selection.prefixes if not any(entry.key.startswith(prefix) for entry in index.existing())
     ]
-    return [f"warning: the source has no key with the prefix {abridged(each)}." for each in empty]
+    return [f"warning: the source has no key with the prefix {abridged(prefix)}." for prefix in empty]
 
 
 def _command(args: argparse.Namespace, source: str) -> str:
     """Return the command with the same keys, target and settings, from another source. It asks before it writes."""
     single = {name: getattr(args, name) for name in ("namespace", "leases", "cacert", "cert", "key")}
-    given = [each for each in single.items() if each[1] is not None]
+    given = [(name, value) for name, value in single.items() if value is not None]
     given += [(name, value) for name in ("prefix", "endpoint") for value in getattr(args, name)]
     words = [f"--{name}={quoted(os.fsencode(value))}" for name, value in given]
-    words += [quoted(os.fsencode(each)) for each in same_cluster(args)]
-    flags = ["--base64"] * args.base64 + ["--overwrite"] * args.overwrite
+    words += [quoted(os.fsencode(word)) for word in same_cluster(args)]
+    flags = [flag for flag, is_given in (("--base64", args.base64), ("--overwrite", args.overwrite)) if is_given]
     return " ".join(["etcd-asg-agent give-back", *words, *flags, source])
 
 
@@ -245,10 +284,13 @@ def _how_to_repeat(source: str, choice: Choice) -> str:
     return f"to do the rest, run it again with {source}{loses}"
 
 
-def _follow(
+def _write_and_report(
     outcomes: Iterator[tuple[bytes, Outcome]], total: int, repeat: str, stop: threading.Event, origin: str
 ) -> int:
-    """Run the writes with a progress bar, name each key that is not written, and return the exit code."""
+    """Run the writes with a progress bar, name each key that is not written, and return the exit code.
+
+    `outcomes` writes as it is iterated. `repeat` says how to go on after a stop, and `origin` describes the source.
+    """
     counts = Counter[Outcome]()
     try:
         with progress("writing", total, unit=KEYS) as on_keys:
@@ -261,11 +303,12 @@ def _follow(
         if not stop.is_set():
             raise Unavailable(UnknownReason.FAILED, f"{trouble}. Once that is fixed: {repeat}") from trouble
         console.say(str(trouble))
-    finally:
+    finally:  # the totals are printed after a failure too
         _record(counts, total, origin)
-        left_out = {each.name.lower(): counts[each] for each in Outcome if each is not Outcome.WRITTEN}
+        not_written = [kind for kind in Outcome if kind is not Outcome.WRITTEN]
+        left_out = {kind.name.lower(): counts[kind] for kind in not_written}
         console.record(written=counts[Outcome.WRITTEN], not_written=left_out)
-        others = (f"; {counts[each]:,} {each}" for each in Outcome if each is not Outcome.WRITTEN and counts[each])
+        others = (f"; {counts[kind]:,} {kind}" for kind in not_written if counts[kind])
         console.say(f"{counts[Outcome.WRITTEN]:,} of {counted(total, 'key')} written{''.join(others)}.")
     if counts.total() < total:
         console.say(f"Stopped: {repeat}.")
@@ -280,7 +323,7 @@ def _follow(
 
 
 def _record(counts: Counter[Outcome], total: int, origin: str) -> None:
-    """Even a prefix or a namespace is a part of a key, so the text has only numbers."""
+    """Note the change for `history`. Viewers may read that, but no keys, so it names no prefix or namespace."""
     written = counts[Outcome.WRITTEN]
     unknown = counts[Outcome.UNKNOWN]
     if written or unknown:

@@ -1,5 +1,7 @@
 """Stops a live cluster from taking writes, and archives its last entry, before `recover` replaces it.
 
+Without a stop, the old cluster would acknowledge writes until its agents read the new record. Those may reach no
+backup, so no later command could undo the recovery. A planned move uses the same stop, and its record is a fence.
     step                                   effect
     1. wait for the log archive            a cluster whose archive lags, or continues no snapshot, is not disturbed
     2. put the cluster on hold             no agent disarms the alarm of step 3
@@ -11,9 +13,9 @@
     8. write the record                    the agents fence the old members
     9. release the hold                    only without a quorum: the old leader's agent would disarm the alarm
 
-The alarm is not CORRUPT, which would refuse deletes too, because older agents fence no member that has it. A single
-voter has no follower, and older agents ignore step 4. Such a cluster takes deletes until it is fenced, so steps 5
-and 6 are repeated if a kept key is deleted during step 6.
+A NOSPACE alarm refuses puts, but not deletes. A CORRUPT alarm would refuse both, but older agents fence no member that
+has it. So deletes end only with the quorum, in step 4. A single voter has no follower, and older agents ignore step 4.
+Such a cluster takes deletes until it is fenced, so steps 5 and 6 are repeated if a kept key is deleted during step 6.
 
 A cluster that has a CORRUPT alarm takes no deletes, and skips step 4: no agent would restart its followers.
 
@@ -22,6 +24,8 @@ and waits for a member to apply the last entry instead.
 
 A failure or Ctrl-C before step 8 is undone here. If the command is killed before step 7, `hold off` does the same: the
 agents restart etcd and disarm the alarm. After step 7, `hold off` carries out steps 8 and 9.
+
+`WriteStopper` has the order of the steps. `_OwnHold` makes the changes to the hold, and `_Cluster` asks and waits.
 """
 
 from __future__ import annotations
@@ -52,15 +56,17 @@ if TYPE_CHECKING:
     from agent.bucket.client import S3Bucket
     from agent.etcd.client import EtcdClient
 
+# Every stop's hold begins with `STOP_REASON`, which names `recover --at`. These two correct that for other commands.
 BY_FROM = " (this time the command is `recover --from`)"
 BY_MOVE = " (this time the command is `recover --planned`, which moves it to another site)"
+
 CANCELLED = "this command is cancelled: the hold was released or replaced while it stopped the cluster"
 STILL_HELD = "IS STILL ON HOLD, AND REFUSES WRITES: it is stopped for good"
 WITHOUT_A_STOP = (
     "to restore without stopping the writes: stop the clients, run this command again with "
     "`--set snapshots.archive_interval=0s`, and keep no locks or keys. Its undo then needs quarantine/ on an instance"
 )
-MOST_PREPARATIONS = 3
+MOST_PREPARATIONS = 3  # tries of step 6
 FREE_THE_LOCKS = "stop the clients that hold them, wait until their leases have expired, and run this command again"
 POLL = timedelta(milliseconds=250)
 WAIT_TIMEOUT = timedelta(seconds=30)
@@ -69,23 +75,25 @@ WAIT_TIMEOUT = timedelta(seconds=30)
 
 @dataclass(frozen=True, slots=True)
 class Applied:
-    """The log of a member's database, in place of the log archive."""
+    """A member that has applied the last entry. It stands in for the log archive in a stop without that."""
 
     url: ClientUrl
     status: MemberStatus
 
 
 End = ChunkHeader | Applied
+"""Where the cluster's last state can be read: in the log archive up to this chunk, or in this member's database."""
 
 
 class Prepared(Protocol):
-    """The result of step 6. Implemented by `agent.cli.recover.locks.steps.Locks`."""
+    """The result of step 6: `locks.steps.Locks`, or the imported state of a planned move."""
 
     @property
     def keep(self) -> object:
-        """False if it does not depend on the last entry."""
+        """True if it keeps keys of the cluster's last state, so that a later delete can outdate it."""
 
-    def is_outdated(self, last: End) -> bool: ...
+    def is_outdated(self, last: End) -> bool:
+        """Return whether a key that it keeps is deleted as of `last`."""
 
 
 T = TypeVar("T", bound=Prepared)
@@ -96,7 +104,7 @@ class Stopped:
     """A cluster that takes no more puts."""
 
     last: End  # has every write that was acknowledged so far
-    has_quorum: bool
+    has_quorum: bool  # its followers have not stopped
     corrupt_at: int | None = None  # its last revision, if it has a CORRUPT alarm
 
     @property
@@ -104,12 +112,19 @@ class Stopped:
         return self.has_quorum and self.corrupt_at is None
 
     def earliest_record(self, now: datetime) -> datetime:
-        """Return the next record's time. `--at` takes an earlier one for the old generation, and lists seconds."""
+        """Return the earliest time that the next record may have.
+
+        From the record's full second on, `--at` means the new generation. So the record must be dated at least a second
+        after the last chunk, or `end_option` would not return to that chunk.
+        """
         return max(now, self.last.at + timedelta(seconds=1)) if isinstance(self.last, ChunkHeader) else now
 
     @property
     def end_option(self) -> str:
-        """The option that returns to its last write. A time would bring a CORRUPT alarm back too."""
+        """The option that returns to the cluster's last write.
+
+        With a CORRUPT alarm it names the revision, because the time would bring that alarm back too.
+        """
         assert isinstance(self.last, ChunkHeader)
         return at_option(self.last) if self.corrupt_at is None else f"--at {self.corrupt_at}"
 
@@ -118,25 +133,25 @@ class Stopped:
 class WriteStopper:
     """The clients for the procedure above. `say` tells the operator of its progress, and must not raise."""
 
-    holds: S3Bucket
+    holds: S3Bucket  # the cluster's bucket: for the hold, and also for the records and manifests
     chunks: ChunkStore
     etcd: EtcdClient
     clock: Clock
     policy: Policy
-    who: str
+    who: str  # the operator, whom the hold names
     say: Callable[[str], None]
-    moves: bool = False  # the record fences this site, so a cluster that still takes deletes is brought back
-    hold_off: str = "etcd-asg-agent hold off"
+    moves: bool = False  # a planned move: no write may be lost, so a cluster that still takes deletes is brought back
+    hold_off: str = "etcd-asg-agent hold off"  # the command that releases this cluster's hold, for advice
 
     def operators_hold(self) -> Hold | None:
-        """Return the current hold. Raise Refused if it belongs to another run of this command."""
-        found = self.holds.stored_hold()
-        if found.is_stop:
-            raise Refused(f"another `recover` runs, or was killed. The cluster is {found.hold}")
-        return found.hold
+        """Return the current hold, or None. Raise Refused if it belongs to another run of this command."""
+        stored = self.holds.stored_hold()
+        if stored.is_stop:
+            raise Refused(f"another `recover` runs, or was killed. The cluster is {stored.hold}")
+        return stored.hold
 
     def try_archive(self, generation: GenerationNumber, members: Membership) -> str | None:
-        """Return why step 1 fails, or None. It changes nothing, and raises Refused beside another run."""
+        """Try step 1, and return why it fails, or None. It changes nothing, and raises Refused beside another run."""
         self.operators_hold()
         self.say("checking that the log archive keeps up with the cluster")
         try:
@@ -155,8 +170,15 @@ class WriteStopper:
         archives: bool,
         is_point: bool,
     ) -> tuple[Stopped, T]:
-        """Carry out all steps. `prepare` gets what has the last entry. Raise CallError."""
+        """Carry out all steps, and return the stopped cluster and the result of step 6. Raise CallError.
+
+        `prepare` is step 6, and `record_of` makes the record of its result. Without `archives`, the stop waits for a
+        member instead of the log archive. `is_point` says that the command cannot do without the archive, as `--at` and
+        a planned move. It only changes the messages.
+        """
         cluster = _Cluster(self, generation, members, archives, is_point)
+
+        # Step 1. Nothing is changed yet, so a failure needs no undo.
         try:
             series = cluster.await_restorable_series()
         except BaseException:
@@ -164,12 +186,14 @@ class WriteStopper:
             cluster.say_other_way()
             raise
 
+        # Steps 2 to 7. Any failure, also Ctrl-C, brings the cluster back.
         hold = _OwnHold(self, self.clock.nonce(), self.operators_hold())
         record = None
         try:
             hold.take(STOP_REASON + (BY_MOVE if self.moves else "" if is_point else BY_FROM))
-            stopped, prepared = cluster.prepared(cluster.stop(hold, series), prepare)
-            hold.require()  # the likeliest cause if the cluster has gone on
+            stopped = cluster.stop(hold, series)
+            stopped, prepared = cluster.prepared(stopped, prepare)
+            hold.require()  # comes first for its message: a released hold is the likeliest cause of a broken stop
             cluster.require_stopped(stopped)
             record = record_of(stopped, prepared)
             hold.decide(record)
@@ -177,6 +201,8 @@ class WriteStopper:
             self._undo(cluster, hold, record)
             raise
 
+        # Step 8. Refused means that S3 has not stored the record, so the cluster can still come back. After any other
+        # failure the record may exist, and writes that the old cluster took then would be lost. So it stays stopped.
         try:
             is_written = self.holds.create_generation(record)
         except Refused:
@@ -186,6 +212,8 @@ class WriteStopper:
             self._say_still_stopped(record)
             raise
 
+        # Check that the cluster has taken no write up to the record. One that still has a quorum must be fenced before
+        # the hold ends, or its leader's agent would disarm the alarm.
         try:
             has_lasted = is_written and self._has_lasted(cluster, stopped, record)
             if stopped.has_quorum:
@@ -194,11 +222,13 @@ class WriteStopper:
             self._say_still_stopped(record)
             raise
 
+        # Step 9. The hold also ends if another record came first, or if the stop was broken. Those errors follow.
         try:
             hold.release(record, has_lasted=has_lasted)
         except BaseException:
             self._say_still_stopped(record, "MAY STILL REFUSE WRITES, because its hold may not have been released")
             raise
+
         if not is_written:
             raise written_first(record)
         if not has_lasted:
@@ -208,7 +238,7 @@ class WriteStopper:
 
     def _has_lasted(self, cluster: _Cluster, stopped: Stopped, record: GenerationRecord) -> bool:
         """Return whether the stop lasted until this record was written. If not, stop the puts again."""
-        if record.move is not None:
+        if record.move is not None:  # keeps agents of release 0.1.0 from recovering past the fence
             self.holds.guard_move(record.number)
         if self.holds.stored_hold().has_held_for(record) and not cluster.has_gone_on(stopped):
             return True
@@ -218,12 +248,15 @@ class WriteStopper:
     def _undo(self, cluster: _Cluster, hold: _OwnHold, record: GenerationRecord | None) -> None:
         """Bring the cluster back. This command has not written `record`, but may have put it into the hold."""
         try:
-            found = hold.withdraw()
-            is_anothers = found.is_stop and found.writer != hold.writer
+            stored = hold.withdraw()
+
+            # If another command has stopped or replaced the cluster meanwhile, its alarm must stay.
+            is_anothers = stored.is_stop and stored.writer != hold.writer
             head, _ = self.holds.newest_records()
             if is_anothers or (head is not None and head.generation != cluster.generation):
                 self.say(f"another command has stopped or replaced generation {cluster.generation}: see `status`")
                 return
+
             self.say(f"no record was written: bringing generation {cluster.generation} back")
             cluster.say_other_way()
             cluster.disarm()
@@ -238,12 +271,14 @@ class WriteStopper:
             self.say(f"generation {cluster.generation} takes writes again")
 
     def _say_still_stopped(self, record: GenerationRecord, state: str = STILL_HELD) -> None:
+        """Say that the cluster stays stopped, and how to complete the command."""
         way = f"`{self.hold_off}` starts generation {record.generation}"
         way = "Run this command again to complete the move" if self.moves else way
         self.say(f"THE CLUSTER {state}. {way}")
 
 
 def written_first(record: GenerationRecord) -> Unavailable:
+    """Return the error for a record that has lost the race for its number."""
     why = f"another record of generation {record.generation} was written first: run this command again"
     return Unavailable(UnknownReason.FAILED, why)
 
@@ -252,26 +287,28 @@ def written_first(record: GenerationRecord) -> Unavailable:
 class _OwnHold:
     """The hold of one run. A step raises Refused if another command has changed it."""
 
-    on: WriteStopper
-    writer: str
-    before: Hold | None  # an operator's, which is put back at the end
+    on: WriteStopper  # has the clients
+    writer: str  # a nonce in the stored hold, by which this run recognises it
+    before: Hold | None  # an operator's own hold, which is put back at the end
 
     def take(self, reason: str) -> None:
         """Carry out step 2."""
         hold = self._stamp(reason if self.before is None else f"{reason}, and also ends this: {self.before}")
 
-        def to(found: StoredHold) -> StoredHold:
-            if found.hold != self.before:
+        def to(stored: StoredHold) -> StoredHold:
+            if stored.hold != self.before:
                 raise Refused(CANCELLED)
-            return StoredHold(hold, self.writer, completed=found.completed)
+            return StoredHold(hold, self.writer, completed=stored.completed)
 
         change_hold(self.on.holds, to)
 
     def stop_followers(self, generation: GenerationNumber) -> None:
         """Carry out step 4."""
-        change_hold(
-            self.on.holds, lambda found: replace(found, hold=replace(self._in(found), stops_generation=generation))
-        )
+
+        def to(stored: StoredHold) -> StoredHold:
+            return replace(stored, hold=replace(self._own_hold_in(stored), stops_generation=generation))
+
+        change_hold(self.on.holds, to)
 
     def decide(self, record: GenerationRecord) -> None:
         """Carry out step 7."""
@@ -280,32 +317,46 @@ class _OwnHold:
             why = f"`recover --planned` has decided to move it to {record.move.to}. If it no longer runs, repeat it"
         why += ". Do NOT use `hold` of release 0.3.0 or older"
         why += "" if self.before is None else f". `hold off` also ends this: {self.before}"
-        change_hold(self.on.holds, lambda found: replace(found, hold=replace(self._in(found), why=why), decided=record))
+
+        def to(stored: StoredHold) -> StoredHold:
+            return replace(stored, hold=replace(self._own_hold_in(stored), why=why), decided=record)
+
+        change_hold(self.on.holds, to)
 
     def release(self, record: GenerationRecord, *, has_lasted: bool) -> None:
         """Carry out step 9, unless another command has."""
-        ended = self._ended(record.nonce if has_lasted else "")
-        change_hold(
-            self.on.holds, lambda found: ended if found.decided and found.decided.nonce == record.nonce else None
-        )
+        ended = self._ended(completed=record.nonce if has_lasted else "")
+
+        def to(stored: StoredHold) -> StoredHold | None:
+            return ended if stored.decided and stored.decided.nonce == record.nonce else None
+
+        change_hold(self.on.holds, to)
 
     def withdraw(self) -> StoredHold:
         """End the hold if it is still this run's. Return what was there."""
-        return change_hold(
-            self.on.holds, lambda found: self._ended(found.completed) if found.writer == self.writer else None
-        )
+
+        def to(stored: StoredHold) -> StoredHold | None:
+            return self._ended(stored.completed) if stored.writer == self.writer else None
+
+        return change_hold(self.on.holds, to)
 
     def require(self) -> None:
-        self._in(self.on.holds.stored_hold())
+        """Raise Refused unless the bucket still has this run's hold."""
+        self._own_hold_in(self.on.holds.stored_hold())
 
-    def _in(self, found: StoredHold) -> Hold:
-        if found.hold is None or found.writer != self.writer:
-            raise Refused(f"{CANCELLED}{'' if found.hold is None else f'. It is now {found.hold}'}")
-        return found.hold
+    def _own_hold_in(self, stored: StoredHold) -> Hold:
+        """Return the hold in this document. Raise Refused if it is not this run's."""
+        if stored.hold is None or stored.writer != self.writer:
+            raise Refused(f"{CANCELLED}{'' if stored.hold is None else f'. It is now {stored.hold}'}")
+        return stored.hold
 
     def _ended(self, completed: str) -> StoredHold:
+        """Return the document that follows this run's hold: the operator's earlier hold, or a release.
+
+        `completed` is the nonce of the last record whose stop has lasted. Other commands check a stop by it.
+        """
         stamp = self._stamp("`recover` has ended")
-        before = self.before and replace(self.before, since=self.before.since or stamp.since)
+        before = self.before and replace(self.before, since=self.before.since or stamp.since)  # hold.json needs a time
         return StoredHold(before, completed=completed, released_by=stamp)
 
     def _stamp(self, why: str) -> Hold:
@@ -316,10 +367,10 @@ class _OwnHold:
 class _Cluster:
     """The steps on one living generation."""
 
-    on: WriteStopper
+    on: WriteStopper  # has the clients
     generation: GenerationNumber
     members: Membership
-    archives: bool
+    archives: bool  # False: the last entry is awaited in a member, and not in the log archive
     is_point: bool  # False: the command is `recover --from`, which can do without the log archive
 
     def say_other_way(self) -> None:
@@ -330,7 +381,8 @@ class _Cluster:
     def await_restorable_series(self) -> Series | None:
         """Carry out step 1. Return the archive's series once it continues a snapshot, or None without the archive.
 
-        The agent that begins a series soon takes a snapshot.
+        Chunks restore nothing without a snapshot before them. It is worth waiting for one, because the agent that
+        begins a series soon takes a snapshot.
         """
         bucket = self.on.holds
         read = cache(self.on.holds.manifest)
@@ -340,26 +392,33 @@ class _Cluster:
                 map(series.continues, newest_manifests(read, bucket.snapshots(), self.generation))
             ):
                 return series
+
         why = "the log archive continues no snapshot, so it cannot restore the cluster's last writes"
         raise Unavailable(UnknownReason.TIMEOUT, f"{why}: run `snapshot take`, then this command again")
 
     def stop(self, hold: _OwnHold, series: Series | None) -> Stopped:
         """Carry out steps 3 to 5. The archive must stay in this series: a new one may have no snapshot yet."""
         on = self.on
+
+        # Step 3. The archive catches up while the cluster still has its quorum.
         on.etcd.raise_alarm(self.members.via, STOP_ALARM)
         on.say(
             f"generation {self.generation} is on hold and refuses puts; waiting for its last entry to be {self._saved}"
         )
         self.await_archive()
+
+        # Steps 4 and 5. `final` stays None if the cluster keeps its quorum: if it is corrupt, if it has a single voter,
+        # or if too few followers stop.
         voters = self._voters()
-        last = None
+        final = None
         corrupt_at = max((voter.revision for voter in voters if voter.is_corrupt), default=None)
         if corrupt_at is None:
             hold.stop_followers(self.generation)
-            last = self._await_end_of_quorum(_leader_of(voters)) if len(self.members.voters) > 1 else None
+            if len(self.members.voters) > 1:
+                final = self._await_end_of_quorum(_leader_of(voters))
 
         hold.require()
-        stopped = Stopped(last or self.await_archive(), last is None, corrupt_at)
+        stopped = Stopped(last=final or self.await_archive(), has_quorum=final is None, corrupt_at=corrupt_at)
         _require_series(stopped.last, series)
         if on.moves and stopped.takes_deletes:
             why = "the cluster keeps its quorum, so it would take deletes that the move loses"
@@ -368,12 +427,14 @@ class _Cluster:
         return stopped
 
     def prepared(self, stopped: Stopped, prepare: Callable[[End], T]) -> tuple[Stopped, T]:
-        """Carry out step 6, until no delete has outdated its result."""
+        """Carry out step 6, until no delete has outdated its result. Return the stop as of then, and that result."""
         for _ in range(MOST_PREPARATIONS):
             used = stopped.last
             prepared = prepare(stopped.last)
             if not (stopped.takes_deletes and prepared.keep):
                 return stopped, prepared
+
+            # A client may have released a kept lock meanwhile. The record would give it back to its former holder.
             stopped = replace(stopped, last=self.await_archive())
             _require_series(stopped.last, _series_of(used))
             if _index_of(stopped.last) == _index_of(used) or not prepared.is_outdated(stopped.last):
@@ -391,7 +452,11 @@ class _Cluster:
             raise Unavailable(UnknownReason.FAILED, "a voter has come back during the stop: run this command again")
 
     def has_gone_on(self, stopped: Stopped) -> bool:
-        """Return whether it shows a break in the stop. An agent that cannot read the hold restarts its voter."""
+        """Return whether the cluster shows that its stop was broken.
+
+        With a quorum, that is a leader without the alarm. Without one, it is any entry after the last: an agent that
+        cannot read the hold restarts its voter, which may complete a quorum again.
+        """
         voters = self._voters()
         if stopped.has_quorum:
             return _takes_puts(voters)
@@ -405,16 +470,15 @@ class _Cluster:
                     self.on.etcd.raise_alarm(url, STOP_ALARM)
 
     def await_archive(self) -> End:
-        """Return a chunk, or else a member, that has every entry committed so far.
-
-        A chunk that ends beyond the cluster's log is from before a rollback of the disks, and has other entries.
-        """
+        """Wait for a chunk, or without `archives` for a member, that has every entry committed so far. Return it."""
         voters = self._voters()
         if not any(voter.leads for voter in voters):
             raise Unavailable(UnknownReason.FAILED, "the leader does not answer any more: run this command again")
+
         committed = _committed(voters)
         for _ in self._polls():
             last = self._end()
+            # A chunk that ends beyond the cluster's log is from before a rollback of the disks, and has other entries.
             if last is not None and committed <= _index_of(last) <= _committed(self._voters()):
                 return last
         raise self._not_archived(committed)
@@ -430,6 +494,7 @@ class _Cluster:
             if isinstance(final_index, int) and last is not None and _index_of(last) == final_index:
                 return last
 
+        # The wait has timed out. If the followers have not stopped, the caller goes on with the alarm alone.
         if _leader_of(answering) is not None:
             return None
 
@@ -440,7 +505,7 @@ class _Cluster:
         raise self._not_archived(final_index)
 
     def _final_index(self, answering: Sequence[MemberStatus], last_leader: MemberId | None) -> int | Unknown:
-        """Return the commit index once it can no longer grow. Only the last leader is sure to know it.
+        """Return the commit index once it can no longer grow, or else why it can. Only the last leader is sure of it.
 
         Silent followers prove nothing: etcd closes its client port first, and takes part in raft for some more seconds.
         So the leader must have stepped down, too.
@@ -455,27 +520,30 @@ class _Cluster:
         """Wait until the old members have no quorum. Return whether they refused puts until then.
 
         An older agent reads the record only once in `head_interval`, and disarms the alarm if the hold ends earlier.
-        A member that does not answer in time may still serve. Only a refused connection shows that it has stopped.
         """
         self.on.say(f"the record is written; waiting for the agents to stop generation {self.generation}")
         took_puts = False
         for _ in self._polls(self.on.policy.head_interval):
-            found = self._statuses().values()
-            voters = [status for status in found if self._is_old_member(status)]
-            silent = [
+            statuses = self._statuses().values()
+            voters = [status for status in statuses if self._is_old_member(status)]
+            # A member that does not answer in time may still serve. Only a refused connection shows that it stopped.
+            may_still_run = [
                 status
-                for status in found
+                for status in statuses
                 if isinstance(status, Unknown) and status.why is not UnknownReason.UNREACHABLE
             ]
             took_puts |= _takes_puts(voters)
-            if _leader_of(voters) is None and len(voters) + len(silent) < quorum_of(len(self.members.voters)):
+            if _leader_of(voters) is None and len(voters) + len(may_still_run) < quorum_of(len(self.members.voters)):
                 return not took_puts
 
         why = f"the record is written, but generation {self.generation} may still have a leader"
         raise Unavailable(UnknownReason.TIMEOUT, f"{why}: start its agents, or stop its etcd, before `hold off`")
 
     def disarm(self) -> None:
-        """Disarm the alarm as soon as the restarted followers make a quorum. Under an operator's hold no agent does."""
+        """Disarm the alarm as soon as the restarted followers make a quorum.
+
+        The agents would do that too, but not if an operator's own hold remains.
+        """
         for _ in self._polls():
             for url, status in self._answers().items():
                 if status.leader is not None:
@@ -489,6 +557,7 @@ class _Cluster:
         return "archived" if self.archives else "applied"
 
     def _not_archived(self, index: int) -> Unavailable:
+        """Return the error for a wait for this entry that has timed out, with the advice that fits the command."""
         if not self.archives:
             return Unavailable(UnknownReason.TIMEOUT, f"no member has applied entry {index}: run this command again")
         if not self.is_point:
@@ -503,6 +572,7 @@ class _Cluster:
         )
 
     def _polls(self, longer: timedelta = timedelta(0)) -> Iterator[None]:
+        """Yield once for each poll, until a timeout that allows for three rounds and uploads of the agents."""
         clock = self.on.clock
         policy = self.on.policy
         deadline = clock.now() + WAIT_TIMEOUT + 3 * (policy.loop_interval + policy.archive_interval) + longer
@@ -511,6 +581,7 @@ class _Cluster:
             clock.sleep(POLL)
 
     def _end(self) -> End | None:
+        """Return the archive's last chunk or, without `archives`, the voter that has applied the most, or None."""
         if not self.archives:
             return max(starmap(Applied, self._answers().items()), key=_index_of, default=None)
         end = archive_end(self.on.chunks, self.generation)
@@ -520,8 +591,11 @@ class _Cluster:
         return list(self._answers().values())
 
     def _answers(self) -> dict[ClientUrl, MemberStatus]:
-        """Return the status of each voter that answers. A member of the next generation may have the same address."""
-        return {url: each for url, each in self._statuses().items() if self._is_old_member(each)}
+        """Return the status of each voter that answers.
+
+        A member of the next generation may have the same address, so the cluster ID must match.
+        """
+        return {url: status for url, status in self._statuses().items() if self._is_old_member(status)}
 
     def _statuses(self) -> Mapping[ClientUrl, MemberStatus | Unknown]:
         return self.on.etcd.statuses([*filter(None, map(self.on.policy.client_url_of, self.members.voters))])
@@ -539,6 +613,7 @@ def _series_of(end: End) -> Series | None:
 
 
 def _require_series(end: End, series: Series | None) -> None:
+    """Raise Unavailable if the log archive has begun another series, which may have no snapshot yet."""
     if _series_of(end) != series:
         raise Unavailable(UnknownReason.FAILED, "the log archive has started from scratch: run this command again")
 

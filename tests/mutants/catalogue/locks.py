@@ -22,7 +22,7 @@ MUTANTS = (
         "The hold ends while the keys are merged, and the record keeps a lock that has moved since.",
         COMMAND,
         skips("WriteStopper.stop_and_write", "require_stopped"),
-        returns("_OwnHold._in", "found.hold or self._stamp(CANCELLED)"),
+        returns("_OwnHold._own_hold_in", "stored.hold or self._stamp(CANCELLED)"),
     ),
     Mutant(
         "a-lock-released-during-the-merge-returns",
