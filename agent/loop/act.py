@@ -1,4 +1,7 @@
-"""Carries out actions: one action, one effect, one result. It is the only part of a round that changes anything.
+"""Carries out actions: one action, one effect, one result.
+
+This is the only part of a round that changes a member, the disk or AWS. The round's probes (`agent.loop.rounds`) also
+commit raft entries, but those touch no key.
 
 Any write can take effect although its reply is lost. So `Unavailable` from a client gives MAYBE, never REFUSED. The
 next round observes what happened, with the same code as after a restart of the agent.
@@ -34,7 +37,7 @@ def act(clients: Clients, action: actions.Action, observed: Observation) -> acti
 
 
 def _effect(clients: Clients, action: actions.Action, observed: Observation) -> actions.Result | None:  # noqa: C901, PLR0915 - a table
-    """Make the action's call. Return a result only if it may be other than DONE."""
+    """Make the action's call. Return a result only if it may be other than DONE; None means DONE."""
     bucket = clients.bucket
     cloud = clients.cloud
     etcd = clients.etcd
@@ -45,6 +48,7 @@ def _effect(clients: Clients, action: actions.Action, observed: Observation) -> 
         case actions.BeginTask():
             clients.task_runner.begin(action.task)
 
+        # The bucket, and kept volumes
         case actions.FileReport():
             bucket.file_report(action.generation, action.report)
         case actions.CreateGeneration():
@@ -69,11 +73,12 @@ def _effect(clients: Clients, action: actions.Action, observed: Observation) -> 
         case actions.ExpireSnapshots():
             bucket.expire(action.names)
 
+        # This instance's disk and etcd process
         case actions.StampIdentity():
             host.stamp(action.identity, action.prepare)
         case actions.StartEtcd():
             host.start(action.launch)
-        case actions.StopEtcd(why=actions.StopReason.PUBLISH):
+        case actions.StopEtcd(why=actions.StopReason.PUBLISH):  # restarts a new learner: see membership/publication.py
             return _stop_learner(clients, _members(observed))
         case actions.StopEtcd() | actions.ReloadEtcd():  # after ReloadEtcd, the next round restarts it
             host.stop()
@@ -84,6 +89,7 @@ def _effect(clients: Clients, action: actions.Action, observed: Observation) -> 
         case actions.PutInPlace():
             host.put_in_place(action.nonce)
 
+        # The etcd cluster
         case actions.AddLearner():
             etcd.add_learner(_members(observed).via, action.peer_url)
         case actions.PromoteMember():
@@ -101,11 +107,12 @@ def _effect(clients: Clients, action: actions.Action, observed: Observation) -> 
         case actions.Compact():
             etcd.compact(_members(observed).via, action.revision)
 
+        # Auto Scaling. Actions that make the same call are separate because their safety checks differ.
         case actions.CompleteHook():
             cloud.complete_hook(action.transition)
         case actions.LetRootBeReplaced():
             cloud.complete_hook(Transition.TERMINATING)
-        case actions.LetGroupReplace():
+        case actions.LetGroupReplace():  # once this instance is in service, the group terminates an unhealthy one
             cloud.complete_hook(Transition.LAUNCHING)
         case actions.CompleteHookOf():
             cloud.complete_hook_of(action.instance, action.group)
@@ -120,6 +127,7 @@ def _effect(clients: Clients, action: actions.Action, observed: Observation) -> 
         case actions.ProtectFromScaleIn():
             cloud.protect(action.protected)
 
+        # DNS, target groups and certificates, whose clients exist only if the settings ask for them
         case actions.PublishRecords():
             _wired(clients.dns).upsert(action.records)
         case actions.RegisterTarget():
@@ -143,6 +151,7 @@ def _members(observed: Observation) -> Membership:
 
 
 def _wired(client: T | None) -> T:
+    """Return an optional client that the action needs."""
     assert client is not None, "the wiring creates each client whenever its setting is used"
     return client
 
@@ -159,7 +168,10 @@ def _remove(etcd: Etcd, member: MemberId, members: Membership) -> actions.Result
 
 
 def _stop_learner(clients: Clients, members: Membership) -> actions.Result:
-    """Stop the local learner, unless it may have begun to serve and got its vote while the round waited for AWS."""
+    """Stop the local learner, unless the list of learners has changed since the decision.
+
+    While the round waited for AWS, the learner may have begun to serve and been promoted. A voter must not be stopped.
+    """
     if clients.etcd.membership(members.via).learners != members.learners:
         return actions.Result(actions.Outcome.STALE, "its entry in the member list has changed since the decision")
     clients.host.stop()
@@ -167,24 +179,28 @@ def _stop_learner(clients: Clients, members: Membership) -> actions.Result:
 
 
 def _retire(clients: Clients, entry: VolumeEntry, observed: Observation) -> actions.Result:
-    """Retire a volume. Another instance's needs an unchanged member list, and a quorum that still answers."""
-    if (
-        entry.instance != observed.me.instance
-        and clients.etcd.membership(_members(observed).via).members != _members(observed).members
-    ):
-        return actions.Result(actions.Outcome.STALE, "the member list has changed since the decision")
+    """Retire a kept volume in its ledger.
+
+    The member on another instance's volume is removed after the retirement, which the quorum must survive. So the
+    member list is read again first: a quorum must still answer, with the members that the decision counted on.
+    """
+    if entry.instance != observed.me.instance:
+        decided_on = _members(observed)
+        if clients.etcd.membership(decided_on.via).members != decided_on.members:
+            return actions.Result(actions.Outcome.STALE, "the member list has changed since the decision")
     return _append(clients, entry)
 
 
 def _append(clients: Clients, entry: VolumeEntry) -> actions.Result:
-    """Append to a volume's ledger. A tag that cannot be set now is corrected by the next `volumes attach`."""
+    """Append the entry to its volume's ledger, and tag the volume if the entry retires it."""
     won = clients.bucket.write_volume_entry(entry)
     if won and entry.retired and clients.volume_tags is not None:
+        # The ledger decides, and the tag only shows it. If tagging fails, the next `volumes attach` corrects the tag.
         with suppress(CallError):
             clients.volume_tags.show_retired(entry.volume, retired=True)
     return _done_or_stale(won, "another agent's entry came first")
 
 
-def _done_or_stale(won: bool, lost: str) -> actions.Result:
-    """Return STALE, not an error, if another agent won the race for something that is written once."""
-    return DONE if won else actions.Result(actions.Outcome.STALE, lost)
+def _done_or_stale(won: bool, why_stale: str) -> actions.Result:
+    """Return DONE if this agent won the race for something that is written once. Losing it is STALE, not an error."""
+    return DONE if won else actions.Result(actions.Outcome.STALE, why_stale)

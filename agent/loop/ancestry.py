@@ -1,4 +1,9 @@
-"""Reads the quarantined copies that may expire, and the records that lead from their generations to the newest."""
+"""Reads the facts that decide whether old data in a kept volume's quarantine may be deleted.
+
+Each recovery moves the member's data to quarantine. Such a folder is a "copy" here; it is not the bucket's copy. It may
+expire only if the newest generation descends from a snapshot that contains it (`agent.decide.volumes.copy_expiry`). The
+"ancestry" shows that descent: each generation's record names its source snapshot, which is of an earlier generation.
+"""
 
 from __future__ import annotations
 
@@ -16,31 +21,44 @@ from agent.model.known import Unknown, known_or
 from agent.model.observation import Observation
 
 MOST_GENERATIONS = 30
-"""A copy that is further behind stays. Each generation costs a request, and the round waits for them."""
+"""A copy that is more generations behind than this is kept. Each generation costs a request, which delays the round."""
 
 
 def with_copies(clients: Clients, observed: Observation) -> Observation:
+    """Add the quarantined copies, and the ancestry back to the oldest copy that may expire."""
     copies = try_read(clients.host.quarantined_copies)
     if isinstance(copies, Unknown) or not isinstance(observed.head, GenerationRecord):
         return replace(observed, copies=copies)
+
+    # The volume's newest copy never expires, so it needs no ancestry.
+    older_copies = with_a_later_copy(copies)
     newest = observed.head.generation
-    wanted = {copy.generation for copy in with_a_later_copy(copies) if 0 < newest - copy.generation <= MOST_GENERATIONS}
+    wanted = {copy.generation for copy in older_copies if 0 < newest - copy.generation <= MOST_GENERATIONS}
     return replace(observed, copies=copies, ancestry=try_read(partial(_ancestry, clients.bucket, newest, wanted)))
 
 
 def _ancestry(bucket: Bucket, newest: GenerationNumber, wanted: Collection[GenerationNumber]) -> tuple[Ancestor, ...]:
-    """Follow the source snapshots back, as far as the records exist and a wanted generation can come."""
-    found: list[Ancestor] = []
-    later = [GenerationNumber(each + 1) for each in range(min(wanted, default=newest), newest)]
-    records = {each.generation: each for each in bucket.records(later)}
+    """Return the generations that `newest` descends from, beginning with `newest` itself.
+
+    `wanted` has the generations of the copies. If it is {3} and `newest` is 5, the records of 4 and 5 are read, and
+    the manifest of the snapshot of generation 3 that one of them began from. A missing record ends the ancestry.
+    """
+    oldest_wanted = min(wanted, default=newest)
+    successors = [GenerationNumber(number + 1) for number in range(oldest_wanted, newest)]
+    records = {record.generation: record for record in bucket.records(successors)}
+
+    ancestors: list[Ancestor] = []
     number = newest
     while (record := records.get(number)) is not None:
         ancestor = Ancestor(number, record.cause.kind, record.seed)
         source = source_name(ancestor)
+        # Stop at a generation that began empty. A source that is not older would make this loop run for ever.
         if source is None or source.generation >= number:
             break
+
+        # An unreadable manifest counts as missing. That keeps the copy of its generation, and the others may expire.
         manifest = try_read(partial(bucket.manifest, source)) if source.generation in wanted else None
-        found.append(replace(ancestor, manifest=known_or(manifest, None)))  # an unreadable one keeps only its own copy
+        ancestors.append(replace(ancestor, manifest=known_or(manifest, None)))
         number = source.generation
 
-    return tuple(found)
+    return tuple(ancestors)

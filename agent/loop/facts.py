@@ -1,8 +1,11 @@
 """The table of polled facts: when each is due, and the call that reads it.
 
-A row with a `read` is all that a fact needs, besides its field in the Observation. A row without one is read by a step
-of `agent.loop.observe`, which fixes the order: such a fact is needed before there is a generation, or by a later read,
-or the proof of a loss depends on when it is read.
+Most facts cost a request, so a round reads only those that are due. `agent.decide.polling` has the intervals.
+
+To add a fact, give it a field in the Observation and a row with a `read` in `POLLED`. Such rows are read together, and
+only once a generation may exist. A row without a `read` has its own step in `agent.loop.observe`. A fact needs such a
+step if it is read before the first generation, if another read depends on it, or if the proof of a loss depends on when
+it is read.
 """
 
 from __future__ import annotations
@@ -27,30 +30,33 @@ from agent.model.policy import Policy
 
 
 class Reads(StrEnum):
-    """Fields of the Observation that cost a request to AWS or to other members."""
+    """The reads that cost a request. The Observation's field of the same value shows when one was last made.
 
-    HEAD = "head"
-    BUCKET = "bucket"
-    BUCKET_RULES = "bucket_rules"
+    `OTHERS` has no field of its own. It is due either in every round or not at all.
+    """
+
+    HEAD = "head"  # the newest generation's record
+    BUCKET = "bucket"  # the test of conditional writes
+    BUCKET_RULES = "bucket_rules"  # the bucket's lifecycle rules
     FLEET = "fleet"
-    LIFECYCLE = "lifecycle_target"  # also the spot interruption notice
-    REBALANCE = "rebalance"
-    LISTENING = "listening"  # a connection to every instance's client port
-    OTHERS = "others"  # the other members, for the member list
-    METRICS = "metrics"  # of some members
+    LIFECYCLE = "lifecycle_target"  # from IMDS, together with the spot interruption notice
+    REBALANCE = "rebalance"  # EC2's recommendation to replace this spot instance, from IMDS
+    LISTENING = "listening"  # whether an etcd listens on each instance's client port
+    OTHERS = "others"  # the other members' status, and the member list through one of them
+    METRICS = "metrics"  # etcd's metrics, of the voters that may have a sick disk
     REPORTS = "reports"  # the other agents' reports, and everything that the proof of a loss needs
     SNAPSHOTS = "snapshots"
-    HOLD = "hold"
-    RESTART = "restart"
-    AUTHORITIES = "authorities"
-    TRUSTING = "trusting"  # a handshake with every member
-    VOLUMES = "volumes"  # also read with the reports and, if volumes are kept, with the fleet
-    ALARMS = "alarms"
+    HOLD = "hold"  # together with the handover
+    RESTART = "restart"  # the request of the command `restart`
+    AUTHORITIES = "authorities"  # the cluster's CAs, from Parameter Store
+    TRUSTING = "trusting"  # which CAs each member trusts, by a handshake with it
+    VOLUMES = "volumes"  # the ledger; also read with the reports and, if volumes are kept, with the fleet
+    ALARMS = "alarms"  # etcd's
     DNS = "dns"
-    TARGETS = "targets"
-    FOREIGN = "foreign_reports"
+    TARGETS = "targets"  # the load balancers' target groups
+    FOREIGN = "foreign_reports"  # the reports of agents in another account or region
     RESTORE_TEST = "last_drill"
-    COPIES = "copies"  # in quarantine, and the generations since
+    COPIES = "copies"  # the data in a kept volume's quarantine, and the records of the generations since
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,6 +69,7 @@ class Polled:
     """Returns the observation with the fact, which is `Unknown` if the call failed."""
 
     def interval(self, observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+        """Return the interval that applies in this round, or None for no read."""
         return self.every if isinstance(self.every, timedelta) else self.every(observed, memory, policy)
 
 
@@ -91,6 +98,7 @@ def _with_restore_test(clients: Clients, observed: Observation, _policy: Policy)
 
 
 POLLED: Mapping[Reads, Polled] = {
+    # Read by a step of `agent.loop.observe`
     Reads.HEAD: Polled(polling.head_every),
     Reads.BUCKET: Polled(polling.bucket_every),
     Reads.BUCKET_RULES: Polled(polling.bucket_rules_every),
@@ -107,12 +115,13 @@ POLLED: Mapping[Reads, Polled] = {
     Reads.AUTHORITIES: Polled(polling.authorities_every),
     Reads.TRUSTING: Polled(polling.trusting_every),
     Reads.VOLUMES: Polled(polling.volumes_every),
+    Reads.COPIES: Polled(polling.copies_every),
+    # Read by `with_polled_facts`, in this order
     Reads.ALARMS: Polled(polling.alarms_every, _with_alarms),
     Reads.DNS: Polled(polling.dns_every, _with_dns_records),
     Reads.TARGETS: Polled(polling.targets_every, _with_target_groups),
     Reads.FOREIGN: Polled(polling.foreign_every, _with_foreign_reports),
     Reads.RESTORE_TEST: Polled(polling.restore_test_every, _with_restore_test),
-    Reads.COPIES: Polled(polling.copies_every),
 }
 
 
@@ -123,14 +132,23 @@ def facts_to_read(observed: Observation, memory: Memory, policy: Policy) -> froz
         for fact, row in POLLED.items()
         if polling.is_due(fact, row.interval(observed, memory, policy), observed, memory)
     }
+
+    # An instance counts as gone once EC2 has not known it for five minutes. A long gap between reads restarts those.
     if polling.absence_timer_at_risk(observed, memory, policy):
         due.add(Reads.FLEET)
+
+    # In a large fleet, most agents wait in a queue, and connect to every instance only when they list the fleet.
     if Reads.LISTENING in due and Reads.FLEET not in due and is_far_back_in_queue(observed, memory):
-        due.remove(Reads.LISTENING)  # in a large fleet, probes are as rare as listings
+        due.remove(Reads.LISTENING)
+
+    # The voter with the first turn expires snapshots. By an outdated record, it could delete a successor's source.
     if Reads.SNAPSHOTS in due and backup_turn(observed, memory) == 0:
-        due.add(Reads.HEAD)  # this voter expires snapshots, and must not do so by a cached generation record
+        due.add(Reads.HEAD)
+
+    # Deleting quarantined data cannot be undone, so it relies on no remembered fact.
     if Reads.COPIES in due:
-        due |= {Reads.HEAD, Reads.SNAPSHOTS, Reads.HOLD, Reads.FLEET}  # a deletion relies on no remembered fact
+        due |= {Reads.HEAD, Reads.SNAPSHOTS, Reads.HOLD, Reads.FLEET}
+
     return frozenset(due)
 
 
