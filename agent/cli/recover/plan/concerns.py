@@ -28,6 +28,10 @@ def concerns_of(plan: RecoveryPlan, facts: RecoveryReport, shown: RecoveryReport
     if plan.idle and plan.left_out:  # `_plan_exclusions` has spared a disk, and its first warning says why
         yield "nothing is excluded", plan.warnings[0]
 
+    # `--as-of` releases the hold. The key leaves out its text, which varies if the hold cannot be read.
+    if facts.live is not None and facts.live.hold:
+        yield "releases a hold", f"this hold would be released: {facts.live.hold}"
+
     for name in sorted(plan.left_out | _excluded_with_data(plan, facts)):
         yield name, f"{name} reports data"
     if plan.source is not None and facts.newest_record == shown.newest_record:  # otherwise nothing is comparable

@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from agent.cli.recover.plan.choice import Refusal, plan_recovery
+from agent.cli.recover.plan.concerns import concerns_of
 from agent.cli.recover.plan.other_backups import MOST_SKIPPED, LiveBucket
 from agent.cli.recover.plan.source import Source
 from agent.model.bucket.generation import MOVED, Cause, Exclusion
@@ -139,6 +140,14 @@ def test_only_snapshots_that_cannot_be_real_are_deleted():
 def test_the_import_must_be_in_the_live_bucket():
     assert "not in the bucket any more" in planned(is_stored=True).why
     assert planned(is_stored=True, snapshots=(SOURCE.name,)).generation == 2
+
+
+def test_a_hold_that_was_set_during_the_prompt_is_a_new_concern():
+    def concerns(**live):
+        report = replace(LOST, live=replace(LIVE, **live))
+        return {key for key, _ in concerns_of(planned(**live), report, LOST)}
+
+    assert concerns(hold="held by bob") - concerns() == {"releases a hold"}
 
 
 def test_what_would_stop_the_agents_is_named():
