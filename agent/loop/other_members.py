@@ -1,4 +1,9 @@
-"""Asks the other members for their status and metrics, and for the member list if the local etcd gave none."""
+"""Asks the other members for their status and metrics, and for the member list if the local etcd gave none.
+
+Each `with_…` function is a step of a round (`agent.loop.observe`, `agent.loop.rounds`), and returns the observation
+with more facts. Answers arrive by URL. They are matched to members by the cluster ID and member ID that they contain,
+because another etcd may have taken an address over.
+"""
 
 from __future__ import annotations
 
@@ -35,46 +40,60 @@ def with_others(clients: Clients, observed: Observation, memory: Memory, policy:
     """Add the other members' status. If the local etcd gave no member list, read it through one of them."""
     endpoints = _endpoints(observed, memory, policy)
     statuses = clients.etcd.statuses(endpoints) if endpoints else {}  # no other member may have a client URL yet
-    seen = _any_voter_sees_a_leader(statuses, _cluster_id(observed, memory))
+    others_see_a_leader = _any_voter_sees_a_leader(statuses, _cluster_id(observed, memory))
+
     membership = observed.membership
     if isinstance(membership, Unknown):
         membership = _membership_through(clients, observed, memory, statuses, policy)
+
+    # The bucket cannot say whether this disk's generation was replaced, but an answer from another cluster can.
     if lacks_own_generation(observed, memory):
         observed = replace(observed, other_clusters=_other_clusters(statuses, _cluster_id(observed, memory)))
+
+    # A member works if it has applied `due_index`, a raft index that this agent saw committed seconds ago.
     observed = replace(observed, membership=membership, answers=_answers(observed.local, membership, statuses))
+    due_index = memory.health.due_in(observed)
     return replace(
         observed,
-        leader_seen=seen or observed.leader_seen,
-        answers=observed.answers.with_due(memory.health.due_in(observed)),
+        leader_seen=others_see_a_leader or observed.leader_seen,
+        answers=observed.answers.with_due(due_index),
     )
 
 
 def with_comparison(clients: Clients, observed: Observation, memory: Memory, policy: Policy) -> Observation:
-    """Ask the members that answered again, if one seems to differ or is known to. Otherwise this costs no request."""
+    """Add a comparison of the members' revisions, if one seems to differ or is known to. Otherwise ask nothing.
+
+    A write can tear one answer to Status, so that its revision does not belong to its raft index. So the members are
+    asked a second time, and a contradiction counts only if that answer proves it.
+    """
     assert isinstance(observed.membership, Membership)
     members = observed.membership.members
     first = observed.answers.of.values()
     if not memory.cluster.differing and not at_a_glance(members, first).differing():
         return observed
-    second = clients.etcd.statuses(sorted(set(answering_urls(observed, policy).values())))
-    return replace(
-        observed, comparison=compare(members, first, _answers(NOT_ASKED, observed.membership, second).of.values())
-    )
+
+    statuses = clients.etcd.statuses(sorted(set(answering_urls(observed, policy).values())))
+    second = _answers(NOT_ASKED, observed.membership, statuses).of.values()
+    return replace(observed, comparison=compare(members, first, second))
 
 
 def with_findings(clients: Clients, observed: Observation) -> Observation:
-    """Add the members that the other voters' agents name as differing. A silent voter's would only cost a timeout."""
+    """Add the members that the other voters' agents have found to differ.
+
+    Findings are kept only in memory, so a new agent has none, and could let its learner copy a leader that differs.
+    """
     if clients.agents is None or isinstance(observed.membership, Unknown):
         return observed
+
+    # Asking the agent of a silent voter would only cost a timeout.
     others = (voter for voter in observed.membership.managed_voters if voter.name != observed.me.instance)
-    addresses = [
-        urlsplit(member.peer_urls[0]).hostname or "" for member in others if observed.answers.answered(member.id)
-    ]
+    answering = (voter for voter in others if observed.answers.answered(voter.id))
+    addresses = [urlsplit(voter.peer_urls[0]).hostname or "" for voter in answering]
     return replace(observed, said_to_differ=try_read(partial(clients.agents.differing, addresses)))
 
 
 def answering_urls(observed: Observation, policy: Policy) -> dict[MemberId, ClientUrl]:
-    """Return where each member has answered in this round. It needs the member list."""
+    """Return the client URL of each member that has answered in this round, the local one first."""
     assert isinstance(observed.membership, Membership)
     own = (
         {observed.local.member_id: policy.client_url(observed.me.private_ip)}
@@ -92,35 +111,45 @@ def answering_urls(observed: Observation, policy: Policy) -> dict[MemberId, Clie
 def with_probe(
     clients: Clients, observed: Observation, membership: Membership, policy: Policy
 ) -> Observation | Unknown:
-    """Return the observation with the members' status after a new commit: an idle cluster shows no hung disk.
+    """Commit raft entries, and return the observation with the members' status after that. Unknown if that fails.
 
-    Members that are known not to work are not awaited.
+    In an idle cluster, a member whose disk hangs answers like any other. It is found out by not applying the entries.
     """
+    # Do not wait for members that are known not to work. If no status was read in this round, ask all.
     asked = [member for member in membership.members if observed.answers.works(member.id) or not observed.answers.of]
     via = probe_endpoint(observed, membership, policy)
-    found = try_read(partial(clients.etcd.probe, via, [*filter(None, map(policy.client_url_of, asked))]))
-    if isinstance(found, Unknown):
-        return found
-    probed = _answers(NOT_ASKED, membership, found).of
-    due = max((status.due_index for status in probed.values() if isinstance(status, MemberStatus)), default=0)
-    answers = {**probed, **observed.answers.of, **{member.id: probed[member.id] for member in asked}}
-    return replace(observed, answers=Answers(answers).with_due(due))
+    statuses = try_read(partial(clients.etcd.probe, via, [*filter(None, map(policy.client_url_of, asked))]))
+    if isinstance(statuses, Unknown):
+        return statuses
+
+    # `probed` has every member, and those that were not asked look silent in it. They keep their earlier answer.
+    probed = _answers(NOT_ASKED, membership, statuses).of
+    new_answers = {member.id: probed[member.id] for member in asked}
+    answers = {**probed, **observed.answers.of, **new_answers}
+
+    # From here on, a member works only if it has applied the probe's raft index.
+    due_index = max((status.due_index for status in probed.values() if isinstance(status, MemberStatus)), default=0)
+    return replace(observed, answers=Answers(answers).with_due(due_index))
 
 
 def with_metrics(clients: Clients, observed: Observation, memory: Memory, policy: Policy) -> Observation:
-    """Add the metrics that `metrics_wanted` names."""
+    """Add the metrics of the voters that may have a sick disk (`metrics_wanted`)."""
     urls = {member.id: url for member in metrics_wanted(observed, memory) if (url := policy.client_url_of(member))}
-    return replace(
-        observed, metrics={member: try_read(partial(clients.etcd.metrics, url)) for member, url in urls.items()}
-    )
+    metrics = {member: try_read(partial(clients.etcd.metrics, url)) for member, url in urls.items()}
+    return replace(observed, metrics=metrics)
 
 
 def _other_clusters(statuses: Statuses, own: ClusterId | None) -> dict[ClientUrl, ClusterId]:
-    answered = ((url, each) for url, each in statuses.items() if isinstance(each, MemberStatus))
-    return {url: each.cluster_id for url, each in answered if each.cluster_id != own}
+    """Return the URLs at which an etcd of another cluster than `own` has answered, each with that cluster's ID."""
+    answered = ((url, status) for url, status in statuses.items() if isinstance(status, MemberStatus))
+    return {url: status.cluster_id for url, status in answered if status.cluster_id != own}
 
 
 def _any_voter_sees_a_leader(statuses: Statuses, cluster_id: ClusterId | None) -> bool:
+    """Return whether a voter of this cluster names a leader. While the cluster's ID is unknown, any cluster counts.
+
+    `sees_a_leader` is false for a learner, which names its last leader forever.
+    """
     answered = [status for status in statuses.values() if isinstance(status, MemberStatus)]
     return any(status.sees_a_leader and status.cluster_id == (cluster_id or status.cluster_id) for status in answered)
 
@@ -129,20 +158,23 @@ def _endpoints(observed: Observation, memory: Memory, policy: Policy) -> Sequenc
     """Return where other members may answer, according to the member list, the fleet and the initial members."""
     membership = observed.membership if isinstance(observed.membership, Membership) else memory.cluster.membership
     record = observed.head if isinstance(observed.head, GenerationRecord) else memory.bucket.head
-    found: set[ClientUrl] = set()
-    if membership is not None:
-        found.update(filter(None, map(policy.client_url_of, membership.members)))
 
-    found.update(unmanaged_urls(record, current_handover(observed, memory)))
+    # The members of the last known list, and the unmanaged ones, which EC2's listing does not have.
+    urls: set[ClientUrl] = set()
+    if membership is not None:
+        urls.update(filter(None, map(policy.client_url_of, membership.members)))
+    urls.update(unmanaged_urls(record, current_handover(observed, memory)))
+
+    # A list that no quorum has confirmed in this round may be outdated. So try every instance and initial member too.
     if membership is None or isinstance(observed.membership, Unknown):
         ips = _fleet_ips(observed, memory)
         if membership is not None and observed.fleet == NOT_ASKED and is_far_back_in_queue(observed, memory):
             ips = []  # the known members are enough until the fleet is read again
         initial_urls = record.founders.values() if record is not None else ()
         ips += [urlsplit(url).hostname for url in initial_urls]
-        found.update(url for ip in ips if ip for url in policy.client_urls(ip))
+        urls.update(url for ip in ips if ip for url in policy.client_urls(ip))
 
-    return sorted(found - {*policy.client_urls(observed.me.private_ip)})
+    return sorted(urls - {*policy.client_urls(observed.me.private_ip)})
 
 
 def _fleet_ips(observed: Observation, memory: Memory) -> list[str | None]:
@@ -155,9 +187,14 @@ def _fleet_ips(observed: Observation, memory: Memory) -> list[str | None]:
 def _membership_through(
     clients: Clients, observed: Observation, memory: Memory, statuses: Statuses, policy: Policy
 ) -> Membership | Unknown:
-    """Read the member list through the first voter of this cluster that reaches a quorum. The leader is tried first."""
+    """Read the member list through another voter of this cluster, or return why no quorum gave it.
+
+    A failure must never become an empty list: a member that is missing from the list concludes that it was removed.
+    """
     cluster_id = _cluster_id(observed, memory)
-    answered = {url: each for url, each in statuses.items() if isinstance(each, MemberStatus)}
+
+    # 1. No other etcd has answered. Name the most specific cause.
+    answered = {url: status for url, status in statuses.items() if isinstance(status, MemberStatus)}
     if not answered and (refusal := _lockout(observed.local, statuses, policy)) is not None:
         return refusal
     if not answered and isinstance(observed.membership, Unknown) and observed.membership.why is UnknownReason.TIMEOUT:
@@ -165,31 +202,35 @@ def _membership_through(
     if not answered:
         return Unknown(UnknownReason.UNREACHABLE, "no other member answers")
 
-    related = [url for url, each in answered.items() if each.cluster_id == cluster_id and not each.is_learner]
-    if not related and any(status.cluster_id == cluster_id for status in answered.values()):
+    # 2. Only this cluster's voters can give its list: a learner refuses the read.
+    voter_urls = [url for url, status in answered.items() if status.cluster_id == cluster_id and not status.is_learner]
+    if not voter_urls and any(status.cluster_id == cluster_id for status in answered.values()):
         return Unknown(UnknownReason.FAILED, "no other voter answers, only a learner")
-    if not related:
+    if not voter_urls:
         return Unknown(UnknownReason.FAILED, f"the members that answer belong to another cluster than {cluster_id}")
 
-    leading = [url for url in related if answered[url].leader is not None]
+    # 3. Try those that know a leader. URLs with this agent's own scheme come first, because a certificate may be its
+    #    login. Among those, the leader comes first.
+    with_a_leader = [url for url in voter_urls if answered[url].leader is not None]
     last = Unknown(UnknownReason.FAILED, "the members that answer know no leader")
-    for url in sorted(leading, key=lambda each: (policy.has_other_scheme(each), not answered[each].leads, each)):
-        found = try_read(partial(clients.etcd.membership, url))
-        if isinstance(found, Membership):
-            return found
-        last = found
+    for url in sorted(with_a_leader, key=lambda url: (policy.has_other_scheme(url), not answered[url].leads, url)):
+        membership = try_read(partial(clients.etcd.membership, url))
+        if isinstance(membership, Membership):
+            return membership
+        last = membership
 
     return last
 
 
 def _lockout(local: MemberStatus | Unknown, statuses: Statuses, policy: Policy) -> LockedOut | None:
-    """Return etcd's refusal of this agent's login, if any.
+    """Return etcd's refusal of this agent's login, or None if there is none that proves a lockout."""
+    # The login is valid if the local etcd accepts it.
+    if isinstance(local, MemberStatus):
+        return None
 
-    Another etcd's refusal says nothing if the local one accepts the agent, or if plain text hid the certificate.
-    """
-    asked = (local, *(each for url, each in statuses.items() if not policy.has_other_scheme(url)))
-    refusals = (status for status in asked if isinstance(status, LockedOut))
-    return None if isinstance(local, MemberStatus) else next(refusals, None)
+    # The login may be a client certificate, which plain text does not send. A refusal over the other scheme is ignored.
+    asked = (local, *(status for url, status in statuses.items() if not policy.has_other_scheme(url)))
+    return next((status for status in asked if isinstance(status, LockedOut)), None)
 
 
 def _cluster_id(observed: Observation, memory: Memory) -> ClusterId | None:
@@ -203,21 +244,26 @@ def _cluster_id(observed: Observation, memory: Memory) -> ClusterId | None:
 
 def _answers(local: MemberStatus | Unknown, membership: Membership | Unknown, statuses: Statuses) -> Answers:
     """Return the status of each member in the member list, with Unknown for those that did not answer."""
-    answered = [status for status in (*statuses.values(), local) if isinstance(status, MemberStatus)]
     if isinstance(membership, Unknown):
         return Answers()
+
     by_id: dict[MemberId, MemberStatus | Unknown] = {
         member.id: _no_answer(member, statuses) for member in membership.members
     }
-    cluster = membership.cluster_id
-    by_id.update(
-        {status.member_id: status for status in answered if status.cluster_id == cluster and status.member_id in by_id}
-    )
+    # An answer from another cluster, or from a member that was removed, counts for no member.
+    answered = [status for status in (*statuses.values(), local) if isinstance(status, MemberStatus)]
+    for status in answered:
+        if status.cluster_id == membership.cluster_id and status.member_id in by_id:
+            by_id[status.member_id] = status
     return Answers(by_id)
 
 
 def _no_answer(member: Member, statuses: Statuses) -> Unknown:
-    """Return why a member has no status. After a failed handshake the fault may be this instance's."""
+    """Return why a member has no status.
+
+    The reason `OURS` is passed on: this instance's own certificate or settings failed, so the member may be healthy.
+    Otherwise an agent with an expired certificate would remove a healthy standby learner again and again.
+    """
     tried = (statuses.get(url) for url in member.client_urls)
     ours = (status for status in tried if isinstance(status, Unknown) and status.why is UnknownReason.OURS)
     return next(ours, Unknown(UnknownReason.UNREACHABLE, "did not answer Status"))

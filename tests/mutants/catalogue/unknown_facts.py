@@ -33,7 +33,7 @@ MUTANTS = (
         "an-unread-member-list-is-empty",
         "The others have no leader for a moment. A member concludes that it was removed, and is quarantined.",
         WALKS,
-        replaces("_membership_through", "last = Unknown(...)", "last = Membership(cluster_id, (), related[0])"),
+        replaces("_membership_through", "last = Unknown(...)", "last = Membership(cluster_id, (), voter_urls[0])"),
         times=MANY,
     ),
     Mutant(
