@@ -15,7 +15,10 @@ from agent.model.units import counted
 
 
 def keep_invalid_record_alert(s: Situation) -> Decision | None:
-    """Keep alerting on an invalid generation record between two reads of it. Repairs and snapshots come first."""
+    """Keep alerting on an invalid generation record in the rounds between two reads of it.
+
+    This rule is near the end of the table, so that repairs and snapshots go on in those rounds.
+    """
     return alert_if_invalid(s.memory.bucket.head_unread, advice=INVALID_RECORD_ADVICE)
 
 
@@ -23,41 +26,46 @@ def do_nothing(s: Situation) -> Decision:
     """Do nothing: no action is needed, or too little is known to act."""
     if not isinstance(s.process, EtcdRunning) or isinstance(s.observed.membership, Unknown):
         return Decision(Wait(Blocker.UNKNOWN_FACT), "too little is known to act: etcd is down, or no quorum answers")
+
+    # After a change of the peer URL, etcd listens at the old one until it restarts.
     listens_at = s.process.peer_urls or (s.me.peer_url,)
-    later = "" if s.me.peer_url in listens_at else f"; etcd needs a restart: it still listens at {listens_at[0]}"
-    return do(NoAction(), _members_state(s, s.observed.membership) + later)
+    restart_note = "" if s.me.peer_url in listens_at else f"; etcd needs a restart: it still listens at {listens_at[0]}"
+    return do(NoAction(), _members_state(s, s.observed.membership) + restart_note)
 
 
 def _members_state(s: Situation, membership: Membership) -> str:
-    """Return each silent or stalled member with the reason why it stays, and how many voters answer."""
+    """Describe each silent or stalled member, and say how many voters answer."""
     stalled = s.memory.health.stalled_since(s.observed.now)
     silent = [member for member in membership.members if isinstance(s.observed.answers.of.get(member.id), Unknown)]
-    unwell = {member: _silence(s, member) for member in silent}
-    unwell |= {
+    descriptions = {member: _silence(s, member) for member in silent}
+    descriptions |= {
         member: f"{member} is stalled: it runs, but applies nothing"
         for member in membership.members
         if member.id in stalled
     }
+
     voters = len(membership.voters)
-    if not unwell:
+    if not descriptions:
         return f"a quorum answers ({quorum_of(voters)} of {counted(voters, 'voter')} needed)"
+
     answering = sum(s.observed.answers.answered(voter.id) for voter in membership.voters)
     count = f"{answering} of {counted(voters, 'voter answers', 'voters answer')} ({quorum_of(voters)} needed)"
-    return "; ".join([*unwell.values(), count])
+    return "; ".join([*descriptions.values(), count])
 
 
 def _silence(s: Situation, member: Member) -> str:
-    """The time is left to the summary: a follower's agent notices a silence late."""
+    """Describe a silent member. Only the summary says since when, because a follower's agent notices that late."""
     return f"{member} is silent, and stays {_why_it_stays(s, member)}"
 
 
 def _why_it_stays(s: Situation, member: Member) -> str:
-    """Return what a removal waits for. A listing from before the silence began does not explain it."""
+    """Return what this silent member's removal waits for, as the end of the sentence "It stays …"."""
     if member.is_unmanaged:
         return "until an operator removes it: it has no agent"
     if member.is_learner:
         return "until this learner has made no progress for timing.join_timeout, or its instance is terminated"
 
+    # A member on a kept volume is removed only after that volume is retired.
     volume = s.volume_of(member)
     if volume is not None:
         where = f"{volume.volume} in {volume.zone}, last used by {volume.instance}"
@@ -67,6 +75,7 @@ def _why_it_stays(s: Situation, member: Member) -> str:
             return f"until its instance is terminated and its volume is retired ({where})"
         return f"while its volume may move to another instance, for up to timing.volume_wait ({where})"
 
+    # Any other voter stays until its instance has ended. Add EC2's state, unless that predates the silence.
     name = instance_of(member, s.record, s.memory.bucket.formed)
     listing = s.memory.ec2.known_fleet
     read_at = s.memory.ec2.last_described_at(name)
