@@ -4,8 +4,21 @@ Every round reads the local disk, process and etcd. The leader's agent also read
 while something is in progress, or when an interval has passed. A rule does not apply if a fact that it needs was not
 read, so a mistake here costs time and never safety.
 
-`observed` holds only the local facts here. A `_…_every` function returns the interval of one read, or None for
-no read.
+A `_…_every` function returns the interval of one read, or None for no read. It is called before the reads of AWS, so
+`observed` has only the local facts, and the other members' status if they were asked. The rest comes from `memory`.
+
+The policy offers these intervals, here with their defaults:
+
+    busy_interval              250 ms   between rounds while a change is in progress; it grows to `patient_interval`
+    trouble_interval           2 s      between listings during a change; it grows to `patient_trouble_interval`
+    loop_interval              3 s      between rounds while no action is needed
+    patient_interval           5 s      for a read that something waits for, perhaps for long
+    patient_trouble_interval   15 s     for a read that is less urgent, or costs more
+    fleet_interval             1 min    between the leader's listings while all is well
+    groups_interval            5 min    between its reads of the groups
+    head_interval              5 min    between a serving member's checks for a newer generation
+
+A member is *settled* if it is a voter with a leader, and a quorum answers through it (`is_settled`).
 """
 
 from __future__ import annotations
@@ -47,6 +60,9 @@ IDLE_CHECK_EVERY = timedelta(hours=1)
 
 HOLD_HEAD_INTERVALS = 3
 """Head intervals between reads of the hold for display. It is also read before each action that a hold suspends."""
+HOURLY_HEAD_INTERVALS = 12
+"""Head intervals between the rarest reads. With the default `head_interval`, that is an hour."""
+
 
 SHARE_OF_THE_WAIT = 1 / 50
 """The polling interval as a share of the wait so far: 1.2 s after a minute, 12 s after ten, within policy limits."""
@@ -58,14 +74,17 @@ CUT_OFF_EVERY = timedelta(seconds=1)
 """Between the rounds of an agent that cannot reach S3 while its etcd runs. Its generation may have been replaced."""
 
 METRICS_EVERY = timedelta(seconds=10)
-"""A slow disk is left after four reads. A page has about 170 kB."""
+"""Between reads of etcd's metrics, which have about 170 kB. It takes four reads to move the lead from a slow disk."""
 
 TRUST_EVERY = timedelta(seconds=30)
-"""The CAs that the local etcd trusts change only when it starts."""
+"""Between handshakes that show which CAs the members trust. An etcd's CAs change only when it starts."""
+
+
+# ---- Whether a read is due ------------------------------------------------------------------------------------------
 
 
 def is_due(fact: str, every: timedelta | None, observed: Observation, memory: Memory) -> bool:
-    """Return whether the interval has passed since the last read of `fact`, and so has any backoff."""
+    """Return whether `every` has passed since the last read of `fact`, and so has any backoff after throttling."""
     last = memory.polling.asked_at.get(fact)
     backoff = memory.polling.backoffs.get(fact)
     if every is None or (backoff is not None and observed.now < backoff.until):
@@ -75,26 +94,37 @@ def is_due(fact: str, every: timedelta | None, observed: Observation, memory: Me
 
 def needs_every_status(observed: Observation, memory: Memory, policy: Policy) -> bool:
     """Return whether this agent's rules need the other members' status in every round, even while all answer."""
+    # The leader's agent removes members. Scale-in protection, a reload of the CAs and a doubt about the data all depend
+    # on the state of every member.
     doubts_data = bool(memory.cluster.differing) or snapshots.is_behind_a_snapshot(observed, memory)
     return observed.local_is_leader or policy.protect_voters or memory.etcd.must_reload or doubts_data
 
 
 def absence_timer_at_risk(observed: Observation, memory: Memory, policy: Policy) -> bool:
-    """Return whether to read the fleet despite a backoff: a longer gap would reset the timer of a missing instance."""
+    """Return whether to read the fleet despite a backoff, so that the timer of a missing instance keeps running.
+
+    An instance counts as gone once EC2 has not known it for five minutes. That timer starts again if EC2 gives no
+    answer for `LONGEST_EC2_GAP`, so under throttling it might never run out.
+    """
+    # `listed_at` is empty unless such a timer runs. Starting after a quarter of the gap leaves time for more attempts.
     listed_at = memory.ec2.listed_at
     if not listed_at or not LONGEST_EC2_GAP / 4 < observed.now - listed_at[-1] <= LONGEST_EC2_GAP:
         return False
-    tried_at = memory.polling.asked_at.get("fleet")  # None after a round that filed a report
-    paused = tried_at is None or observed.now - tried_at >= min(policy.trouble_interval, policy.loop_interval)
+
+    tried_at = memory.polling.asked_at.get("fleet")  # None if the last round made the fleet due, as a report does
+    may_try_again = tried_at is None or observed.now - tried_at >= min(policy.trouble_interval, policy.loop_interval)
     return (
-        paused
+        may_try_again
         and not is_far_back_in_queue(observed, memory)
         and _wanted_fleet_interval(observed, memory, policy) is not None
     )
 
 
-def bucket_every(_o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
-    """The bucket is tested until it is found valid. An operator may have corrected an unsound one."""
+# ---- The first generation, IMDS and the other members ---------------------------------------------------------------
+
+
+def bucket_every(_observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+    """The bucket's conditional writes are tested until they pass. An operator may correct a bucket that failed."""
     if isinstance(memory.bucket.verdict, BucketUnsound):
         return policy.fleet_interval
     return policy.patient_interval if memory.bucket.verdict is None else None
@@ -107,7 +137,8 @@ def bucket_rules_every(observed: Observation, memory: Memory, policy: Policy) ->
         return None
     if isinstance(rules, Unknown):
         return policy.patient_interval
-    return None if rules.records is None else policy.fleet_interval
+    may_expire_records = rules.records is not None  # `records` is the lifecycle rule that would expire them
+    return policy.fleet_interval if may_expire_records else None
 
 
 def lifecycle_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta:
@@ -122,6 +153,7 @@ def listening_every(observed: Observation, memory: Memory, _policy: Policy) -> t
 
 
 def _may_form(observed: Observation, memory: Memory) -> bool:
+    """Return whether this instance may create the first generation: the bucket had none, and the disk has no data."""
     return memory.bucket.no_generation_since is not None and not _has_data(observed)
 
 
@@ -139,17 +171,21 @@ def metrics_wanted(observed: Observation, memory: Memory) -> list[Member]:
     """Return the voters whose metrics may show a sick disk.
 
     - A silent voter may be blocked by its disk.
-    - The leader's syncs are measured while the log moves and, once they are slow, those of all voters.
+    - The leader's agent measures its own member's syncs while the log moves. Once they are slow, it measures all.
     """
     voters = observed.membership.voters if isinstance(observed.membership, Membership) else ()
     silent = [voter for voter in voters if isinstance(observed.answers.of.get(voter.id), Unknown)]
     if not observed.local_is_leader or not isinstance(observed.local, MemberStatus) or len(voters) == 1:
         return silent
+
+    # In an idle cluster the leader has synced nothing since the last read, so there is nothing to measure.
     own = observed.local.member_id
-    last = memory.health.syncs.get(own)
-    if not silent and last is not None and last.last.applied_index == observed.local.applied_index:
+    own_syncs = memory.health.syncs.get(own)
+    if not silent and own_syncs is not None and own_syncs.last.applied_index == observed.local.applied_index:
         return []
-    return [voter for voter in voters if voter.id == own or voter in silent or memory.health.is_slow(own, reads=1)]
+
+    was_slow_at_last_read = memory.health.is_slow(own, reads=1)
+    return [voter for voter in voters if voter.id == own or voter in silent or was_slow_at_last_read]
 
 
 def reports_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
@@ -157,34 +193,44 @@ def reports_every(observed: Observation, memory: Memory, policy: Policy) -> time
 
 
 def alarms_every(observed: Observation, _memory: Memory, policy: Policy) -> timedelta | None:
+    """etcd's alarms are read only by the leader's agent, while the database is full."""
     return policy.patient_interval if _reports_nospace(observed) else None
 
 
+# ---- The newest generation ------------------------------------------------------------------------------------------
+
+
 def head_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta:
+    """The newest record is read rarely while the member serves, and often while its generation may be replaced."""
     if may_prove_a_loss(observed, memory, policy) or _is_being_stopped(observed, memory):
         return EVERY_ROUND  # the generation may be proven lost in any round, or be replaced already
-    if is_cut_off(observed, memory) and not _is_not_yet_a_member(observed):
+    if is_cut_off(observed, memory) and _has_member_stage(observed):
         return CUT_OFF_EVERY
+
+    # `formed.json` is read with the record, and joining instances wait for it. So the reads slow down only after it.
     formed = memory.bucket.formed is not None and not lacks_own_generation(observed, memory)
-    if formed and (
-        is_settled(observed) or is_standby(observed, memory)
-    ):  # until then, joining instances wait for formed.json
+    if formed and (is_settled(observed) or is_standby(observed, memory)):
         return min(_serving_head_interval(observed, memory, policy), policy.head_interval)
-    if isinstance(observed.process, EtcdRunning) and not _is_not_yet_a_member(observed):
+
+    if isinstance(observed.process, EtcdRunning) and _has_member_stage(observed):
         return policy.patient_interval  # serving or trying to: a newer generation would fence this member
-    return EVERY_ROUND  # the rounds themselves slow down
+    return EVERY_ROUND  # during a long wait, the rounds themselves slow down
 
 
 def _serving_head_interval(observed: Observation, memory: Memory, policy: Policy) -> timedelta:
-    """A quorum that has lost touch with a member or with AWS may be the part that an operator excludes."""
-    unread = memory.bucket.head_unread
+    """Return how often a serving member's agent looks for a newer generation."""
+    unread = memory.bucket.head_unread  # why the last read failed, if it did
     if unread is not None and unread.why in (UnknownReason.FAILED, UnknownReason.THROTTLED):
         return policy.patient_interval
-    if (
+
+    # A quorum that has lost touch with a member or with AWS may look dead from outside. An operator may then exclude
+    # it and begin a new generation, and this one serves beside that until its agents read the record.
+    has_lost_touch = (
         memory.cluster.silent_since
         or memory.outages.ec2 is not None
         or observed.shipping.state is ShippingState.FAILING
-    ):
+    )
+    if has_lost_touch:
         return policy.patient_trouble_interval
     return policy.head_interval if unread is None else UNREAD_RECORD_EVERY
 
@@ -197,18 +243,24 @@ def is_cut_off(observed: Observation, memory: Memory) -> bool:
 
 
 def _is_being_stopped(observed: Observation, memory: Memory) -> bool:
-    """Return whether `recover` is at work. Its alarm reaches every member at once, and costs no request."""
+    """Return whether `recover` is stopping this generation's writes, by an alarm in etcd or by its hold.
+
+    The alarm reaches every member at once and costs no request, while the hold may be read only minutes later.
+    """
     alarmed = isinstance(observed.local, MemberStatus) and observed.local.refuses_puts_for_recovery
     return alarmed or memory.bucket.stopped is not None
 
 
 def _recovering(observed: Observation, memory: Memory) -> bool:
     """Return whether the generation was just proven lost. Every round must then read all facts of the proof again."""
-    at = memory.recovery.proven_lost_at
+    proven_at = memory.recovery.proven_lost_at
     head = memory.bucket.head
-    if at is None or head is None or head.generation != memory.recovery.proven_lost:
+    if proven_at is None or head is None or head.generation != memory.recovery.proven_lost:
         return False
-    return observed.now - at <= STAY_DOWN
+    return observed.now - proven_at <= STAY_DOWN
+
+
+# ---- Snapshots and restore tests ------------------------------------------------------------------------------------
 
 
 def snapshots_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
@@ -224,10 +276,12 @@ def snapshots_every(observed: Observation, memory: Memory, policy: Policy) -> ti
             return EVERY_ROUND
         return policy.patient_interval if _restores_a_snapshot(observed, memory) else None
 
+    # 1. A member without a turn takes no snapshots, and none begins beside another task.
     turn = backup_turns.backup_turn(observed, memory)
     if turn is None or blocking_task(observed.work) is not None:
         return None
 
+    # 2. No snapshot of this generation is known.
     head = memory.bucket.head
     listed = memory.snapshots.listed
     if head is None or listed is None or memory.snapshots.read_at is None:
@@ -235,37 +289,44 @@ def snapshots_every(observed: Observation, memory: Memory, policy: Policy) -> ti
 
     newest = newest_snapshot(head, listed)
     age = snapshots.last_snapshot_age(head, listed)
-    read = memory.snapshots.manifest  # an initial member may have only its source's, and cannot ship with that
-    if newest is None or age is None or (read is not None and read.name.generation != head.generation):
+    manifest = memory.snapshots.manifest  # an initial member may know only its source's, which is no base for shipping
+    if newest is None or age is None or (manifest is not None and manifest.name.generation != head.generation):
         return _interval_without_snapshot(observed, memory, policy)
+
+    # 3. Something calls for a listing before this voter's turn.
     if isinstance(observed.work, TaskEnded) and memory.snapshots.read_at < observed.work.at <= observed.now:
         return EVERY_ROUND  # to see the task's snapshot, and the older ones that can now expire
     if policy.nospace and _reports_nospace(observed):
         return policy.patient_interval  # compaction may go up to the newest snapshot
-    if snapshots.archive_needs_snapshot(observed, memory.snapshots.manifest):
+    if snapshots.archive_needs_snapshot(observed, manifest):
         return policy.trouble_interval
-    if snapshots.looks_rolled_back(observed, memory, memory.snapshots.manifest, head, listed):
+    if snapshots.looks_rolled_back(observed, memory, manifest, head, listed):
         return policy.patient_interval
-    if snapshots.is_too_new(memory.snapshots.manifest, [observed.local]) or memory.cluster.differing:
+    if snapshots.is_too_new(manifest, [observed.local]) or memory.cluster.differing:
         return policy.patient_trouble_interval  # the newest is of a later etcd, or may be of the member that differs
 
+    # 4. It is this voter's turn, and there are new writes. The listing shows whether another voter has saved them.
     age += observed.now - memory.snapshots.read_at
-    if not backup_turns.is_turn(observed, memory, policy, age, turn) or snapshots.is_up_to_date(
-        observed.local, memory.snapshots.manifest, newest
-    ):
-        shipped = observed.shipping.newest if observed.shipping.state is ShippingState.SHIPPING else None
-        checks = check_every(memory.snapshots.manifest, shipped, policy.archive_interval, observed.wall)
-        return checks or (IDLE_CHECK_EVERY if turn == 0 else None)
+    is_own_turn = backup_turns.is_turn(observed, memory, policy, age, turn)
+    if is_own_turn and not snapshots.is_up_to_date(observed.local, manifest, newest):
+        return policy.patient_interval
 
-    return policy.patient_interval
+    # 5. No snapshot is due. The agent that ships, or else the first voter, checks that the last one still exists.
+    shipped = observed.shipping.newest if observed.shipping.state is ShippingState.SHIPPING else None
+    shipper_interval = check_every(manifest, shipped, policy.archive_interval, observed.wall)
+    return shipper_interval or (IDLE_CHECK_EVERY if turn == 0 else None)
 
 
 def _interval_without_snapshot(observed: Observation, memory: Memory, policy: Policy) -> timedelta:
-    """A round may spend its action on another rule, and the first snapshot must not wait for the next listing then."""
+    """Return the interval until the generation has a snapshot: every round when etcd begins to serve, then longer.
+
+    A round with a listing may spend its action on another rule. The first snapshot must not wait seconds for the next.
+    """
     return growing_interval(memory.etcd.serving_since, observed.now, EVERY_ROUND, policy.patient_interval)
 
 
 def _restores_a_snapshot(observed: Observation, memory: Memory) -> bool:
+    """Return whether this is an initial member that has yet to restore its generation's source snapshot."""
     identity = observed.disk.identity if isinstance(observed.disk, Disk) else None
     starts = identity is not None and identity.stage is Stage.STARTING and not _has_data(observed)
     return starts and memory.bucket.head is not None and memory.bucket.head.seed is not None
@@ -280,26 +341,31 @@ def restore_test_every(observed: Observation, memory: Memory, policy: Policy) ->
     every = policy.drill_interval
     if not every or not memory.snapshots.listed or isinstance(observed.work, TaskRunning):
         return None
+
     if memory.snapshots.restore_test_in_doubt:
         return policy.head_interval
     if not is_settled(observed) or backup_turns.backup_turn(observed, memory) != 0:
         return None
 
-    last = memory.snapshots.restore_test_at
+    last_test_at = memory.snapshots.restore_test_at
     if restore_tests.restore_test_pauses(memory, observed.now, policy):
         return None
 
-    return policy.patient_interval if last is None or observed.now - last >= every else None
+    return policy.patient_interval if last_test_at is None or observed.now - last_test_at >= every else None
+
+
+# ---- DNS, certificates and target groups ----------------------------------------------------------------------------
 
 
 def dns_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
-    """The leader's agent reads periodically. A follower's reads after a membership change, with exponential backoff."""
+    """The leader's agent reads the DNS records periodically. The other agents read them after a change of members."""
     if policy.dns is None or not is_settled(observed):
         return None
     if not observed.local_is_leader:
         waited = unchecked_for(observed, memory)
-        return None if waited is None else min(waited / 2, policy.groups_interval)
-    # an unreachable voter's agent may publish its address again
+        return None if waited is None else min(waited / 2, policy.groups_interval)  # an exponential backoff
+
+    # The agent of an unreachable voter may publish its address again, after the leader's agent has dropped it.
     unsure = memory.routing.published is None or memory.cluster.silent_since
     return policy.patient_trouble_interval if unsure else policy.groups_interval
 
@@ -308,12 +374,12 @@ def authorities_every(observed: Observation, memory: Memory, policy: Policy) -> 
     """The CAs are read rarely while the local certificates are fresh, because a rotation can wait."""
     if not policy.issues_certificates:
         return None
-    fresh = isinstance(observed.issued, IssuedCertificates) and not observed.issued.is_due_for_renewal(observed.wall)
-    wanted = (observed.me.private_ip, policy.certificate_names)
+
+    issued = observed.issued
     fresh = (
-        fresh
-        and isinstance(observed.issued, IssuedCertificates)
-        and (observed.issued.address, observed.issued.names) == wanted
+        isinstance(issued, IssuedCertificates)
+        and not issued.is_due_for_renewal(observed.wall)
+        and (issued.address, issued.names) == (observed.me.private_ip, policy.certificate_names)
     )
     is_unusable = policy.tls_mode == "ca" and not isinstance(observed.tls, Unknown) and observed.tls.files.unusable
     if not fresh or is_unusable or must_issue_before_replacement(observed, memory, policy):
@@ -322,9 +388,11 @@ def authorities_every(observed: Observation, memory: Memory, policy: Policy) -> 
 
 
 def trusting_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
-    """The handshakes take a few milliseconds. They run in every round while a reload is due, else periodically."""
+    """Handshakes show which CAs each member trusts. They take milliseconds, and run in every round before a reload."""
+    # In a change of the TLS mode, an instance without certificates may create the first CA only if no member trusts
+    # one yet. Otherwise the CA was deleted, and a new one would not fit.
     if policy.tls_also and observed.issued is None:
-        return EVERY_ROUND  # they may prove that the cluster has had no CA yet
+        return EVERY_ROUND
     if not policy.issues_certificates or not isinstance(observed.local, MemberStatus):
         return None
     return EVERY_ROUND if memory.etcd.must_reload else TRUST_EVERY
@@ -332,17 +400,18 @@ def trusting_every(observed: Observation, memory: Memory, policy: Policy) -> tim
 
 def targets_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
     """Target groups are read at once when this member starts to serve or to leave, else to detect outside changes."""
-    waits = memory.cluster.membership is not None and not _has_data(observed)
-    if not policy.target_groups or not (is_settled(observed) or is_standby(observed, memory) or waits):
+    waits_to_join = memory.cluster.membership is not None and not _has_data(observed)
+    if not policy.target_groups or not (is_settled(observed) or is_standby(observed, memory) or waits_to_join):
         return None
 
+    # AWS is about to reclaim this instance. Its rounds are needed for the member's removal.
     spot = memory.lifecycle.spot
     if spot is not None and spot.is_termination and spot.at - observed.wall < LEAVE_NOW_BELOW:
         return None
 
-    last = memory.polling.asked_at.get("targets")
-    turned = (memory.etcd.serving_since, memory.lifecycle.terminating_since)
-    if last is not None and any(each is not None and last < each for each in turned):
+    last_read_at = memory.polling.asked_at.get("targets")
+    changes = (memory.etcd.serving_since, memory.lifecycle.terminating_since)
+    if last_read_at is not None and any(changed_at is not None and last_read_at < changed_at for changed_at in changes):
         return EVERY_ROUND
 
     steady = memory.routing.targets is not None and memory.lifecycle.terminating_since is None
@@ -355,31 +424,37 @@ def _reports_nospace(observed: Observation) -> bool:
     return observed.local_is_leader and isinstance(status, MemberStatus) and status.is_full
 
 
+# ---- Other objects in the bucket ------------------------------------------------------------------------------------
+
+
 def foreign_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
-    """The leader's agent reads hourly, and more often while it alerts, so that the alert ends soon after its cause."""
+    """The leader's agent reads the foreign reports hourly. While it alerts it reads more often, to end that soon."""
     if not observed.local_is_leader:
         return None
-    return policy.head_interval if foreign_agents(memory) else 12 * policy.head_interval
+    return policy.head_interval if foreign_agents(memory) else HOURLY_HEAD_INTERVALS * policy.head_interval
 
 
 def volumes_every(observed: Observation, _memory: Memory, policy: Policy) -> timedelta | None:
-    """The ledger is read before a kept volume starts or is retired. Any leader's agent reads it hourly."""
+    """The ledger is read before etcd starts on a kept volume, or that is retired. A leader's agent reads it hourly."""
     if isinstance(observed.disk, Disk) and observed.disk.volume is not None:
-        if isinstance(observed.process, EtcdStopped) or (
-            observed.disk.identity and observed.disk.identity.stage is Stage.FENCED
-        ):
+        identity = observed.disk.identity
+        is_fenced = identity is not None and identity.stage is Stage.FENCED
+        if isinstance(observed.process, EtcdStopped) or is_fenced:
             return EVERY_ROUND
-        if observed.disk.identity is not None and observed.disk.identity.volume is None:
-            return policy.patient_trouble_interval
-    return 12 * policy.head_interval if observed.local_is_leader else None
+        if identity is not None and identity.volume is None:
+            return policy.patient_trouble_interval  # etcd runs on a volume that has yet to be recorded
+    return HOURLY_HEAD_INTERVALS * policy.head_interval if observed.local_is_leader else None
 
 
 def copies_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
-    """An older copy expires soon after a generation's first snapshot. It may also stay for good, so the pauses grow."""
+    """Quarantined data is read often after a change of members, and then ever more rarely, down to once an hour.
+
+    An older copy expires soon after a generation's first snapshot, but it may also have to stay for good.
+    """
     if not may_expire_copies(observed, policy) or lacks_own_generation(observed, memory):
         return None
-    stable = observed.now - (memory.cluster.members_since or observed.now)
-    return max(policy.patient_interval, min(stable / 2, 12 * policy.head_interval))
+    stable_for = observed.now - (memory.cluster.members_since or observed.now)
+    return max(policy.patient_interval, min(stable_for / 2, HOURLY_HEAD_INTERVALS * policy.head_interval))
 
 
 def hold_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta:
@@ -397,15 +472,20 @@ def hold_every(observed: Observation, memory: Memory, policy: Policy) -> timedel
     is_normal = memory.bucket.hold is None and not (handover and handover.is_open)
     if not is_normal:
         return policy.patient_trouble_interval
+
+    # The outage may be a handover that this agent has not read yet, which has moved the quorum to unmanaged members.
     if may_prove_a_loss(observed, memory, policy):
-        return policy.head_interval  # the quorum may have gone to members that only a handover names
+        return policy.head_interval
 
     return HOLD_HEAD_INTERVALS * policy.head_interval
 
 
-def restart_every(_o: Observation, memory: Memory, _policy: Policy) -> timedelta | None:
-    """The request for a restart is read only while the command keeps prompting for it."""
+def restart_every(_observed: Observation, memory: Memory, _policy: Policy) -> timedelta | None:
+    """The request for a restart is read only when the command `restart` asks for that, through the agent's port."""
     return EVERY_ROUND if "restart" in memory.polling.prompted else None
+
+
+# ---- The time between rounds ----------------------------------------------------------------------------------------
 
 
 def waiting_interval(observed: Observation, memory: Memory, policy: Policy) -> timedelta:
@@ -422,10 +502,14 @@ def growing_interval(since: datetime | None, now: datetime, least: timedelta, mo
     return max(least, min(most, waited * SHARE_OF_THE_WAIT))
 
 
+# ---- The fleet ------------------------------------------------------------------------------------------------------
+
+
 def may_prove_a_loss(observed: Observation, memory: Memory, policy: Policy) -> bool:
+    """Return whether no quorum answers, and the grace is over or a roll call runs. A proof of loss needs either."""
     since = memory.recovery.leaderless_since
-    long = since is not None and observed.now - since >= policy.leaderless_grace
-    return (long or bool(memory.recovery.roll_call)) and not isinstance(observed.membership, Membership)
+    grace_is_over = since is not None and observed.now - since >= policy.leaderless_grace
+    return (grace_is_over or bool(memory.recovery.roll_call)) and not isinstance(observed.membership, Membership)
 
 
 def fleet_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
@@ -440,6 +524,8 @@ def _wanted_fleet_interval(observed: Observation, memory: Memory, policy: Policy
         return EVERY_ROUND
     if memory.lifecycle.terminating_since is not None:
         return _trouble_interval(memory.lifecycle.terminating_since, observed, policy)
+
+    # A member of a working cluster. A follower's agent stands in only if a member stays silent or stalled.
     if is_settled(observed):
         if memory.ec2.fleet is None or memory.lifecycle.launching_since is not None:  # a launching hook may wait
             return policy.patient_trouble_interval
@@ -451,11 +537,13 @@ def _wanted_fleet_interval(observed: Observation, memory: Memory, policy: Policy
     if is_standby(observed, memory):
         return policy.fleet_interval
 
+    # No working member is here. A plain restart needs no listing, unless etcd keeps exiting: its member may have been
+    # removed, and only EC2 knows where to ask.
     needs_no_listing = _restarts_in_place(observed) and not lacks_own_generation(observed, memory)
     has_lost_its_leader = memory.cluster.membership is not None and memory.recovery.leaderless_since is not None
     is_in_trouble = has_lost_its_leader or without_a_cluster(observed, memory, policy)
     if needs_no_listing and memory.etcd.quick_exits == 0 and not is_in_trouble:
-        return None  # a crash-looping member may have been removed, and only EC2 knows where to ask
+        return None
 
     return _trouble_interval(memory.etcd.unsettled_since, observed, policy)
 
@@ -464,23 +552,26 @@ def _may_need_protection(observed: Observation, memory: Memory, policy: Policy) 
     """Return whether scale-in protection may have to change. That depends on desired capacity and lifecycle states."""
     voters = observed.membership.voters if isinstance(observed.membership, Membership) else ()
     unwell = any(not observed.answers.works(voter.id) for voter in voters)
-    return policy.protect_voters and bool(
-        may_be_protected(memory) or unwell or len(voters) - quorum_of(len(voters)) < 1
-    )
+    tolerates_no_failure = len(voters) - quorum_of(len(voters)) < 1
+    return policy.protect_voters and bool(may_be_protected(memory) or unwell or tolerates_no_failure)
 
 
 def _interval_if_unresponsive(memory: Memory, observed: Observation, policy: Policy) -> timedelta | None:
     """Return the leader's interval for fleet reads while a member does not answer: EC2 may know why by now."""
-    silent = [
+    silent_since = [
         memory.cluster.silent_since.get(member_id, observed.now)
         for member_id in observed.answers.of
         if not observed.answers.answered(member_id)
     ]
-    return _trouble_interval(min(silent), observed, policy) if silent else None
+    return _trouble_interval(min(silent_since), observed, policy) if silent_since else None
 
 
 def _trouble_interval(since: datetime | None, observed: Observation, policy: Policy) -> timedelta:
+    """Return the interval between listings for trouble that began at `since`. It grows as the trouble lasts."""
     return growing_interval(since, observed.now, policy.trouble_interval, policy.patient_trouble_interval)
+
+
+# ---- The state of the local member ----------------------------------------------------------------------------------
 
 
 def _restarts_in_place(observed: Observation) -> bool:
@@ -490,10 +581,9 @@ def _restarts_in_place(observed: Observation) -> bool:
     """
     if not isinstance(observed.disk, Disk) or observed.disk.identity is None:
         return False
-    moved = (observed.disk.identity.instance, observed.disk.identity.peer_url) != (
-        observed.me.instance,
-        observed.me.peer_url,
-    )
+
+    identity = observed.disk.identity
+    moved = (identity.instance, identity.peer_url) != (observed.me.instance, observed.me.peer_url)
     learner = isinstance(observed.local, MemberStatus) and observed.local.is_learner
     return observed.disk.data is Data.PRESENT and not moved and not learner and not changes_version(observed)
 
@@ -502,9 +592,10 @@ def _has_data(observed: Observation) -> bool:
     return isinstance(observed.disk, Disk) and observed.disk.data is Data.PRESENT
 
 
-def _is_not_yet_a_member(observed: Observation) -> bool:
-    stage = observed.disk.identity and observed.disk.identity.stage if isinstance(observed.disk, Disk) else None
-    return stage is not Stage.MEMBER
+def _has_member_stage(observed: Observation) -> bool:
+    """Return whether the identity file says `member`. It does not during a first start or a join, or once fenced."""
+    identity = observed.disk.identity if isinstance(observed.disk, Disk) else None
+    return identity is not None and identity.stage is Stage.MEMBER
 
 
 def keeps_failing(observed: Observation, memory: Memory) -> bool:
