@@ -48,10 +48,15 @@ def left_out(reports: Collection[Report], before: GenerationRecord | None) -> di
 
 
 def _by_preference(reports: Collection[Report], before: GenerationRecord | None) -> list[Report]:
-    """Sort the reports so that the settings that clients most likely use come first."""
-    last_urls = [url for report in reports for member in report.members for url in member.peer_urls]
-    first_urls = () if before is None else before.founders.values()  # outdated after a change of the TLS mode
-    previous_tls_modes = {tls_modes_of(url) for url in last_urls or first_urls}
+    """Sort the reports so that the settings that clients most likely use come first.
+
+    Preferred are, in this order: the previous cluster's TLS mode, instances with data, and settings with few conflicts.
+    """
+    # Peer URLs show the previous TLS mode. The record's are the fallback, because the mode may have changed since.
+    member_urls = [url for report in reports for member in report.members for url in member.peer_urls]
+    initial_urls = () if before is None else before.founders.values()
+    previous_tls_modes = {tls_modes_of(url) for url in member_urls or initial_urls}
+
     settings = {report.instance: _settings(report) for report in reports}
     conflict_count = {
         one: sum(bool(one.differences(other)) for other in settings.values()) for one in set(settings.values())
@@ -66,5 +71,7 @@ def _by_preference(reports: Collection[Report], before: GenerationRecord | None)
 
 
 def _settings(report: Report) -> SharedSettings:
+    """Return the settings that must fit those of the other members, as far as the report shows them."""
+    # An older agent reports no TLS mode. Its peer URL then narrows it down: `https` can be "files" or "ca".
     modes = (report.tls_mode,) if report.tls_mode else tls_modes_of(report.peer_url)
     return SharedSettings(modes, report.client_port, tls_also=report.tls_also)
