@@ -1,7 +1,8 @@
 """Finds Auto Scaling groups that carry the cluster's tags and run no agent, such as web servers tagged by mistake.
 
 The desired capacity of such a group does not count. This is decided once, if the first cluster cannot form otherwise,
-and stored in every generation record. As soon as one recorded group shows an agent, all count again: they were late.
+and stored in every generation record. If an agent later appears in one of the recorded groups, those groups were only
+slow to boot. All of them then count again.
 
 A group whose agents use another bucket or prefix files no reports here either, and both sides could form a cluster. So
 the agent's port is probed on every instance, and a group without reports gets time to form its own cluster first. The
@@ -32,17 +33,21 @@ def with_agentless_groups(observed: Observation, memory: Memory, policy: Policy)
     if not isinstance(fleet, Fleet) or len(fleet.groups) < 2:
         return observed
 
-    agents = _instances_with_an_agent(observed, memory)
-    heard = frozenset() if isinstance(observed.agent_ports, Unknown) else observed.agent_ports
-    with_agent = {instance.group for instance in fleet.instances if instance.id in agents | heard}
-    silent = _long_running_groups(fleet, observed, policy) - with_agent
-    if observed.head is None:
-        found = silent if _cannot_form(fleet, agents, observed, memory, policy) else set()
-    else:
-        noted = agentless_groups_in(memory.bucket.head if isinstance(observed.head, Unknown) else observed.head)
-        found = silent.intersection(noted) if with_agent.isdisjoint(noted) else set()
+    # A group is silent if it has had time to boot, and no agent of it has reported or accepts a connection.
+    known_agents = _instances_with_an_agent(observed, memory)
+    listening = frozenset() if isinstance(observed.agent_ports, Unknown) else observed.agent_ports
+    groups_with_agent = {instance.group for instance in fleet.instances if instance.id in known_agents | listening}
+    silent_groups = _long_running_groups(fleet, observed, policy) - groups_with_agent
 
-    groups = tuple(replace(group, agentless=group.name in found) for group in fleet.groups)
+    if observed.head is None:
+        # Leave groups out only as a last resort: a zone that just boots late would cost the cluster voters.
+        agentless = silent_groups if _cannot_form(fleet, known_agents, observed, memory, policy) else set()
+    else:
+        # Once a cluster exists, only the groups in its record can be left out.
+        recorded = agentless_groups_in(memory.bucket.head if isinstance(observed.head, Unknown) else observed.head)
+        agentless = silent_groups.intersection(recorded) if groups_with_agent.isdisjoint(recorded) else set()
+
+    groups = tuple(replace(group, agentless=group.name in agentless) for group in fleet.groups)
     return replace(observed, fleet=replace(fleet, groups=groups))
 
 
@@ -55,30 +60,37 @@ def _instances_with_an_agent(observed: Observation, memory: Memory) -> set[str]:
 
 
 def _long_running_groups(fleet: Fleet, observed: Observation, policy: Policy) -> set[str | None]:
-    """Return the groups with an instance on which an agent would have started etcd by now.
-
-    The wait is staggered by group name, so that two groups launched together do not discount each other at once.
-    """
+    """Return the groups with an instance on which an agent would have started etcd by now."""
+    # Before the first generation the wait is staggered by group name, so that two groups that were launched together
+    # do not leave each other out at once. The first by name forms its cluster, and the second then finds that etcd.
     here = fleet.find(observed.me.instance)
-    turn = sum(group.name < ((here and here.group) or "") for group in fleet.groups) if observed.head is None else 0
+    own_group = (here and here.group) or ""
+    groups_before = sum(group.name < own_group for group in fleet.groups) if observed.head is None else 0
+
+    # An agent may itself wait one `founding_grace` before it forms a cluster, so this waits for two. With the default,
+    # that is 4 min in the first group, 5 min in the second, and so on.
+    patience = (2 + groups_before / 2) * policy.founding_grace
+
     running = (
         instance
         for instance in fleet.up
         if instance.state is InstanceState.RUNNING and not instance.terminating_or_in_warm_pool
     )
-    return {
-        instance.group
-        for instance in running
-        if observed.wall - instance.launched_at >= (2 + turn / 2) * policy.founding_grace
-    }
+    return {instance.group for instance in running if observed.wall - instance.launched_at >= patience}
 
 
 def _cannot_form(fleet: Fleet, agents: set[str], observed: Observation, memory: Memory, policy: Policy) -> bool:
-    """Return whether `founding_grace` is over and the instances with an agent are no majority of the total capacity."""
+    """Return whether `founding_grace` is over, and the instances with an agent are no majority of the total capacity.
+
+    If a group's capacity is not a number of instances (`uncounted`), there can be no such majority.
+    """
     since = memory.bucket.no_generation_since
     if isinstance(observed.reports, Unknown) or since is None or observed.now - since < policy.founding_grace:
         return False
+
+    # After a failed probe, a silent group may have agents. The probe is NOT_ASKED only if there is no client for it.
     if isinstance(observed.agent_ports, Unknown) and observed.agent_ports != NOT_ASKED:
         return False
+
     reported = sum(instance.id in agents for instance in fleet.up)
     return fleet.uncounted is not None or reported < quorum_of(fleet.desired_capacity)

@@ -3,6 +3,8 @@
 An archived snapshot is intact, but is readable only after an S3 restore, which takes minutes to hours. Recovery waits
 for that restore and shows the command that starts it. Only an operator can choose an older snapshot instead and accept
 the lost writes (`recover --from MANIFEST`).
+
+`ListedSnapshot.archived` has those of a snapshot's objects, data or manifest, that cannot be read.
 """
 
 from __future__ import annotations
@@ -20,34 +22,36 @@ from agent.model.decision.reasons import Blocker, Reason
 
 
 def find(name: SnapshotName | None, listed: Iterable[ListedSnapshot]) -> ListedSnapshot | None:
-    """Return the snapshot with this name if S3 has archived it and not restored it yet."""
+    """Return the snapshot with this name if S3 has archived it and not restored it yet, and else None."""
     return next((snapshot for snapshot in listed if snapshot.name == name and snapshot.archived), None)
 
 
-def await_s3_restore(archived: ListedSnapshot) -> Decision:
+def await_s3_restore(snapshot: ListedSnapshot) -> Decision:
     """Alert the operator until a restore is requested for all of the snapshot's objects, then wait for S3."""
-    commands = [tuple(shlex.split(each.restore_command)) for each in archived.archived if not each.restoring]
+    unrequested = (archived for archived in snapshot.archived if not archived.restoring)
+    commands = [tuple(shlex.split(archived.restore_command)) for archived in unrequested]
     if not commands:
-        why = f"{archived.name} is in an archive, and S3 is restoring it: recovery then continues automatically"
+        why = f"{snapshot.name} is in an archive, and S3 is restoring it: recovery then continues automatically"
         return wait(Blocker.RESTORE, why)
+
     steps = [Step(Do.RUN, command=command) for command in commands]
     steps[-1] = replace(steps[-1], what="the recovery continues once S3 has restored the snapshot")
-    return do(AlertOperator.advising(Reason.ARCHIVED_SNAPSHOT, *steps), because(archived))
+    return do(AlertOperator.advising(Reason.ARCHIVED_SNAPSHOT, *steps), because(snapshot))
 
 
-def because(archived: ListedSnapshot) -> str:
-    """Explain that recovery needs this snapshot and cannot read it."""
-    return f"{archived.name} is the snapshot to restore, and cannot be read: {state_of(archived)}"
+def because(snapshot: ListedSnapshot) -> str:
+    """Return the sentence that recovery needs this archived snapshot, and cannot read it."""
+    return f"{snapshot.name} is the snapshot to restore, and cannot be read: {state_of(snapshot)}"
 
 
-def state_of(listed: ListedSnapshot) -> str:
+def state_of(snapshot: ListedSnapshot) -> str:
     """Describe the snapshot's archive state, or return "" if it is readable."""
-    tiers = ", ".join(sorted({archived.tier for archived in listed.archived}))
-    restoring = ", and is restoring it" if all(archived.restoring for archived in listed.archived) else ""
+    tiers = ", ".join(sorted({archived.tier for archived in snapshot.archived}))
+    restoring = ", and is restoring it" if all(archived.restoring for archived in snapshot.archived) else ""
     return f"S3 has archived it ({tiers}){restoring}" if tiers else ""
 
 
-def what_to_do(archived: ListedSnapshot) -> str:
+def what_to_do(snapshot: ListedSnapshot) -> str:
     """Tell the operator how to request the restore, or that it is in progress."""
-    commands = restore_commands(archived.archived)
+    commands = restore_commands(snapshot.archived)
     return f"order its restore: {commands}" if commands else "S3 is restoring it: wait"
