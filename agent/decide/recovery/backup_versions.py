@@ -1,7 +1,8 @@
-"""Which etcd can read a backup.
+"""Finds out which etcd version can read a backup, and whether the instances of a recovery have it.
 
-A manifest names the version, but agents up to release 0.2.0 wrote that of their own etcd, which is too high in a
-half upgraded cluster. The fetched file has the cluster's version.
+etcd cannot read the data of a newer minor version. A snapshot has the format of the cluster's version, which is the
+oldest among the members. Its manifest names a version too, but agents up to release 0.2.0 wrote that of their own etcd
+there. In a cluster that is half upgraded from 3.5 to 3.6, such a manifest says 3.6 although 3.5 can read the file.
 """
 
 from __future__ import annotations
@@ -21,31 +22,33 @@ def version_in_file(s: Situation, manifest: Manifest) -> str:
 
 
 def reporting(s: Situation) -> Sequence[Report]:
-    """Return the reports of the instances that can take part in the recovery."""
+    """Return the fresh reports, which name the etcd version of each instance. The reports must have been read."""
     assert not isinstance(s.observed.reports, Unknown)
     return fresh_reports(s.observed.reports, s.policy.report_max_age)
 
 
 def no_instance_reads(fresh: Sequence[Report], version: str) -> bool:
-    """Return whether every reporting instance has an older etcd than this."""
+    """Return whether every reporting instance has an etcd of an older minor version than this."""
     return all(is_newer_minor(version, report.etcd_version) for report in fresh)
 
 
 def version_to_recover(s: Situation, manifest: Manifest) -> str | None:
-    """Return the version that the initial members need for this snapshot. None: only its file can tell.
-
-    The manifest decides if any instance has its version, because an older agent would not start against it.
-    """
+    """Return the version that the initial members need for this snapshot. None means: fetch it, and ask again."""
+    # If some instance has the manifest's version, that version counts, although the file may need less. An older agent
+    # looks only at the manifest, and would not start as an initial member with an older etcd.
     if not no_instance_reads(reporting(s), manifest.etcd_version):
         return manifest.etcd_version
+
+    # No instance has it. The manifest may be too high, which only the fetched file shows.
     return version_in_file(s, manifest) if manifest.sha256 in s.disk.seeds else None
 
 
 def stands_in_for(fresh: Sequence[Report], manifest: Manifest, survivor: Report) -> bool:
-    """Return whether no instance can read the snapshot, and this member's raft log has exactly the same entries.
+    """Return whether this member's raft log can replace a snapshot that no instance's etcd can read.
 
-    A running member's snapshot never qualifies: it may have more entries than its manifest says.
+    The log must end with the same entry. A shorter one would lose writes, so the agents then ask for a newer etcd.
     """
     assert survivor.position is not None
+    # A running member's snapshot may have more entries than its manifest says, so no log is known to equal it.
     is_equal = not manifest.is_of_a_running_member and manifest.end == survivor.position.end
     return is_equal and no_instance_reads(fresh, manifest.etcd_version)
