@@ -1,15 +1,20 @@
 """The work that is done before the proof of loss, so that little is left afterwards.
 
-These rules go by a forecast of the proof, in which booting instances have no data. None stops an etcd, writes a claim
-or marks a snapshot as bad. So a wrong forecast costs only a task, for whose end a later task waits.
+The proof waits for the grace period and for instances that boot, which can take minutes. These rules go by a forecast
+of it instead, in which the grace is over and booting instances have no data. None stops an etcd, writes a claim or
+marks a snapshot as bad. So a wrong forecast costs only time: the right task starts when the needless one has ended.
 
     the best source would be    agent                      work
     a member's raft log         its own                    prepare the rescue: upload its data, but no manifest
     the newest snapshot         every                      fetch and verify it
     the log archive             the one whose turn it is   replay it: it has only committed entries
 
-Two things delay a replay, and its snapshot is fetched meanwhile. A member that shuts down may still store a snapshot,
-which an older replay must not follow. And unless a member survives, only all reports decide whose turn it is.
+Two things delay a replay, and the snapshot to replay on is fetched meanwhile:
+
+- An instance is shutting down. Its agent may still store a final snapshot, and a replay with fewer entries must not
+  become the newest snapshot after that.
+- An instance boots, and this one has no data. Surviving members have the first turns. Among the other instances, the
+  order is certain only once all have reported.
 """
 
 from __future__ import annotations
@@ -24,8 +29,8 @@ from agent.decide.recovery.next_generation import has_applied_all, snapshot_of_l
 from agent.decide.recovery.replay import replay_first
 from agent.decide.recovery.source_choice import Choice, Rescue, Restore, choose, rescued_from, same_log
 from agent.decide.situation import Situation, do
-from agent.model.aws.fleet import InstanceState
-from agent.model.bucket.generation import LeaderView, Report
+from agent.model.aws.fleet import Instance, InstanceState
+from agent.model.bucket.generation import FiledReport, LeaderView, Report
 from agent.model.bucket.snapshot import Manifest
 from agent.model.copying import replace
 from agent.model.decision.actions import BeginTask, Decision
@@ -37,10 +42,14 @@ from agent.model.known import Unknown, known_or
 def replay_early(s: Situation) -> Decision | None:
     """Begin the replay of the log archive when it has more than any disk, and it is certain whose turn that is."""
     if known_or(s.observed.log_archive, None) is None:
-        return None  # which saves a forecast in each round of an outage
-    forecast = _forecast(s, booting=s.holds_data, ending=False)
+        return None  # without an archive, this spares each round of an outage the forecast
+
+    # This forecast is stricter than the others, for the two reasons in the module's docstring.
+    forecast = _forecast(s, ignore_booting=s.holds_data, ignore_shutting_down=False)
     if forecast is None:
         return None
+
+    # Before the proof, only the start of a task counts. A wait or an alert would block the rules below this one.
     choice, with_data = forecast
     decision = replay_first(s, choice.replay, with_data)
     return decision if decision is not None and isinstance(decision.action, BeginTask) else None
@@ -49,12 +58,16 @@ def replay_early(s: Situation) -> Decision | None:
 def prepare_rescue(s: Situation) -> Decision | None:
     """Prepare the rescue of the local raft log when it will probably be the best source. Try that once for each log."""
     forecast = _forecast(s) if s.running and s.without_a_cluster else None
-    if forecast is None or forecast[0].replay is not None or not isinstance(source := forecast[0].source, Rescue):
+    if forecast is None:
+        return None
+    choice, _ = forecast
+    if choice.replay is not None or not isinstance(choice.source, Rescue):
         return None
 
-    rescued = rescued_from(source.survivor)
-    last = s.observed.work.task if isinstance(s.observed.work, TaskEnded) else None
-    was_tried = isinstance(last, PrepareRescue) and same_log(last.rescued, rescued)
+    # Only the best log's own agent prepares it, and not if it has tried that or the snapshot already exists.
+    rescued = rescued_from(choice.source.survivor)
+    last_task = s.observed.work.task if isinstance(s.observed.work, TaskEnded) else None
+    was_tried = isinstance(last_task, PrepareRescue) and same_log(last_task.rescued, rescued)
     if rescued.instance != s.me.instance or was_tried or snapshot_of_log(s, rescued) is not None:
         return None
 
@@ -64,7 +77,7 @@ def prepare_rescue(s: Situation) -> Decision | None:
 
 
 def fetch_early(s: Situation) -> Decision | None:
-    """Fetch the newest snapshot when no raft log will probably be used instead. After a failure, wait for the proof."""
+    """Fetch the newest snapshot when this agent will probably need it. After a failure, wait for the proof."""
     newest = s.observed.manifest
     if not isinstance(newest, Manifest) or newest.sha256 in s.disk.seeds or s.memory.tasks.failures:
         return None
@@ -73,51 +86,61 @@ def fetch_early(s: Situation) -> Decision | None:
     if forecast is None or archived_snapshot.find(newest.name, known_or(s.observed.snapshots, ())) is not None:
         return None
 
+    # A rescue, or another agent's replay, gives a newer snapshot than this one, which is then not needed here.
     choice, with_data = forecast
     replaying = replay_first(s, choice.replay, with_data)
-    if not (isinstance(choice.source, Restore) if replaying is None else isinstance(replaying.action, BeginTask)):
-        return None  # a rescue, or another agent's replay, will give a newer one
+    if replaying is None:
+        is_needed = isinstance(choice.source, Restore)
+    else:
+        # This agent will replay on it. `replay_early` has not begun that, because its stricter forecast still waits.
+        is_needed = isinstance(replaying.action, BeginTask)
+    if not is_needed:
+        return None
 
     return do(BeginTask(FetchSource(newest)), f"a recovery will probably need {newest.name}: fetch and verify it")
 
 
-def _forecast(s: Situation, *, booting: bool = True, ending: bool = True) -> tuple[Choice, Sequence[Report]] | None:
-    """Return the source and the surviving members, if the last known facts prove a loss once the grace has passed.
+def _forecast(
+    s: Situation, *, ignore_booting: bool = True, ignore_shutting_down: bool = True
+) -> tuple[Choice, Sequence[Report]] | None:
+    """Return the source that a recovery would choose, and the reports of the surviving members.
 
-    Instances that are `booting` or `ending` count as gone. Return None if this agent should begin no early task.
+    Return None unless the last known facts would prove a loss after the grace period, and this agent may begin a task.
+    The two flags say which instances that proof need not wait for.
     """
     record = s.record
     fleet = s.recent_fleet
     reports = s.observed.reports
-    if (
-        record is None
-        or fleet is None
-        or isinstance(reports, Unknown)
-        or not isinstance(s.observed.membership, Unknown)
-    ):
+    has_quorum = not isinstance(s.observed.membership, Unknown)
+    if record is None or fleet is None or isinstance(reports, Unknown) or has_quorum:
         return None
     if s.terminating or s.in_warm_pool or not s.task_is_due:
         return None
+    # After the proof, the rescue chooses its next step by how the last task ended. An early task would hide that.
     if s.holds_data and s.memory.recovery.proven_lost == record.generation:
-        return None  # the rescue has begun, and chooses its next step by the last task
+        return None
 
+    # An instance that no record, report or member list names is taken for a replacement that boots with an empty disk.
     members = s.observed.manifest.members if isinstance(s.observed.manifest, Manifest) else ()
-    known = {s.me.instance, *record.founders, *(filed.report.instance for filed in reports)}
-    known.update(InstanceId(each.name) for each in chain(members, *(filed.report.members for filed in reports)))
-    gone = [
-        instance.id
-        for instance in fleet.instances
-        if (ending if instance.state is InstanceState.SHUTTING_DOWN else booting and instance.id not in known)
-    ]
-    later = tuple(
-        replace(filed, report=replace(filed.report, sight=LeaderView.LONG_LEADERLESS))
-        if filed.report.sight is LeaderView.LEADERLESS
-        else filed
-        for filed in reports
-    )
-    observed = replace(s.observed, head=record, fleet=fleet, reports=later)
-    verdict = judge_loss(observed, s.memory, s.policy, supposed_gone=gone)
+    named = {s.me.instance, *record.founders, *(filed.report.instance for filed in reports)}
+    named.update(InstanceId(member.name) for member in chain(members, *(filed.report.members for filed in reports)))
+
+    def is_ignored(instance: Instance) -> bool:
+        if instance.state is InstanceState.SHUTTING_DOWN:
+            return ignore_shutting_down
+        return ignore_booting and instance.id not in named
+
+    ignored = [instance.id for instance in fleet.instances if is_ignored(instance)]
+    observed = replace(s.observed, head=record, fleet=fleet, reports=tuple(map(_after_the_grace, reports)))
+    verdict = judge_loss(observed, s.memory, s.policy, supposed_gone=ignored)
     if not isinstance(verdict, Lost):
         return None
 
     return choose(observed, record, verdict.with_data, reporting(s)), verdict.with_data
+
+
+def _after_the_grace(filed: FiledReport) -> FiledReport:
+    """Return the report as it will be after the grace period, if no leader appears."""
+    if filed.report.sight is not LeaderView.LEADERLESS:
+        return filed
+    return replace(filed, report=replace(filed.report, sight=LeaderView.LONG_LEADERLESS))

@@ -1,32 +1,30 @@
 """Finds the members that had left before the loss, so that its proof (`loss`) need not wait for their instances.
 
-The record, `formed.json` and stale reports name instances that AWS has forgotten once a cluster is months old. A later
-member list supersedes such a document. That list is the one in this generation's newest valid snapshot of a serving
-member. A replay only repeats its base's list under a new date, and a rescue has one survivor's, which may be stale.
+Once a cluster is months old, the record, `formed.json` and stale reports name instances that AWS has forgotten. Say the
+record names A, B and C, which were replaced long ago, and yesterday's snapshot lists D, E and F. That *later list*
+supersedes the record, and the proof need not ask what became of A, B and C.
 
-A document is superseded if all of these hold:
+The later list is the one in this generation's newest valid snapshot of a serving member. Other snapshots do not count:
+a replay only repeats an older snapshot's list under a new date, and a rescue has one survivor's, which may be stale.
 
-1.  The snapshot is later by raft position. Dates alone would mislead: an upload can be slow, and a copied bucket has
-    new ones. A document that describes no raft log counts as the beginning of the log.
-2.  It is later by S3's date. Positions alone would mislead: disks that were put back report an earlier one.
-3.  No rollback was marked after the document, because two histories have no order.
-4.  It is no fresh report.
+A member is *former* if only superseded documents list it (`_supersedes`). If its instance is unknown, the proof then
+drops that member ID. It drops an instance only on further conditions (`loss._former`): EC2, asked by ID, does not know
+it, it is over an hour old, and it is neither expected nor in the ledger of kept volumes.
 
-A member is *former* if only superseded documents list it. The proof drops one without a name by its ID. It drops an
-instance only if EC2, asked by ID, does not know it, it is over an hour old, and it is neither expected nor in the
-ledger of kept volumes.
+Why this is safe:
 
-Why this is safe. A serving member applies only committed changes, and no member ID returns. So a member that an earlier
-list has and the later one lacks was removed by a quorum. Removed members alone elect no leader, because raft's quorums
-overlap from one list to the next. A member that it has under another name has moved with its kept volume, so its old
-instance has no data.
+- A serving member applies only committed changes, and no member ID returns. So a member that an earlier list has and
+  the later list lacks was removed by a quorum. Removed members alone elect no leader, because raft's quorums overlap
+  from one list to the next.
+- If the later list has the member under another instance's name, it has moved with its kept volume. So its old instance
+  has no data.
+- The proof still accounts for every member of the later list, and for every member that a survivor lists.
+- That leaves an instance that has joined again, or that does not know of its removal and asks a survivor for its vote.
+  Such an instance exists, and EC2 lags only for a new one. So EC2 knows it, and it is not dropped.
 
-The proof accounts for every member of the later list, and for every member that a survivor lists. That leaves an
-instance that has joined again, or that does not know of its removal and asks a survivor for its vote. Such an instance
-exists, and EC2 lags only for a new one. So EC2 knows it, and it is not dropped.
-
-Limit: if EC2 and Auto Scaling both deny an old instance that exists, and the later list lacks it, the proof misses it
-at once, and not after five minutes. It misses any member that joined after the last snapshot in the same way.
+Limit: EC2 and Auto Scaling might both deny an old instance that exists. If the later list lacks it, the proof then
+drops it at once, where it would otherwise wait five minutes. The same holds for a member that joined after the last
+snapshot.
 """
 
 from __future__ import annotations
@@ -45,11 +43,12 @@ from agent.model.known import known_or
 from agent.model.observation import Observation
 
 BEGINNING = LogEnd(0, 0)
+"""The position of a document that describes no raft log, such as the record. Every snapshot is later."""
 
 
 @dataclass(frozen=True, slots=True)
 class Mentions:
-    """The instances and members that one document of the bucket names."""
+    """One document of the bucket, reduced to the instances and members that it names, and to its place in time."""
 
     instances: frozenset[InstanceId]
     members: tuple[MemberEntry, ...]
@@ -59,14 +58,14 @@ class Mentions:
 
 @dataclass(frozen=True, slots=True)
 class Former:
-    """What only superseded documents name."""
+    """The instances and members that only superseded documents name."""
 
     instances: frozenset[InstanceId] = frozenset()
     members: frozenset[MemberId] = frozenset()
 
 
 def mentions_in(observed: Observation, record: GenerationRecord, fresh_for: timedelta) -> Iterator[Mentions]:
-    """Yield what the record, `formed.json`, each report and this generation's manifests name."""
+    """Yield the documents: the record, `formed.json`, each report, and this generation's known manifests."""
     formed = known_or(observed.formed, None)
     ages = known_or(observed.record_ages, RecordAges())
 
@@ -78,17 +77,18 @@ def mentions_in(observed: Observation, record: GenerationRecord, fresh_for: time
         voters = tuple(MemberEntry(member, name, ()) for member, name in formed.voters.items())
         yield Mentions(instances_of(voters), voters, ages.formed_seconds, BEGINNING)
 
+    # A fresh report is never superseded: a member that a survivor still lists could vote for that survivor.
     for filed in known_or(observed.reports, ()):
         members = (*filed.report.members, *filed.report.restart_members)
         is_fresh = filed.age_seconds <= fresh_for.total_seconds()
         end = None if is_fresh or formed is None else _log_end(filed, formed.cluster_id)
         yield Mentions(instances_of(members) | {filed.report.instance}, members, filed.age_seconds, end)
 
+    # Nor is a manifest. One of them is the later list itself.
     for manifest in (observed.manifest, observed.served_manifest):
         if isinstance(manifest, Manifest) and manifest.name.generation == record.generation:
-            yield Mentions(
-                instances_of(manifest.members), manifest.members, _age_seconds(manifest, observed) or 0, None
-            )
+            age_seconds = _age_seconds(manifest, observed) or 0
+            yield Mentions(instances_of(manifest.members), manifest.members, age_seconds, end=None)
 
 
 def _log_end(filed: FiledReport, cluster: ClusterId) -> LogEnd | None:
@@ -102,13 +102,13 @@ def _log_end(filed: FiledReport, cluster: ClusterId) -> LogEnd | None:
 
 
 def _age_seconds(manifest: Manifest, observed: Observation) -> float | None:
-    """Return None unless the snapshot is listed as valid."""
+    """Return the snapshot's age by S3's clock, or None unless it is listed as valid."""
     valid = (snapshot for snapshot in known_or(observed.snapshots, ()) if snapshot.sound)
     return next((snapshot.age_seconds for snapshot in valid if snapshot.name == manifest.name), None)
 
 
 def later_list(observed: Observation, record: GenerationRecord) -> Manifest | None:
-    """Return the manifest whose member list may supersede documents, if there is one."""
+    """Return the manifest that has the later list, or None if no snapshot qualifies."""
     manifest = known_or(observed.served_manifest, None)
     formed = known_or(observed.formed, None)
     if manifest is None or formed is None:
@@ -118,14 +118,16 @@ def later_list(observed: Observation, record: GenerationRecord) -> Manifest | No
 
 
 def former_by(later: Manifest, documents: Sequence[Mentions], observed: Observation) -> Former:
-    """Return the instances and members that only the documents name which this manifest supersedes."""
-    standing = [document for document in documents if not _supersedes(later, document, observed)]
+    """Return the instances and members that are named only in documents which the manifest `later` supersedes."""
+    in_force = [document for document in documents if not _supersedes(later, document, observed)]
     listed = [member for document in documents for member in document.members]
-    still_listed = [member for document in standing for member in document.members]
+    still_listed = [member for document in in_force for member in document.members]
 
     named = {name for document in documents for name in document.instances}
-    still_named = {name for document in standing for name in document.instances}
-    # A superseded document may be the only one that tells the instance of a member which is still listed.
+    still_named = {name for document in in_force for name in document.instances}
+
+    # A document in force may list a member from before its first start, without a name. A superseded one may be the
+    # only one that names its instance, which must not be dropped.
     unnamed = {member.id for member in still_listed if not member.name}
     still_named.update(InstanceId(member.name) for member in listed if member.id in unnamed)
 
@@ -134,12 +136,20 @@ def former_by(later: Manifest, documents: Sequence[Mentions], observed: Observat
 
 
 def _supersedes(later: Manifest, document: Mentions, observed: Observation) -> bool:
+    """Return whether the snapshot's member list is certainly later than what the document says."""
     age_seconds = _age_seconds(later, observed)
     if document.end is None or age_seconds is None:
         return False
+
+    # Dates alone would mislead: an upload can be slow, and a copied bucket has new ones. One leader writes many
+    # entries, so the term may be the same.
     is_later_in_the_log = later.end.index > document.end.index and later.end.term >= document.end.term
+
+    # Positions alone would mislead too: disks that were restored to an older state report an earlier position.
     is_later_by_date = age_seconds < document.age_seconds
-    is_one_history = document.age_seconds < seconds_since_rollback(
-        known_or(observed.snapshots, ()), later.name.generation
-    )
+
+    # After a rollback there are two histories, which have no order. So the document must be younger than the last one.
+    since_rollback = seconds_since_rollback(known_or(observed.snapshots, ()), later.name.generation)
+    is_one_history = document.age_seconds < since_rollback
+
     return is_later_in_the_log and is_later_by_date and is_one_history
