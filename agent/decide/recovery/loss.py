@@ -1,6 +1,7 @@
 """Proof that a generation is lost: no etcd can ever again elect a leader from its remaining data.
 
-Recovery replaces a cluster, so a lack of answers is not enough. Six conditions must hold, on facts read in this round:
+Recovery replaces a cluster, so a lack of answers is not enough: members behind a broken switch are not lost. The proof
+argues about disks instead. `judge_loss` checks six conditions, and each has its section below:
 
 1.  Every reporting agent has seen no leader for all of `leaderless_grace`, or all have answered the same roll call and
     no known member has lost its data on a live instance. A learner's view does not count: it never campaigns, and it
@@ -35,12 +36,13 @@ Details:
 - Reports must overlap. Otherwise two members could elect a leader after the first has reported, and the second could
   lose its data before it reports. The grace period is longer than a report stays fresh, so all reports cover one moment
   without a leader. A roll call shows such a moment directly (`agent.model.memory.roll_call`).
-- A listing that is old but whole shows no termination without the instances that joined before it. No listing shows
-  that a live instance has lost its data, so a known loss of that kind waits for the grace period.
+- A roll call is as safe with a listing that is old, if that is complete: a listing that shows a member's termination
+  also shows every instance that joined before it. But no listing shows that a live instance has lost its data. An old
+  one may then lack an instance that joined just before that loss, so the proof waits for the grace period.
 - A member can use two lists: the applied one and, after a restart, the one at raft's stored commit index, which reaches
   the disk late. A report has both if they differ, and (3) and (4) check both.
 - Learners are accounted for too. One may have been promoted since, and its own list may be the one with a quorum.
-- An initial member that may still start, or has only just created its raft log, can restore the quorum. It blocks.
+- An initial member blocks if it may still start, or has only just created its raft log: it can restore the quorum.
 - An instance that EC2 has not known for five minutes is terminated if it is over an hour old, because EC2 lags only for
   a new one. It is as old as this agent's knowledge of it, its generation's record, or any document that names it.
 - Damaged data counts as data, because an operator may repair it.
@@ -52,10 +54,18 @@ Limits:
 - A terminated instance is assumed to have lost its data, unless its volume is kept. If another volume survives and is
   attached to an instance after the proof, the next generation's record fences it and its data is not used.
 - The proof misses data on an instance that no listing (by tag or by group) has shown and that no member list names.
-  Such a member can vote and lead. This takes outdated or lost member lists: EC2 is asked for every instance they name.
+  Such a member can vote and lead. That needs outdated or lost member lists: EC2 is asked for all that they name.
 - The proof errs on the side of waiting: a long outdated list can block it needlessly. The blockers then name the
   instance, and the operator can run `recover --exclude`.
 
+
+An instance can be absent from EC2's listing in several senses:
+
+    unheard_of   EC2, asked for its ID, does not know it: either no longer, or not yet
+    forgotten    it is unheard of, and its group remembers no termination either
+    expected     its group, an earlier listing or a report has shown it during this outage
+    unlisted     it is expected, and this listing omits it
+    missing      it is unlisted, and may still exist
 `tests/properties/test_proof_of_loss.py` tests this argument on random histories in a model of raft.
 """
 
@@ -149,7 +159,7 @@ class NotProven:
     former: frozenset[InstanceId] = frozenset()  # the instances that it does not wait for, because they had left
     timers: Mapping[InstanceId, datetime] = field(default_factory=dict)
     """When each blocking instance that EC2 does not know counts as terminated, by the monotonic clock."""
-    ended: frozenset[InstanceId] = frozenset()  # those that EC2 does not know, and that are proven terminated
+    ended: frozenset[InstanceId] = frozenset()  # the instances that EC2 does not know, and that are proven terminated
 
     @property
     def instances(self) -> set[str]:
@@ -164,8 +174,8 @@ class NotProven:
 class Lost:
     """The verdict that the generation cannot come back, with the surviving members' reports and every fact used."""
 
-    with_data: tuple[Report, ...]
-    evidence: Mapping[str, Any]  # only to be stored
+    with_data: tuple[Report, ...]  # the surviving members' reports
+    evidence: Mapping[str, Any]  # only to be stored in the next record
     excluded: Collection[InstanceId] = ()
     forgotten: frozenset[InstanceId] = frozenset()  # by AWS; the proof of an older agent may still wait for them
 
@@ -177,6 +187,7 @@ def judge_loss(
 
     The instances and volumes in `supposed_gone` count as excluded. The verdict then is a forecast, and no proof.
     """
+    # A cluster that has moved, or that runs in another account or region, would look terminated from here.
     if isinstance(observed.head, GenerationRecord) and (move := observed.head.move) is not None:
         return NotProven((Blocked("the cluster", f"has moved to {move.to}"),))
     if observed.is_foreign:
@@ -190,6 +201,7 @@ def judge_loss(
     if isinstance(facts, NotProven):
         return facts
 
+    # Every condition is checked, so that the operator sees all blockers at once.
     facts = replace(facts, excluded_ids=facts.excluded_ids.union(map(InstanceId, supposed_gone)))
     conditions = (_handover_blockers, _report_blockers, _member_blockers, _quorum_blockers, _volume_blockers)
     blockers = tuple(blocked for condition in conditions for blocked in condition(facts))
@@ -205,7 +217,10 @@ def judge_loss(
 
 @dataclass(frozen=True)
 class _Facts:
-    """The inputs of the proof, all read in this round and all known."""
+    """The inputs of the proof, and what several conditions derive from them.
+
+    The fields from `record` on were read in this round, and are known. `memory` adds the timers and the last handover.
+    """
 
     observed: Observation
     memory: Memory
@@ -213,8 +228,8 @@ class _Facts:
     record: GenerationRecord
     formed: Formed | None
     fleet: Fleet
-    filed: tuple[FiledReport, ...]
-    excluded_ids: frozenset[InstanceId]
+    filed: tuple[FiledReport, ...]  # all reports about this generation, also stale ones
+    excluded_ids: frozenset[InstanceId]  # also has volume IDs, member IDs in hex, and `UNMANAGED`
 
     @cached_property
     def fresh(self) -> dict[InstanceId, Report]:
@@ -228,6 +243,7 @@ class _Facts:
 
     @cached_property
     def with_data(self) -> tuple[Report, ...]:
+        """The fresh reports of the surviving members. Damaged data counts, because an operator may repair it."""
         return tuple(report for report in self.fresh.values() if report.data is not ReportedData.NONE)
 
     @cached_property
@@ -241,6 +257,7 @@ class _Facts:
 
     @property
     def removed_unmanaged(self) -> tuple[MemberId, ...]:
+        """The unmanaged members that a quorum has removed during the handover."""
         return () if self.handover is None else self.handover.removed
 
     @property
@@ -257,7 +274,7 @@ class _Facts:
         if instance is not None:
             return "EC2 says terminated" if instance.state is InstanceState.TERMINATED else None
         if not self.has_asked_the_right_ec2:
-            return None  # EC2 does not know this instance either: wrong account or region
+            return None  # this may be the wrong account or region, in which every member looks terminated
         if name in self.fleet.ended_by_group:
             return "its Auto Scaling group terminated it"
 
@@ -268,7 +285,7 @@ class _Facts:
         return None
 
     def counts_as_terminated_at(self, name: InstanceId) -> datetime | None:
-        """Return when EC2's ignorance of the instance becomes a proof, or None if time alone does not make it one."""
+        """Return when an instance that EC2 does not know counts as terminated. None if waiting proves nothing."""
         if name not in self.fleet.unheard_of or not self.has_asked_the_right_ec2 or self.activity_elsewhere:
             return None
         unknown_since = self.memory.ec2.ended_since.get(name, self.observed.now)
@@ -276,18 +293,23 @@ class _Facts:
 
     @cached_property
     def activity_elsewhere(self) -> str:
+        """A sign that instances which EC2 does not know are running, or ""."""
         return sign_of_life(self.observed, self.fleet, self.record.generation)
 
     def is_old_enough(self, name: InstanceId) -> bool:
         return self._old_enough_at(name) <= self.observed.now
 
     def _old_enough_at(self, name: InstanceId) -> datetime:
-        """Return when the instance is proven too old for EC2 not to know it yet."""
+        """Return when the instance is proven to be an hour old. EC2 lags only for a younger one."""
+        # The instance has existed at least since this agent first saw its name.
         now = self.observed.now
         known_since = self.memory.recovery.named_since.get(name, now)
-        if name in self.expected:  # AWS has just listed it, and would show its termination for an hour
+        if name in self.expected:
+            # It existed during this outage. If it had been terminated since, EC2 would show that for an hour.
+            # So old documents do not shorten this wait.
             known_since = self.memory.recovery.named_since.get(name, self.memory.recovery.expected[name].since)
         elif self.is_at_home:
+            # It is also as old as the oldest document that names it, by S3's clock.
             ages = (document.age_seconds for document in self.documents if name in document.instances)
             known_since = min(known_since, now - timedelta(seconds=max(ages, default=0)))
 
@@ -295,23 +317,31 @@ class _Facts:
         if name not in self.record.founders:
             return at
 
-        age = min(now, self.observed.wall) - self.record.created_at  # a clock step must not add to the age
-        return now + min(at - now, OLD_ENOUGH_BY_OTHER_CLOCKS - age)
+        # An initial member is also as old as its record, whose date is by another machine's clock. The monotonic `now`
+        # began at the wall time and ignores later steps of it. So with the minimum, no step adds to the age.
+        record_age = min(now, self.observed.wall) - self.record.created_at
+        return now + min(at - now, OLD_ENOUGH_BY_OTHER_CLOCKS - record_age)
 
     @property
     def is_at_home(self) -> bool:
-        """Whether the bucket names this account and region. Otherwise an idle cluster elsewhere looks forgotten."""
+        """Whether the bucket says that the cluster runs in this account and region.
+
+        If the bucket names no location, the cluster may run elsewhere. While it is idle it writes nothing, and its
+        instances look just like forgotten ones. The shortcuts for forgotten instances must not apply then.
+        """
         return isinstance(self.observed.location, Location) and not self.observed.is_foreign
 
     @cached_property
     def has_asked_the_right_ec2(self) -> bool:
-        """Whether EC2 knows this instance. An operator's machine is none, so there any of the cluster's will do."""
+        """Whether the listing is of the cluster's account and region, because it has this agent's own instance."""
+        # A command on an operator's machine has no instance. Any instance that the bucket names serves instead.
         if self.observed.me == OPERATOR and self.is_at_home:
             return any(self.fleet.find(name) for document in self.documents for name in document.instances)
         return self.fleet.find(self.observed.me.instance) is not None
 
     @cached_property
     def expected(self) -> set[InstanceId]:
+        """The instances that were seen during this outage, and are not ruled out."""
         return ids_to_look_up(self.memory.recovery.expected)
 
     @cached_property
@@ -344,9 +374,10 @@ def _facts(observed: Observation, memory: Memory, policy: Policy) -> _Facts | No
     ):
         return _Facts(observed, memory, policy, head, formed, fleet, reports, excluded_ids(exclusions, observed))
 
+    # Name the unknown facts. The ledger is read only after the reports and exclusions, so it is not named before them.
     asked: dict[str, object] = {"the newest generation": head, "EC2's instance listing": fleet, "the reports": reports}
     asked |= {"the operator's exclusions": exclusions, "formed.json": formed}
-    if head is not None and not isinstance(reports, Unknown) and not isinstance(exclusions, Unknown):  # else not read
+    if head is not None and not isinstance(reports, Unknown) and not isinstance(exclusions, Unknown):
         asked["the ledger of kept volumes"] = observed.volumes
 
     unread = [Blocked(what, str(value)) for what, value in asked.items() if isinstance(value, Unknown)]
@@ -358,11 +389,7 @@ def written_off(names: Iterable[InstanceId], observed: Observation, memory: Memo
     facts = _facts(observed, memory, policy)
     if isinstance(facts, NotProven):
         return []
-    return [
-        instance_id
-        for instance_id in names
-        if instance_id in facts.excluded_ids or facts.termination(instance_id) is not None
-    ]
+    return [name for name in names if name in facts.excluded_ids or facts.termination(name) is not None]
 
 
 def sign_of_life(observed: Observation, fleet: Fleet, generation: GenerationNumber) -> str:
@@ -378,12 +405,15 @@ def sign_of_life(observed: Observation, fleet: Fleet, generation: GenerationNumb
     ):
         return "the cluster's location or its snapshots could not be read"
 
+    # Has a forgotten instance reported data lately?
     unknown = fleet.forgotten
     window = (UNKNOWN_FOR if observed.location is not None else TERMINATED_LISTED_FOR).total_seconds()
-    for filed in (each for each in observed.reports if each.report.data is not ReportedData.NONE):
+    with_data = (filed for filed in observed.reports if filed.report.data is not ReportedData.NONE)
+    for filed in with_data:
         if filed.report.instance in unknown and filed.age_seconds < window:
             return f"{filed.report.instance} reported {_age(filed.age_seconds)} ago, {MAY_RUN_ELSEWHERE}"
 
+    # Has one stored a snapshot lately? Without the manifest, any instance may have stored it.
     ages = [
         snapshot.age_seconds
         for snapshot in observed.snapshots
@@ -398,53 +428,45 @@ def sign_of_life(observed: Observation, fleet: Fleet, generation: GenerationNumb
 
 def _manifest_of(observed: Observation, generation: GenerationNumber) -> Manifest | None:
     """Return the newest manifest of this generation, if it was read."""
-    return (
-        observed.manifest
-        if isinstance(observed.manifest, Manifest) and observed.manifest.name.generation == generation
-        else None
-    )
+    manifest = observed.manifest
+    return manifest if isinstance(manifest, Manifest) and manifest.name.generation == generation else None
 
 
 def excluded_ids(exclusions: tuple[Exclusion, ...], observed: Observation) -> frozenset[InstanceId]:
-    """Return the instances whose exclusion is still in force: no raft log is known to have grown since.
+    """Return the IDs whose exclusion is still in force: of instances, volumes or members, or `UNMANAGED`.
 
-    A higher index ends an exclusion even in the same term, because the leader stays if no quorum was lost. A rollback
-    shortens logs, so it ends every earlier exclusion. Only snapshots show a rollback: without them, none is in force.
+    An exclusion holds for one loss. The instance may have come back since, and the next recovery must wait for it.
     """
+    # A rollback shortens the logs, so it ends every earlier exclusion. Only the snapshots show whether there was one.
     if isinstance(observed.snapshots, Unknown):
         return frozenset()
-    known = known_log_end(observed)
     max_age = _seconds_since_rollback(observed)
-    exclusions = tuple(
-        exclusion for exclusion in exclusions if (observed.wall - exclusion.at).total_seconds() <= max_age
-    )
-    return frozenset(exclusion.instance for exclusion in exclusions if exclusion.known_to >= known)
+    recent = [exclusion for exclusion in exclusions if (observed.wall - exclusion.at).total_seconds() <= max_age]
+
+    # `known_to` is the end of the longest log when the exclusion was given. A longer log shows that there has been a
+    # leader since. A higher index in the same term counts, because the leader stays if no quorum was lost.
+    log_end = known_log_end(observed)
+    return frozenset(exclusion.instance for exclusion in recent if exclusion.known_to >= log_end)
 
 
 def _seconds_since_rollback(observed: Observation) -> float:
+    """Return the time since the newest generation's last rollback, or infinity if none is known."""
     if isinstance(observed.snapshots, Unknown) or not isinstance(observed.head, GenerationRecord):
         return inf
     return rollback.seconds_since_rollback(observed.snapshots, observed.head.generation)
 
 
 def known_log_end(observed: Observation) -> LogEnd:
-    """Return the furthest known end of the newest generation's raft log since its last rollback.
-
-    A manifest counts only for a scheduled snapshot, taken from a serving cluster: an isolated member can have any term.
-    """
+    """Return the furthest known end of the newest generation's raft log since its last rollback."""
     max_age = _seconds_since_rollback(observed)
-    reports = (
-        []
-        if isinstance(observed.reports, Unknown)
-        else [filed for filed in observed.reports if filed.age_seconds <= max_age]
-    )
-    ends = [filed.report.position.end for filed in reports if filed.report.position is not None]
-    if isinstance(observed.manifest, Manifest) and isinstance(observed.head, GenerationRecord):
-        served = (
-            observed.manifest.origin is Origin.SCHEDULE
-            and observed.manifest.name.generation == observed.head.generation
-        )
-        ends += [observed.manifest.end] if served else []
+    reports = [filed.report for filed in known_or(observed.reports, ()) if filed.age_seconds <= max_age]
+    ends = [report.position.end for report in reports if report.position is not None]
+
+    # Only a scheduled snapshot counts, because it is of a serving cluster. An isolated member can have any term.
+    manifest = observed.manifest
+    if isinstance(manifest, Manifest) and isinstance(observed.head, GenerationRecord):
+        served = manifest.origin is Origin.SCHEDULE and manifest.name.generation == observed.head.generation
+        ends += [manifest.end] if served else []
     return max(ends, default=LogEnd(0, 0))
 
 
@@ -458,56 +480,69 @@ BLOCKING_LEADER_VIEWS = {
 
 
 def _report_blockers(facts: _Facts) -> Iterator[Blocked]:
-    """Yield the blockers of (1) and (2). An instance that is shutting down counts: it may still serve unknown data."""
-    expected = [each for each in facts.fleet.instances if facts.fleet.may_hold_data(each)]
-    for instance in expected:
+    """Yield the blockers of (1) and (2)."""
+    # Every listed instance that may have data must report. One that is shutting down counts: it may still serve.
+    possible_holders = [instance for instance in facts.fleet.instances if facts.fleet.may_hold_data(instance)]
+    for instance in possible_holders:
         if instance.id not in facts.fresh and instance.id not in facts.excluded_ids:
             yield Blocked(instance.id, _describe_missing_report(facts, instance), BlockKind.NO_REPORT)
 
-    listed = {each.id for each in expected}
+    # So must any other instance that has once reported data, unless it is proven gone.
+    checked = {instance.id for instance in possible_holders}
     for filed in facts.filed:
-        if filed.report.instance not in listed and _may_return_with_data(facts, filed.report):
-            said = f"has data, is not listed as live, and last reported {_age(filed.age_seconds)} ago"
-            yield Blocked(filed.report.instance, said, BlockKind.NO_REPORT)
+        if filed.report.instance not in checked and _may_return_with_data(facts, filed.report):
+            why = f"has data, is not listed as live, and last reported {_age(filed.age_seconds)} ago"
+            yield Blocked(filed.report.instance, why, BlockKind.NO_REPORT)
 
+    # So must an instance that this listing omits, if it was seen earlier: it may be a member that no list names.
     for name in missing(facts.memory.recovery.expected, facts.fleet, facts.memory.ec2.ended_since, facts.observed.now):
         if name not in facts.fresh and name not in facts.excluded_ids and facts.termination(name) is None:
-            said = "belonged to the fleet, has not reported, and EC2 does not give its state"
-            yield Blocked(name, said, BlockKind.NO_REPORT)
+            why = "belonged to the fleet, has not reported, and EC2 does not give its state"
+            yield Blocked(name, why, BlockKind.NO_REPORT)
 
+    # No report may see a leader, or be unable to tell. One within the grace period passes only after a roll call.
     needs_grace = not _all_answered_the_roll_call(facts) or _has_lost_data_on_a_live_instance(facts)
     for name, report in facts.fresh.items():
-        if report.sight in BLOCKING_LEADER_VIEWS and (needs_grace or report.sight is not LeaderView.LEADERLESS):
-            kind = BlockKind.IN_GRACE if report.sight is LeaderView.LEADERLESS else BlockKind.MAY_SERVE
+        is_in_grace = report.sight is LeaderView.LEADERLESS
+        if report.sight in BLOCKING_LEADER_VIEWS and (needs_grace or not is_in_grace):
+            kind = BlockKind.IN_GRACE if is_in_grace else BlockKind.MAY_SERVE
             yield Blocked(name, BLOCKING_LEADER_VIEWS[report.sight], kind)
 
     yield from _outdated_reports(facts)
 
 
 def _all_answered_the_roll_call(facts: _Facts) -> bool:
-    """An excluded instance must answer too: its report may be left from an earlier outage."""
+    """Return whether every report has the digest of the present listing and reports.
+
+    An excluded instance must answer too. Its report may be left from an earlier outage, and it may have a leader.
+    """
     called = roll_call(facts.fleet, facts.filed)
     answered = {filed.report.instance for filed in facts.filed if filed.report.roll_call == called}
     return bool(called) and answered >= {*called_instances(facts.fleet), *facts.fresh}
 
 
 def _has_lost_data_on_a_live_instance(facts: _Facts) -> bool:
+    """Return whether an instance that is known to have had a member reports that it has no data."""
     named = {*facts.record.founders, *(member.name for member in _known_members(facts))}
     empty = (report for report in facts.fresh.values() if report.data is ReportedData.NONE)
     return any(report.instance in named or report.member_id is not None for report in empty)
 
 
 def _outdated_reports(facts: _Facts) -> Iterator[Blocked]:
-    """Yield the reports that predate the last known termination. Agents renew them within seconds."""
+    """Yield the reports that predate the last known termination. Agents renew them within seconds.
+
+    The terminated member may have led until its end, and changed the others' member lists after they reported.
+    """
     ended = facts.memory.ec2.ended_since
     last = max(ended, key=lambda name: ended[name], default=None)
     if last is None:
         return
+
     ago = (facts.observed.now - ended[last]).total_seconds()
     for filed in facts.filed:
         if filed.report.instance in facts.fresh and filed.age_seconds >= ago:
-            said = f"last reported {_age(filed.age_seconds)} ago, before {last} was known to be terminated"
-            yield Blocked(filed.report.instance, said, BlockKind.NO_REPORT)
+            why = f"last reported {_age(filed.age_seconds)} ago, before {last} was known to be terminated"
+            yield Blocked(filed.report.instance, why, BlockKind.NO_REPORT)
 
 
 def _describe_missing_report(facts: _Facts, instance: Instance) -> str:
@@ -527,6 +562,7 @@ def _may_return_with_data(facts: _Facts, report: Report) -> bool:
 
 
 def _member_blockers(facts: _Facts) -> Iterator[Blocked]:
+    """Yield the blockers of (3)."""
     for entry in _known_members(facts):
         if (blocked := _why_unaccounted(facts, entry)) and not _is_former(facts, entry):
             yield blocked
@@ -545,32 +581,38 @@ def _known_members(facts: _Facts) -> Sequence[MemberEntry]:
         formed = facts.formed.voters if facts.formed is not None else {}
         # `_initial_member_blockers` covers the voters without a name.
         entries += [MemberEntry(member, name, ()) for member, name in formed.items() if name]
+
+    # Keep an entry without a name only if no list has a name for that member.
     named = {(entry.id, entry.name): entry for entry in entries if entry.name}
     started = {member for member, _ in named}
     unstarted = {(entry.id, entry.name): entry for entry in entries if entry.id not in started}
-    found = {**named, **unstarted}
-    return [found[each] for each in sorted(found)]
+    by_id_and_name = {**named, **unstarted}
+    return [by_id_and_name[key] for key in sorted(by_id_and_name)]
 
 
 def _why_unaccounted(facts: _Facts, entry: MemberEntry) -> Blocked | None:
-    """Return why this member's data is not accounted for, or None if it is."""
+    """Return the blocker for a member whose data is not accounted for, or None if it is."""
+    # 1. A reporting instance has its data, or an operator or a quorum has ruled the member out.
     if any(report.member_id == entry.id for report in facts.with_data) or str(entry.id) in facts.excluded_ids:
         return None
     if entry.id in facts.removed_unmanaged or (UNMANAGED in facts.excluded_ids and _is_unmanaged(facts, entry)):
         return None
 
+    # 2. Its instance is known, and decides.
     name = instance_of(entry, facts.record, facts.formed)
     if name:
         return _why_instance_unaccounted(facts, name, entry)
 
+    # 3. It has no name, so only its peer URL says where it would run. It is accounted for if the instance at that
+    #    address, or the one that took over its kept volume, reports no data or the data of another member.
     at_its_url = [
         report for report in facts.fresh.values() if {report.peer_url, report.moved_from} & {*entry.peer_urls}
     ]
     if any(report.data is ReportedData.NONE or report.member_id != entry.id for report in at_its_url):
         return None
 
-    said = f"is not known to have started, and its instance is unknown (`--exclude {entry.id}` excludes it)"
-    return Blocked(entry, said, BlockKind.MAY_SERVE if _is_unmanaged(facts, entry) else BlockKind.NO_INSTANCE)
+    why = f"is not known to have started, and its instance is unknown (`--exclude {entry.id}` excludes it)"
+    return Blocked(entry, why, BlockKind.MAY_SERVE if _is_unmanaged(facts, entry) else BlockKind.NO_INSTANCE)
 
 
 def _is_unmanaged(facts: _Facts, entry: MemberEntry) -> bool:
@@ -578,7 +620,7 @@ def _is_unmanaged(facts: _Facts, entry: MemberEntry) -> bool:
 
 
 def _why_instance_unaccounted(facts: _Facts, name: InstanceId, subject: MemberEntry | InstanceId) -> Blocked | None:
-    """Return None if the instance is excluded, terminated, or reports that it cannot start; else the reason."""
+    """Return the blocker for `subject`, or None if its instance is excluded, terminated, or reports no open slot."""
     if name in facts.excluded_ids or facts.termination(name) is not None:
         return None
 
@@ -596,6 +638,7 @@ def _why_instance_unaccounted(facts: _Facts, name: InstanceId, subject: MemberEn
 
 
 def _initial_member_blockers(facts: _Facts) -> Iterator[Blocked]:
+    """Yield the initial members that may still serve. This is for when no surviving data has a member list."""
     for name in sorted(facts.record.founders.keys() - facts.former.instances):
         if blocked := _why_instance_unaccounted(facts, name, name):
             yield blocked
@@ -604,13 +647,16 @@ def _initial_member_blockers(facts: _Facts) -> Iterator[Blocked]:
 
 
 def _why_still_starting(facts: _Facts, name: InstanceId) -> str | None:
-    """Block on an initial member with an empty raft log: etcd creates it before the entries that make it a voter.
+    """Return why this initial member's etcd may be in its first start, or None.
 
-    A member that the generation did not form with has joined later on the same instance, as a learner.
+    The caller has checked that no report has a member list. So intact data is an empty raft log: etcd creates the log
+    before the entries that make it a voter.
     """
     report = facts.fresh.get(name)
     if report is None or report.data is not ReportedData.INTACT:
         return None
+
+    # If the generation formed without this member ID, the instance has joined again, as a learner without a vote.
     has_rejoined = facts.formed is not None and report.member_id not in (None, *facts.formed.voters)
     return None if has_rejoined else "is an initial member with an empty raft log, so it may still be starting"
 
@@ -619,24 +665,29 @@ def _why_still_starting(facts: _Facts, name: InstanceId) -> str | None:
 
 
 def _former(facts: _Facts) -> Former:
-    """Return what the later member list lets the proof drop."""
+    """Return the instances and members that the later member list lets the proof drop (`former_members`)."""
+    # Drop nothing if the cluster may run where this EC2 cannot see it, or if a member of that list might be overlooked.
     later = facts.later_manifest
     if later is None or not facts.is_at_home or facts.activity_elsewhere:
         return Former()
     if not facts.has_asked_the_right_ec2 or not _is_covered(facts, later):
         return Former()
     former = former_by(later, facts.documents, facts.observed)
-    in_ledger = {
-        entry.instance for entry in known_or(facts.observed.volumes, ()) if entry.is_in_use(facts.record.generation)
-    }
+
+    # A former member's instance may have joined again. So keep it if anything shows that it may still exist.
+    ledger = known_or(facts.observed.volumes, ())
+    in_ledger = {entry.instance for entry in ledger if entry.is_in_use(facts.record.generation)}
     unknown = facts.fleet.unheard_of - facts.expected - in_ledger
     return replace(former, instances=frozenset(filter(facts.is_old_enough, former.instances & unknown)))
 
 
 def _is_covered(facts: _Facts, later: Manifest) -> bool:
-    """Return whether (3) checks each member of the later list, or it is accounted for. A rescue's list may lack it."""
-    known = _known_members(facts)
-    checked = {(entry.id, name) for entry in known for name in (entry.name, "")}
+    """Return whether every member of the later list is checked by (3), or is accounted for anyway.
+
+    (3) checks the newest manifest's list. If that is of a rescue, it may be stale, and lack members of the later list.
+    """
+    # A member that is checked under its name is also checked for an entry from before its start, whose name is "".
+    checked = {(entry.id, name) for entry in _known_members(facts) for name in (entry.name, "")}
     unchecked = (entry for entry in later.members if (entry.id, entry.name) not in checked)
     return all(_why_unaccounted(facts, entry) is None for entry in unchecked)
 
@@ -661,8 +712,12 @@ def _timers(facts: _Facts, blockers: Iterable[Blocked]) -> dict[InstanceId, date
 
 
 def _quorum_blockers(facts: _Facts) -> Iterator[Blocked]:
-    possible_voters = {each.member_id for each in facts.with_data if not each.parked}
+    """Yield the blockers of (4)."""
+    # Parked data starts only after a quorum has answered. A removed unmanaged member may still run, and vote for a
+    # survivor whose old list has it.
+    possible_voters = {report.member_id for report in facts.with_data if not report.parked}
     possible_voters.update(() if UNMANAGED in facts.excluded_ids else facts.removed_unmanaged)
+
     for report in facts.with_data:
         why = _why_electable(report, possible_voters)
         if why is not None:
@@ -675,11 +730,15 @@ def _why_electable(report: Report, possible_voters: set[MemberId | None]) -> str
         return None  # a member cannot campaign without a readable member list
     if report.position is not None and report.position.last_index == 0 and not report.members:
         return None  # a learner that has received nothing yet cannot campaign either
+
+    # Any other member counts as electable unless its lists are known and final.
     if report.position is None or not report.members:
         return f"has data, but its log end or members are unknown{f' ({report.trouble})' if report.trouble else ''}"
     if report.position.pending_changes:
         return "has membership changes that are committed and not applied yet"
-    return next(filter(None, (_describe_quorum(members, possible_voters) for members in member_lists_of(report))), None)
+
+    quorums = (_describe_quorum(members, possible_voters) for members in member_lists_of(report))
+    return next(filter(None, quorums), None)
 
 
 def member_lists_of(report: Report) -> Iterator[tuple[MemberEntry, ...]]:
@@ -690,6 +749,7 @@ def member_lists_of(report: Report) -> Iterator[tuple[MemberEntry, ...]]:
 
 
 def _describe_quorum(members: tuple[MemberEntry, ...], possible_voters: set[MemberId | None]) -> str | None:
+    """Describe the quorum that this member list still has among the possible voters, or return None if it has none."""
     voters = [member for member in members if not member.is_learner]
     present = [voter for voter in voters if voter.id in possible_voters]
     if len(present) < quorum_of(len(voters)):
@@ -704,8 +764,8 @@ def _describe_quorum(members: tuple[MemberEntry, ...], possible_voters: set[Memb
 
 def _volume_blockers(facts: _Facts) -> Iterator[Blocked]:
     for entry in _unreported_volumes(facts.observed, facts.record, facts.fresh.values(), facts.excluded_ids):
-        said = f"no instance in {entry.zone} reports this volume; {entry.instance} used it last"
-        yield Blocked(entry.volume, said, BlockKind.VOLUME)
+        why = f"no instance in {entry.zone} reports this volume; {entry.instance} used it last"
+        yield Blocked(entry.volume, why, BlockKind.VOLUME)
 
 
 def missing_volumes(observed: Observation, record: GenerationRecord | None, policy: Policy) -> tuple[VolumeEntry, ...]:
@@ -719,6 +779,7 @@ def missing_volumes(observed: Observation, record: GenerationRecord | None, poli
 def _unreported_volumes(
     observed: Observation, record: GenerationRecord, reports: Iterable[Report], excluded: Collection[str]
 ) -> tuple[VolumeEntry, ...]:
+    """Return the ledger's volumes that are in use, and neither named by one of these reports nor excluded."""
     accounted = {*(report.volume for report in reports), *excluded}
     ledger = known_or(observed.volumes, ())
     return tuple(entry for entry in ledger if entry.is_in_use(record.generation) and entry.volume not in accounted)
@@ -728,7 +789,11 @@ def _unreported_volumes(
 
 
 def _handover_blockers(facts: _Facts) -> Iterator[Blocked]:
-    """The last answer counts unless a read has just failed: it is read again before any step of a recovery."""
+    """Yield the blocker of (6).
+
+    If this round has not read the handover, the remembered one counts. That is safe, because the loop reads it and
+    decides again before any step of a recovery.
+    """
     if "handover" in facts.observed.failed_reads():
         yield Blocked("the state of a handover", str(facts.observed.handover))
     elif may_have_unmanaged_members(facts.record, facts.handover) and UNMANAGED not in facts.excluded_ids:
@@ -752,12 +817,14 @@ def _evidence(facts: _Facts) -> dict[str, Any]:
         "ended": {name: why for name, why in ended.items() if why is not None},
         "unlisted": unlisted(facts.memory.recovery.expected, facts.fleet),
     }
+
     former = {
         *facts.former.instances,
         *(member.name or str(member.id) for member in members if _is_former(facts, member)),
     }
     if former and facts.later_manifest is not None:
         details["former"] = {"members": sorted(former), "by": str(facts.later_manifest.name)}
+
     return Provenance(
         lost_generation=facts.record.generation,
         reports={name: _summarize_report(report) for name, report in sorted(facts.fresh.items())},
@@ -768,6 +835,7 @@ def _evidence(facts: _Facts) -> dict[str, Any]:
 
 
 def _summarize_report(report: Report) -> UsedReport:
+    """Return what the next record keeps of a report. A field that is None is usually left out of the document."""
     return UsedReport(
         data=report.data.value,
         seat=report.seat.value,
@@ -777,19 +845,26 @@ def _summarize_report(report: Report) -> UsedReport:
         leaderless_since=report.leaderless_since,
         roll_call=report.roll_call or None,
         volume=report.volume,
+        # `status` later tells by `trouble` whether every kept volume was usable, so that no write was lost.
         parked=report.parked if report.volume or report.parked else None,
         trouble=report.trouble if report.volume and report.trouble else None,
     )
 
 
+# ---- messages --------------------------------------------------------------------------------------------------------
+
+
 def one_for_each(verdict: NotProven) -> list[Blocked]:
-    """Return the blockers without repeating an instance's silence for its member and for its initial slot."""
-    found: list[Blocked] = []
+    """Return the blockers for display, with each silent instance named only once.
+
+    A silent instance can block three times: as an instance without a report, as a member, and as an initial member.
+    """
+    shown: list[Blocked] = []
     for blocked in verdict.blockers:
-        is_named = any(blocked.name == other.name for other in found)
+        is_named = any(blocked.name == other.name for other in shown)
         if not (is_named and blocked.kind is BlockKind.SILENT_MEMBER):
-            found.append(blocked)
-    return found
+            shown.append(blocked)
+    return shown
 
 
 def _age(seconds: float) -> str:
