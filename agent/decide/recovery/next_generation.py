@@ -14,8 +14,8 @@ Without a proof of loss the agents wait and name the blockers. With one, the bes
     none; a quorum may have served        every        alert the operator
 
 - A better source is given up only on proof that no instance can use it, and the record names it (see `unused_data`).
-- A snapshot wins over a surviving member if it has everything in that member's log (a member stopped for days).
-- An etcd without a leader keeps running until its rescue: it answers Status and Snapshot, but not after a restart.
+- A snapshot wins over a surviving member if it has everything in that member's log, as when that was stopped for days.
+- An etcd without a leader keeps running until its rescue. It answers Status and Snapshot; a restarted one does not.
 - The original data is never modified. It goes to quarantine when the agent reads the new record (see `fencing`).
 - Each step leaves an observable result: a manifest in the bucket, a verified file on disk, the record. If an agent
   dies between two steps, it or another agent continues from there.
@@ -56,23 +56,22 @@ from agent.model.decision.reasons import Blocker, Reason
 from agent.model.etcd.cluster import MemberStatus
 from agent.model.etcd.members import LogPosition
 from agent.model.etcd.versions import can_bump_revisions, is_newer_minor
-from agent.model.known import NOT_ASKED, Unknown, UnknownReason
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason, known_or
 from agent.model.memory import Memory
 from agent.model.observation import BucketSound, Observation
 from agent.model.policy import Policy
 from agent.model.units import duration
 
 STAY_DOWN = timedelta(minutes=2)
-"""How long etcd stays stopped after a proof of loss that cannot be repeated."""
+"""How long after the last proof of loss etcd stays stopped, if later rounds cannot read the facts of the proof."""
 
 
 def await_log_rescue(s: Situation) -> actions.Decision | None:
     """Keep etcd stopped while its raft log is saved as a snapshot, for a recovery or for the last voter."""
     if not isinstance(s.observed.work, tasks.TaskRunning) or not isinstance(s.observed.work.task, tasks.RescueLog):
         return None
-    return wait(
-        Blocker.RESCUE, f"the local etcd stays stopped while its data is copied: {describe_progress(s.observed.work)}"
-    )
+    progress = describe_progress(s.observed.work)
+    return wait(Blocker.RESCUE, f"the local etcd stays stopped while its data is copied: {progress}")
 
 
 def recover(s: Situation) -> actions.Decision | None:
@@ -83,13 +82,14 @@ def recover(s: Situation) -> actions.Decision | None:
     if (s.terminating or s.in_warm_pool) and not s.holds_data:
         return None  # this instance has no part in the next generation
 
+    # The proof is repeated in every round, so each step of the recovery rests on fresh facts.
     verdict = judge_loss(s.observed, s.memory, s.policy)
     if isinstance(verdict, NotProven):
         return None
 
-    choice = choose(
-        s.observed, record, verdict.with_data, reporting(s), partial(_survivor_to_rescue, s, record, verdict)
-    )
+    # A replay of the log archive comes first. It gives a newer snapshot, with which a later round chooses again.
+    by_turns = partial(_survivor_to_rescue, s, record, verdict)
+    choice = choose(s.observed, record, verdict.with_data, reporting(s), by_turns)
     replaying = replay_first(s, choice.replay, verdict.with_data)
     if replaying is not None:
         return replaying
@@ -100,24 +100,33 @@ def recover(s: Situation) -> actions.Decision | None:
         case Restore(snapshot):
             return _restore(s, record, verdict, snapshot)
         case BeginEmpty():
-            return _create(s, record, verdict, None, None, "no quorum of its members ever started, so it had no data")
-        case blocked:
+            why = "no quorum of its members ever started, so it had no data"
+            return _create(s, record, verdict, source=None, manifest=None, why=why)
+        case blocked:  # a wait, an alert, or the marking of a bad snapshot
             return blocked
 
 
 def proof_needs_fresh_listing(observed: Observation, memory: Memory, policy: Policy) -> bool:
-    """Return whether the last EC2 listing would prove the loss. If so, the caller reads a fresh one early.
+    """Return whether the remembered EC2 listing would prove the loss. The loop then reads a fresh one at once.
 
-    After a failed read, only the round after a report retries. A large fleet keeps its polling schedule.
+    A proof needs a listing of its own round, and should not wait until the next one is due.
     """
+    # This round has already asked EC2, or it lacks the other facts of a proof.
     if observed.fleet != NOT_ASKED or memory.ec2.fleet is None or isinstance(observed.exclusions, Unknown):
         return False
+
+    # No recovery begins on hold. Only a large fleet has a minimum interval, which protects EC2's quota.
     if current_hold(observed, memory) is not None or min_fleet_interval(observed, memory, policy):
         return False
+
+    # While EC2 fails, do not ask in every round. Asking in the round after each report gives a read every few seconds.
     reported_at = memory.attempts.last_at(actions.FileReport, actions.Outcome.DONE)
-    just_reported = reported_at is not None and reported_at >= (memory.polling.as_of or observed.now)
-    if memory.polling.asked_at.get("fleet") != memory.ec2.fleet_read_at and not just_reported:
+    last_round_began = memory.polling.as_of or observed.now
+    just_reported = reported_at is not None and reported_at >= last_round_began
+    last_read_succeeded = memory.polling.asked_at.get("fleet") == memory.ec2.fleet_read_at
+    if not last_read_succeeded and not just_reported:
         return False
+
     return isinstance(judge_loss(replace(observed, fleet=memory.ec2.fleet), memory, policy), Lost)
 
 
@@ -144,10 +153,16 @@ def _has_other_generation(s: Situation, record: GenerationRecord) -> bool:
 
 
 def _survivor_to_rescue(s: Situation, record: GenerationRecord, lost: Lost, newest: Manifest | None) -> Report | None:
-    """Return the best raft log: the local one once its turn has come. Taking an equal log needs no proof."""
+    """Return the report of the raft log to rescue, or None if no log is usable.
+
+    Members with equally good logs take turns, so that one failing rescue blocks nothing. An agent chooses its own log
+    once its turn has come, and else the first one. It needs no evidence that an earlier rescue has failed.
+    """
     equal = {report.instance: report for report in best_survivors(lost.with_data)}
     begun = turns.begun(s, record.generation, list(equal), newest)
-    return equal[s.me.instance if s.me.instance in begun else begun[0]] if begun else None
+    if not begun:
+        return None
+    return equal[s.me.instance if s.me.instance in begun else begun[0]]
 
 
 def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report) -> actions.Decision:
@@ -155,10 +170,13 @@ def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report
     rescued = rescued_from(survivor)
     position = rescued.position
     log = f"log (term {position.last_term}, index {position.last_index})"
+
+    # 1. Another instance has the log.
     if survivor.instance != s.me.instance:
         rescuing = wait(Blocker.RESCUE, f"{survivor.instance} has the most complete {log}, and is rescuing it")
         return alert_on_older_agent(s.observed, record, survivor) or rescuing
 
+    # 2. The rescue is complete: a snapshot of this log is in the bucket.
     manifest = snapshot_of_log(s, rescued)
     if manifest is not None:
         source = _source(s, record, manifest, f"survivor {s.me.instance}")
@@ -166,25 +184,29 @@ def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report
             return source
         return _create(s, record, lost, source, manifest, f"the local {log} is rescued")
 
+    # 3. A task runs, or the last one has failed and its backoff lasts.
     working = tasks.blocking_task(s.observed.work)
     if working is not None:
         return wait(Blocker.RESCUE, f"the local {log} is the most complete; {describe_progress(working)}")
     if not s.task_is_due:
         given_up = filter(None, (s.me.instance, s.disk.volume))
-        here = [s.me.instance]  # the command asks this agent, which another machine may not reach
-        way_out = exclusion(given_up, only_if="this disk cannot be rescued", on=here)
+        # `recover --exclude` asks this agent, whose port another machine may not reach. So it is to be run here.
+        given_up = filter(None, (s.me.instance, s.disk.volume))
+        way_out = exclusion(given_up, only_if="this disk cannot be rescued", on=[s.me.instance])
         return alert_if_stuck(s, way_out) or wait(
             Blocker.RESCUE, f"the local {log} is the most complete, and could not be rescued yet: {s.task_problem}"
         )
+
+    # 4. The short way: the running etcd has applied its whole log, and streams a snapshot.
     if s.running and has_applied_all(s.observed.local, position) and not _cannot_stream(s.observed.work):
         task = tasks.TakeSnapshot(record.generation, Origin.RESCUE, rescued)
         return do(actions.BeginTask(task), f"the local {log} is the most complete, and etcd has applied all of it")
-    if s.running:
-        return do(
-            actions.StopEtcd(actions.StopReason.RESCUE),
-            f"the local {log} is the most complete, and etcd cannot serve all of it",
-        )
 
+    # 5. Otherwise the rest of the log is applied to a copy of the data. etcd stops first, or the copied log could end
+    #    in half an entry.
+    if s.running:
+        why = f"the local {log} is the most complete, and etcd cannot serve all of it"
+        return do(actions.StopEtcd(actions.StopReason.RESCUE), why)
     return do(actions.BeginTask(tasks.RescueLog(record.generation, rescued)), f"the local {log} is the most complete")
 
 
@@ -194,9 +216,10 @@ def has_applied_all(local: MemberStatus | Unknown, position: LogPosition) -> boo
 
 
 def _cannot_stream(work: tasks.TaskState) -> bool:
-    """Return whether etcd's snapshot was corrupt, or was refused because no leader checks the password.
+    """Return whether the last attempt to stream a snapshot failed in a way that a retry would not mend.
 
-    Neither says anything about the raft log, and a copy of the data needs no password.
+    The snapshot was corrupt, or etcd refused the login, because it cannot check a password without a leader. Neither
+    says anything about the raft log, and a rescue from a copy of the data needs no password.
     """
     if not isinstance(work, tasks.TaskEnded) or not isinstance(work.task, tasks.TakeSnapshot) or work.trouble is None:
         return False
@@ -204,13 +227,11 @@ def _cannot_stream(work: tasks.TaskState) -> bool:
 
 
 def snapshot_of_log(s: Situation, rescued: Rescued) -> Manifest | None:
-    """Return the manifest of a snapshot made from exactly this raft log, by this agent or before its restart."""
-    ended = (
-        s.observed.work.manifest
-        if isinstance(s.observed.work, tasks.TaskEnded) and s.observed.work.trouble is None
-        else None
-    )
-    for manifest in (ended, s.observed.manifest):
+    """Return the manifest of a snapshot that was made from exactly this raft log, or None if there is none yet."""
+    # The last task has the manifest first. After a restart of the agent, only the bucket has it.
+    work = s.observed.work
+    just_stored = work.manifest if isinstance(work, tasks.TaskEnded) and work.trouble is None else None
+    for manifest in (just_stored, s.observed.manifest):
         if isinstance(manifest, Manifest) and manifest.rescued is not None and same_log(manifest.rescued, rescued):
             return manifest
     return None
@@ -224,18 +245,23 @@ def _restore(s: Situation, record: GenerationRecord, lost: Lost, manifest: Manif
     if isinstance(s.observed.etcd_version, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"cannot restore {manifest.name} yet: the local etcd version is unknown")
 
-    version = version_to_recover(s, manifest)
+    version = version_to_recover(s, manifest)  # None until the fetched file has shown it
     if version is not None and is_newer_minor(version, s.observed.etcd_version):
         steps = repair(f"install etcd {version} or later"), from_snapshot(only_if="an older snapshot is enough")
         why = f"{manifest.name} is from etcd {version}, but this instance has {s.observed.etcd_version}"
         return do(actions.AlertOperator.advising(Reason.NEWER_SNAPSHOT, *steps), why)
+
+    # No record may name a snapshot that no agent has verified: it might not restore.
     if version is None or manifest.sha256 not in s.disk.seeds:
         return fetch_snapshot(s, manifest)
 
     source = _source(s, record, manifest, "snapshot")
-    why = f"the newest snapshot, {manifest.name}, is fetched and verified"
-    readable = replace(manifest, etcd_version=version)
-    return source if isinstance(source, actions.Decision) else _create(s, record, lost, source, readable, why)
+    if isinstance(source, actions.Decision):
+        return source
+
+    # The manifest's version may be too high, which would leave out instances that can read the file.
+    corrected = replace(manifest, etcd_version=version)
+    return _create(s, record, lost, source, corrected, f"the newest snapshot, {manifest.name}, is fetched and verified")
 
 
 def fetch_snapshot(s: Situation, manifest: Manifest) -> actions.Decision:
@@ -249,11 +275,7 @@ def fetch_snapshot(s: Situation, manifest: Manifest) -> actions.Decision:
     if refused is not None:
         return do(actions.MarkBad(manifest.name, refused), f"{manifest.name} cannot be used: {refused}")
 
-    archived = (
-        None
-        if isinstance(s.observed.snapshots, Unknown)
-        else archived_snapshot.find(manifest.name, s.observed.snapshots)
-    )
+    archived = archived_snapshot.find(manifest.name, known_or(s.observed.snapshots, ()))
     if archived is not None:
         return archived_snapshot.await_s3_restore(archived)
     if not s.task_is_due:
@@ -268,29 +290,34 @@ def fetch_snapshot(s: Situation, manifest: Manifest) -> actions.Decision:
 def _source(
     s: Situation, record: GenerationRecord, manifest: Manifest, origin: str
 ) -> SourceSnapshot | actions.Decision:
-    """Return the next generation's source snapshot. It fixes the revision bump, which all members must share."""
-    bump = s.policy.bump_revision
+    """Return this snapshot as the next record's source, with its revision bump.
+
+    The record fixes the bump, because all members must use the same. While a fact for it is missing, return a wait or
+    an alert instead. `origin` is stored in the record, and says where the snapshot came from.
+    """
+    step = s.policy.bump_revision  # 0: the operator wants no bump
     can_bump = s.observed.can_bump_revisions
-    if bump and isinstance(can_bump, Unknown):
+    if step and isinstance(can_bump, Unknown):
         because = f"whether the restore tool can bump revisions is {can_bump}"
         if can_bump.why in (UnknownReason.NOT_ASKED, UnknownReason.TIMEOUT):
             return wait(Blocker.UNKNOWN_FACT, because)
         return do(actions.AlertOperator("install etcdutl (etcdctl for 3.4) beside etcd", Reason.RESTORE_TOOL), because)
-    if bump and _awaits_earlier_records(s.observed, record):
+    if step and _awaits_earlier_records(s.observed, record):
         return wait(Blocker.UNKNOWN_FACT, f"the revisions of earlier generations are {s.observed.earlier_records}")
 
+    # Any reporting instance may become an initial member, so the restore tools of all must support the bump.
     key = manifest.name.manifest_key
     revision = manifest.name.revision
     all_can_bump = can_bump is True and all(can_bump_revisions(report.etcd_version) for report in reporting(s))
-    bump = revision_bump(s.observed, record.successor, revision, bump, s.observed.statuses)
+    bump = revision_bump(s.observed, record.successor, revision, step, s.observed.statuses)
     return SourceSnapshot(key, revision, manifest.sha256, origin, bump if all_can_bump else 0)
 
 
 def _awaits_earlier_records(observed: Observation, head: GenerationRecord) -> bool:
+    """Return whether an earlier generation has no snapshot, and its record, which shows its revision, is unread."""
     assert not isinstance(observed.snapshots, Unknown)
-    return isinstance(observed.earlier_records, Unknown) and bool(
-        generations_without_snapshot(head, observed.snapshots)
-    )
+    are_unread = isinstance(observed.earlier_records, Unknown)
+    return are_unread and bool(generations_without_snapshot(head, observed.snapshots))
 
 
 def _create(
@@ -301,32 +328,46 @@ def _create(
     manifest: Manifest | None,
     why: str,
 ) -> actions.Decision:
-    """Write the next record. An instance whose etcd is older than the source's is left out."""
+    """Return the decision to write the next record, or what prevents that. Without `source` it begins empty.
+
+    `manifest` is that of the source, and `why` tells the operator why this source is ready.
+    """
     assert not isinstance(s.observed.fleet, Unknown)
     assert not isinstance(s.observed.reports, Unknown)
+
+    # 1. Choose the initial members. One whose etcd cannot read the source could keep the others from a quorum.
     reported = reporting_instances(s, s.observed.fleet, s.observed.reports)
     version = manifest.etcd_version if manifest else ""
-    present = {each: report for each, report in reported.items() if not is_newer_minor(version, report.etcd_version)}
+    present = {
+        instance: report for instance, report in reported.items() if not is_newer_minor(version, report.etcd_version)
+    }
     members = choose_initial_members(s.observed.fleet, able_to_start(present, record))
     if members is None:
         return wait(Blocker.ADDRESS, "two initial members of the next generation report the same peer URL")
+
+    # 2. There is no candidate. If this instance is terminating, it need not wait for one: any source is in the bucket,
+    #    and its group may be waiting for this termination before it launches a replacement.
     if not members and hook_is_due(s):
         return do(actions.CompleteHook(pending_hook(s)), f"{why}: the next generation does not need this disk")
     if not members and present:
         return wait(Blocker.REPORTS, f"no instance can start the next generation{why_left_out(present, record)}")
     if not members:
         return wait(Blocker.REPORTS, "no instance can form the next generation: all that are up are terminating")
+
+    # 3. In a bucket that ignores preconditions, two agents could each create the next generation.
     if not isinstance(s.observed.bucket, BucketSound):
         return wait(
             Blocker.UNKNOWN_FACT, f"the bucket has not yet been proven to honour preconditions: {s.observed.bucket}"
         )
 
+    # 4. The record keeps the proof's evidence, and names the better sources that could not be used.
     number = record.successor
     proven_since = s.memory.recovery.proven_lost_since if s.memory.recovery.proven_lost == record.generation else None
     cause = Cause("quorum-lost", {**lost.evidence, **unused_data.evidence(s, record, lost, manifest)})
     cause = cause.noting(Provenance(proven_at=s.observed.dated(proven_since) or s.observed.wall))
+
     because = f"generation {record.generation} is proven lost; {why}"
-    because += "".join(f"; SKIPPED {each}" for each in cause.provenance.passed_over or ())
+    because += "".join(f"; SKIPPED {skipped}" for skipped in cause.provenance.passed_over or ())
     if source is not None and s.policy.bump_revision and not source.bump_revision:
         because += f"; an etcd is older than 3.5.10, so {NOT_RAISED}"
 

@@ -1,4 +1,9 @@
-"""Finds the operator's steps when instances that have reported still block the proof of loss."""
+"""Finds the operator's steps when instances that have reported still block the proof of loss.
+
+The usual case is that a majority of the voters has data, and yet elects no leader. Those members are damaged, cut off
+from each other, or have outdated addresses or member lists. The operator then repairs them, or excludes some until the
+loss can be proven. The most complete log is excluded last, and a log of unknown length is never taken for short.
+"""
 
 from __future__ import annotations
 
@@ -18,15 +23,12 @@ from agent.model.policy import Policy
 
 
 def way_out(proof: NotProven, observed: Observation, policy: Policy) -> Advice:
-    """Return no steps while the blockers may still end by themselves.
-
-    Members that could elect a leader and do not are damaged, cut off from each other, or have outdated addresses or
-    member lists. The most complete log is excluded last, and a log of unknown length is never taken for short.
-    """
+    """Return the steps that end this outage, or no steps while the blockers may still end by themselves."""
+    # 1. An etcd that may still serve is examined, and not excluded. A crashing one is also silent, but does not hang.
     fresh = fresh_reports(known_or(observed.reports, ()), policy.report_max_age)
     crashing = {report.instance for report in fresh if report.is_crashing}
-    mute = [report.instance for report in fresh if report.sight is LeaderView.UNKNOWN]
-    if hanging := [name for name in mute if name not in crashing]:
+    unresponsive = [report.instance for report in fresh if report.sight is LeaderView.UNKNOWN]
+    if hanging := [name for name in unresponsive if name not in crashing]:
         check = f"check etcd's log and disk on {' and '.join(hanging)}: it runs, and answers nothing"
         return (repair(check, *hanging),)
     if disk_check := steps_beside_a_leader(fresh):
@@ -34,23 +36,27 @@ def way_out(proof: NotProven, observed: Observation, policy: Policy) -> Advice:
     if not _will_last(proof, crashing):
         return ()
 
+    # 2. Choose what to exclude. The proof may be from an earlier round, so its blockers must still have reports.
     excluded = excluded_ids(known_or(observed.exclusions, ()), observed)
     with_data = [report for report in fresh if report.data is not ReportedData.NONE and report.instance not in excluded]
     reporting = {report.instance for report in with_data}
     if not reporting.issuperset(_blockers(proof, BlockKind.ELECTABLE)):
-        return ()  # the proof is from an earlier round, and a report that is not read now is unknown
+        return ()
     if without_instance := _blockers(proof, BlockKind.NO_INSTANCE):
         return (exclusion(without_instance, "every instance has reported, and none has that member's data"),)
     if damaged := _blocking_damage(with_data):
-        return _without_damaged(damaged, with_data)
+        return _steps_for_damage(damaged, with_data)
 
-    return _without_unknown_log(proof, with_data) or _without_shortest_log(with_data)
+    return _steps_for_unknown_log(proof, with_data) or _steps_for_intact_members(with_data)
 
 
 def steps_beside_a_leader(fresh: Iterable[Report]) -> Advice:
-    """Return the step for the members that report a leader, if any do. An agent reports only while its reads fail."""
-    led = [report.instance for report in fresh if _names_a_leader(report)]
-    return (check_of_disks(led),) if led else ()
+    """Return the step for the members that report a leader, if any do.
+
+    An agent reports only while it cannot read the member list through a quorum. So that leader serves no reads.
+    """
+    with_a_leader = [report.instance for report in fresh if _names_a_leader(report)]
+    return (check_of_disks(with_a_leader),) if with_a_leader else ()
 
 
 def check_of_disks(names: Sequence[str]) -> Step:
@@ -59,13 +65,13 @@ def check_of_disks(names: Sequence[str]) -> Step:
 
 
 def _names_a_leader(report: Report) -> bool:
-    """An agent whose etcd cannot run only repeats what the other members say."""
+    """Return whether this instance's own etcd names a leader. An agent without one repeats what other members say."""
     may_run = report.data is ReportedData.INTACT and not report.parked and not report.is_crashing
     return may_run and report.sight is LeaderView.LEADER
 
 
 def _will_last(proof: NotProven, crashing: set[InstanceId]) -> bool:
-    """Return whether a blocker never ends by itself, and all others are members that keep crashing."""
+    """Return whether some blocker never ends by itself, and all other blockers are members that keep crashing."""
     lasting = (BlockKind.ELECTABLE, BlockKind.NO_INSTANCE)
     others = [blocker.name for blocker in proof.blockers if blocker.kind not in lasting]
     has_a_lasting_one = len(others) < len(proof.blockers)
@@ -73,6 +79,7 @@ def _will_last(proof: NotProven, crashing: set[InstanceId]) -> bool:
 
 
 def _blockers(proof: NotProven, kind: BlockKind) -> list[str]:
+    """Return the names of the blockers of this kind."""
     return [blocker.name for blocker in proof.blockers if blocker.kind is kind]
 
 
@@ -81,21 +88,26 @@ def _log_ends(with_data: Sequence[Report]) -> dict[InstanceId, LogEnd]:
     return {report.instance: report.position.end for report in with_data if report.position and _is_complete(report)}
 
 
-def _without_unknown_log(proof: NotProven, with_data: Sequence[Report]) -> Advice:
-    """Return the steps for the first blocker whose log has an unknown length, if there is one."""
+def _steps_for_unknown_log(proof: NotProven, with_data: Sequence[Report]) -> Advice:
+    """Return the steps for the first blocker whose log has an unknown length, or no steps if there is none."""
     ends = _log_ends(with_data)
     unclear = next((blocker for blocker in proof.blockers if blocker.name not in ends), None)
     if unclear is None:
         return ()
+
     mend = repair(f"repair etcd's files or the disk on {unclear.name}, which {unclear.why}", unclear.name)
     names = _with_volumes(report for report in with_data if report.instance == unclear.name)
     return mend, exclusion(names, "its log may be the longest", only_if="that is impossible")
 
 
-def _without_shortest_log(with_data: Sequence[Report]) -> Advice:
-    """Return the steps for members that could elect a leader, and have sound data."""
+def _steps_for_intact_members(with_data: Sequence[Report]) -> Advice:
+    """Return the steps for members that could elect a leader: check the network, or else exclude the shortest log.
+
+    The caller has found no blocker with an unknown log. So at least one log has a known end.
+    """
     names = sorted({report.instance for report in with_data})
     network = f"check that etcd runs on {' and '.join(names)}, and that they reach each other's peer port"
+
     ends = _log_ends(with_data)
     measured = (report for report in with_data if report.instance in ends)
     shortest = min(measured, key=lambda report: (ends[report.instance], report.instance))
@@ -104,25 +116,29 @@ def _without_shortest_log(with_data: Sequence[Report]) -> Advice:
 
 
 def _blocking_damage(with_data: Sequence[Report]) -> list[Report]:
-    """Return the reports of damaged data. A bad database heals by itself if the other voters can form a quorum."""
+    """Return the reports whose damage needs an operator."""
+    # A member with a bad database joins again by itself, once the other voters have formed a quorum.
     sound = [report for report in with_data if report.data is ReportedData.INTACT and not report.bad_database]
     votes = {report.member_id for report in sound if not report.parked}
-    lists = ({member.id for member in report.members if not member.is_learner} for report in sound)
-    heals = any(len(voters & votes) >= quorum_of(len(voters)) for voters in lists if voters)
+    voter_sets = ({member.id for member in report.members if not member.is_learner} for report in sound)
+    heals = any(len(voters & votes) >= quorum_of(len(voters)) for voters in voter_sets if voters)
     return [
         report for report in with_data if report.data is ReportedData.DAMAGED or (report.bad_database and not heals)
     ]
 
 
-def _without_damaged(damaged: Sequence[Report], with_data: Sequence[Report]) -> Advice:
-    """Return the steps that recover without this data, and what they lose. Data is valid only if its etcd answers."""
+def _steps_for_damage(damaged: Sequence[Report], with_data: Sequence[Report]) -> Advice:
+    """Return the steps that recover without the damaged data, and say which writes that loses."""
     where = [report.instance for report in damaged]
     names = _with_volumes(damaged)
+
+    # Nothing is lost if an undamaged member has the longest log. Its etcd must answer, which shows that its data works.
     longest = best_survivors(with_data)
     best = [report.instance for report in longest if report not in damaged and report.running and _is_complete(report)]
-    is_whole = has_every_write(
-        [report for report in with_data if _is_complete(report)]
-    )  # which counts the applied voters
+
+    # The longest log has every write only if a majority of the voters' logs was compared. That count needs final member
+    # lists, and the logs of the damaged members: with a bad database, the log is still readable.
+    is_whole = has_every_write([report for report in with_data if _is_complete(report)])
     if best and is_whole and all(report.bad_database for report in damaged):
         effect = f"the agents then recover from {best[0]}, whose raft log has every acknowledged write"
         return (replace(exclusion(names, effect), may_lose_writes=False),)
@@ -136,10 +152,11 @@ def _without_damaged(damaged: Sequence[Report], with_data: Sequence[Report]) -> 
 
 
 def _is_complete(report: Report) -> bool:
-    """Return whether it tells where its log ends, and which members it lists."""
+    """Return whether the report says where its log ends, and has a final member list. An empty log needs no list."""
     position = report.position
     return position is not None and not position.pending_changes and bool(report.members or not position.last_index)
 
 
 def _with_volumes(reports: Iterable[Report]) -> list[str]:
+    """Return the names to exclude: each instance and, if it has one, its kept volume. The proof waits for both."""
     return [name for report in reports for name in (report.instance, report.volume) if name]

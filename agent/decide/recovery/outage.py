@@ -21,12 +21,14 @@ def wait_for_quorum(s: Situation) -> Decision | None:
     """Wait when the local etcd runs but no quorum has answered in this round."""
     if not s.running or not isinstance(s.observed.membership, Unknown):
         return None
+
+    # Two cases look like a lost quorum and are none: TLS keeps the agent from its etcd, or etcd has just started.
     if s.observed.has_leader_behind_tls_fault:
-        return wait(
-            Blocker.CERTIFICATES, f"etcd has a leader, but cannot be asked: {s.observed.tls_fault(Port.CLIENT)}"
-        )
+        fault = s.observed.tls_fault(Port.CLIENT)
+        return wait(Blocker.CERTIFICATES, f"etcd has a leader, but cannot be asked: {fault}")
     if not isinstance(s.observed.local, MemberStatus) and not s.without_a_cluster:
         return wait(Blocker.STARTUP, f"the local etcd runs but does not answer yet: {s.observed.local.cause}")
+
     others = "" if s.observed.membership == NOT_ASKED else f"; {s.observed.membership.cause}"
     return alert_if_it_blocks_recovery(s) or wait(
         Blocker.QUORUM, f"no quorum answers: {_describe_local_etcd(s.observed.local)}{others}{describe_outage(s)}"
@@ -44,6 +46,7 @@ def describe_outage(s: Situation) -> str:
     since = s.observed.dated(s.memory.cluster.no_quorum_since)
     if not s.without_a_cluster or since is None:
         return ""
+
     verdict = judge_loss(with_last_known_facts(s), s.memory, s.policy)
     named = "; ".join(map(str, one_for_each(verdict))) if isinstance(verdict, NotProven) else ""
     blockers = f"; recovery waits for {named}" if named else ""
@@ -51,32 +54,39 @@ def describe_outage(s: Situation) -> str:
 
 
 def with_last_known_facts(s: Situation) -> Observation:
-    """Fill in the facts not read in this round from memory. Only for messages, never for a decision."""
-    fleet = s.memory.ec2.fleet if s.observed.fleet == NOT_ASKED and s.memory.ec2.fleet is not None else s.observed.fleet
-    head = (
-        s.memory.bucket.head if s.observed.head == NOT_ASKED and s.memory.bucket.head is not None else s.observed.head
-    )
+    """Return the observation with the remembered fleet and record, if this round did not ask for them.
+
+    A read that failed stays Unknown, so that the message names the failure. Use this only for messages.
+    """
+    fleet = s.observed.fleet
+    if fleet == NOT_ASKED and s.memory.ec2.fleet is not None:
+        fleet = s.memory.ec2.fleet
+    head = s.observed.head
+    if head == NOT_ASKED and s.memory.bucket.head is not None:
+        head = s.memory.bucket.head
     return replace(s.observed, fleet=fleet, head=head)
 
 
 def alert_if_it_blocks_recovery(s: Situation) -> Decision | None:
-    """Return the alert for a document or a volume that the proof of a loss lacks. It replaces a wait, not an action."""
+    """Return an alert if an invalid document or a missing kept volume blocks the proof of a loss, and else None.
+
+    Call this only in place of a wait. It must not displace an action that could end the outage.
+    """
     if not s.without_a_cluster:
         return None
-    return alert_if_invalid(
-        s.observed.reports, s.observed.exclusions, s.observed.location, s.observed.volumes
-    ) or _alert_on_missing_volumes(s)
+    invalid = alert_if_invalid(s.observed.reports, s.observed.exclusions, s.observed.location, s.observed.volumes)
+    return invalid or _alert_on_missing_volumes(s)
 
 
 def _alert_on_missing_volumes(s: Situation) -> Decision | None:
-    found = awaited_volumes(s.observed, s.memory, s.policy)
-    if (
-        not found.advice
-        or not missing_volumes(s.observed, s.record, s.policy)
-        or not is_overdue(s.observed, s.memory, s.policy)
-    ):
+    """Alert if the recovery has waited too long for kept volumes, and the operator can do something about it."""
+    awaited = awaited_volumes(s.observed, s.memory, s.policy)
+    if not awaited.advice or not missing_volumes(s.observed, s.record, s.policy):
         return None
-    silent = [repair(f"bring back {instance_id} and its agent", instance_id) for instance_id in found.silent]
-    steps = sorted((*found.advice, *silent), key=lambda each: bool(each.only_if))
-    why = f"no quorum answers, and the recovery waits for {', '.join(found.places)}"
+    if not is_overdue(s.observed, s.memory, s.policy):
+        return None
+
+    bring_back = [repair(f"bring back {instance_id} and its agent", instance_id) for instance_id in awaited.silent]
+    steps = sorted((*awaited.advice, *bring_back), key=lambda step: bool(step.only_if))  # conditional steps last
+    why = f"no quorum answers, and the recovery waits for {', '.join(awaited.places)}"
     return do(AlertOperator.advising(Reason.VOLUME_MISSING, *steps), why)

@@ -5,8 +5,9 @@ like any other, so a replay that stopped early loses against a longer log.
 
 - The archive has only committed entries, so a replay harms nothing even if the generation is not lost. It can
   therefore begin before the proof (`early_work`).
-- Agents take turns (`turns`). Those with the best raft log come first: they write the record if the replay gives less,
-  and only the agent that replayed knows that.
+- Agents take turns (`turns`), and those with the best raft log come first. A replay can fail for good, which only the
+  agent that tried it knows. If that agent has the best log, it can go on with its rescue at once. Otherwise every other
+  instance would repeat the replay, a turn apart, before the survivor's turn came.
 - Recovery goes on without the archive only after a replay has proven it unusable. The record says why (`unused_data`).
 """
 
@@ -44,31 +45,40 @@ WAY_OUT = Step(
 def replay_needed(
     observed: Observation, newest: Manifest | None, with_data: Sequence[Report]
 ) -> Reach | Unknown | None:
-    """Return how far a replay can lead, or None if it can add nothing to the snapshot and the raft logs."""
+    """Return how far a replay on the newest snapshot can lead, or None if it can add nothing to the other sources.
+
+    Return Unknown if the archive's end could not be read: one failed request must not make a recovery skip it.
+    """
     if isinstance(observed.log_archive, Unknown):
         return observed.log_archive
-    end = None if newest is None else archive_beyond(observed, newest, with_data)
-    return None if newest is None or end is None else Reach(newest, end)
+    if newest is None:
+        return None  # there is no snapshot to replay on
+    end = archive_beyond(observed, newest, with_data)
+    return None if end is None else Reach(newest, end)
 
 
 def replay_first(s: Situation, reach: Reach | Unknown | None, with_data: Sequence[Report]) -> Decision | None:
     """Return the next step of the replay, or None if the recovery can go on without one."""
     if isinstance(reach, Unknown):
+        # Despite their name, `TRANSIENT_REASONS` are faults that last until an operator mends them, such as a denial.
         why = f"generation lost, and the end of its log archive is {reach}"
         return stuck(why, WAY_OUT) if reach.why in TRANSIENT_REASONS else wait(Blocker.UNKNOWN_FACT, why)
-    if reach is None or not _to_replay(s, reach):
+    if reach is None or not _is_still_to_replay(s, reach):
         return None
 
+    # 1. The last chunk's header says how much there is to replay, and which etcd can do that. It may be unreadable.
     newest = reach.base
-    end = reach.at_most
-    what = "the newest chunks of the log archive cannot be read"
-    needed = newest.etcd_version
-    entries = 0
-    if isinstance(end, ChunkHeader):
-        entries = max(0, end.end.index - max(newest.raft_index, end.series.first_index))
-        what = f"the log archive reaches term {end.end.term}, index {end.end.index}"
-        needed = end.series.etcd_version
+    last_chunk = reach.at_most
+    if isinstance(last_chunk, ChunkHeader):
+        entries = max(0, last_chunk.end.index - max(newest.raft_index, last_chunk.series.first_index))
+        what = f"the log archive reaches term {last_chunk.end.term}, index {last_chunk.end.index}"
+        needed_version = last_chunk.series.etcd_version
+    else:
+        entries = 0
+        what = "the newest chunks of the log archive cannot be read"
+        needed_version = newest.etcd_version
 
+    # 2. Wait for a running task, and for S3 if it has archived the snapshot to replay on.
     working = blocking_task(s.observed.work)
     if working is not None:
         return wait(Blocker.RESCUE, f"{what}: {describe_progress(working)}")
@@ -77,33 +87,35 @@ def replay_first(s: Situation, reach: Reach | Unknown | None, with_data: Sequenc
     if archived is not None:
         return archived_snapshot.await_s3_restore(archived)
 
-    able = _able_to_replay(s, needed, with_data)
+    # 3. If every etcd seems too old, the replay is tried all the same. Ask for a newer one once a retry has failed too.
+    able = _able_to_replay(s, needed_version, with_data)
     failed_again = s.memory.tasks.failures and not s.memory.tasks.awaits_retry
-    if no_instance_reads(reporting(s), needed) and failed_again and not s.task_is_due:
-        install = repair(f"install etcd {needed} or later for the log archive")
+    if no_instance_reads(reporting(s), needed_version) and failed_again and not s.task_is_due:
+        install = repair(f"install etcd {needed_version} or later for the log archive")
         alert = AlertOperator.advising(Reason.NEWER_SNAPSHOT, install, WAY_OUT)
         return do(alert, f"{what}, and was not replayed: {s.task_problem}")
 
-    begun = turns.begun(s, end.generation, able, newest, entries)
+    # 4. Begin when this agent's turn has come, and the backoff after a failure is over.
+    begun = turns.begun(s, last_chunk.generation, able, newest, entries)
     if s.me.instance not in begun:
         return wait(Blocker.RESCUE, f"{what}: it is the turn of {' and '.join(begun)} to replay it")
     if not s.task_is_due:
         return alert_if_stuck(s, WAY_OUT) or wait(Blocker.RESCUE, f"{what}, and was not replayed yet: {s.task_problem}")
 
-    return do(
-        BeginTask(ReplayArchive(end, newest.name)), f"{what}, so it may have more than any other source: replay it"
-    )
+    task = ReplayArchive(last_chunk, newest.name)
+    return do(BeginTask(task), f"{what}, so it may have more than any other source: replay it")
 
 
 def archive_beyond(
     observed: Observation, newest: Manifest, with_data: Sequence[Report]
 ) -> ChunkHeader | UnreadEnd | None:
-    """Return the archive's end if it may be ahead of both other sources, and was not replayed yet."""
+    """Return the archive's last chunk if it may be ahead of the newest snapshot and the best raft log, else None."""
     archive = observed.log_archive
     reach = reach_beyond(newest, archive, known_or(observed.snapshots, ())) if isinstance(archive, ArchiveEnd) else None
     if reach is None:
         return None
 
+    # If the newest chunks cannot be read, earlier ones may still be ahead. Only a log with every write rules that out.
     end = reach.at_most
     if isinstance(end, UnreadEnd):
         is_own = isinstance(observed.head, GenerationRecord) and observed.head.generation == end.generation
@@ -115,26 +127,31 @@ def archive_beyond(
 
 
 def awaited_snapshot(newest: Manifest, listed: Iterable[ListedSnapshot]) -> ListedSnapshot | None:
-    """Return the newest snapshot if S3 has archived it, and all others that the log archive could be replayed on."""
-    ours = [snapshot for snapshot in listed if snapshot.sound and snapshot.name.generation == newest.name.generation]
-    return archived_snapshot.find(newest.name, ours) if all(snapshot.archived for snapshot in ours) else None
+    """Return the newest snapshot if the replay must wait for S3 to restore it, and else None.
+
+    The log archive can be replayed on an older snapshot of the generation too. So it waits only if all are archived.
+    """
+    valid = [snapshot for snapshot in listed if snapshot.sound and snapshot.name.generation == newest.name.generation]
+    return archived_snapshot.find(newest.name, valid) if all(snapshot.archived for snapshot in valid) else None
 
 
-def _to_replay(s: Situation, reach: Reach) -> bool:
-    """Return False if this agent has made that replay, or has proof that none can."""
-    own = s.memory.recovery.replay
+def _is_still_to_replay(s: Situation, reach: Reach) -> bool:
+    """Return False if this agent has already replayed up to this chunk, or has proof that no instance can."""
+    own = s.memory.recovery.replay  # its last replay that succeeded, or failed for good
     if own is None or not isinstance(own.task, ReplayArchive) or own.task.end != reach.at_most:
         return True
+
+    # That outcome rests on one snapshot: the replay's result or, if there is none, the newest snapshot at that time.
+    # If that snapshot has turned out bad since, the archive is needed again.
     relied_on = own.task.newest if own.manifest is None else own.manifest.name
-    return all(
-        snapshot.name != relied_on for snapshot in known_or(s.observed.snapshots, ()) if snapshot.sound
-    )  # it has gone bad since
+    valid = (snapshot for snapshot in known_or(s.observed.snapshots, ()) if snapshot.sound)
+    return all(snapshot.name != relied_on for snapshot in valid)
 
 
 def _able_to_replay(s: Situation, version: str, with_data: Sequence[Report]) -> list[InstanceId]:
     """Return the reporting instances whose etcd can read the archive, in the order of their turns.
 
-    If there is none, all of them try: a series of release 0.2.0 may name a newer version than its entries need.
+    If there is none, all of them try: chunks of release 0.2.0 may name a newer version than their entries need.
     """
     reports = reporting(s)
     able = [report for report in reports if not is_newer_minor(version, report.etcd_version)]

@@ -7,7 +7,7 @@ MUTANTS = (
         "a-longer-damaged-log-is-given-up-unsaid",
         "Status says that no write is lost, although only a damaged member has the last ones.",
         "tests/decide/recovery/test_operator_steps.py",
-        replaces("_without_damaged", "best_survivors(...)", "with_data"),
+        replaces("_steps_for_damage", "best_survivors(...)", "with_data"),
     ),
     Mutant(
         "an-invalid-ledger-counts-as-empty",
