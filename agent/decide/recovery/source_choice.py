@@ -48,13 +48,17 @@ RESTORE_THE_EXPIRED = repair(
 
 @dataclass(frozen=True, slots=True)
 class Rescue:
+    """Recover from this surviving member's raft log."""
+
     survivor: Report
 
 
 @dataclass(frozen=True, slots=True)
 class Restore:
+    """Recover from this stored snapshot."""
+
     snapshot: Manifest
-    supersedes: Report | None = None  # the best surviving member, which has no more
+    supersedes: Report | None = None  # the best surviving member, if there is one; the snapshot has all of its writes
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,10 +68,10 @@ class BeginEmpty:
 
 @dataclass(frozen=True, slots=True)
 class Choice:
-    """A replay comes first, and the agents choose again with its result. So `source` is the least that is recovered."""
+    """The source of a recovery. If a replay is due it comes first, and the agents then choose again with its result."""
 
-    replay: Reach | Unknown | None
-    source: Rescue | Restore | BeginEmpty | actions.Decision  # a decision: no source can be used yet
+    replay: Reach | Unknown | None  # how far a replay can lead; None: it can add nothing
+    source: Rescue | Restore | BeginEmpty | actions.Decision  # the best without a replay; a Decision if none is usable
 
 
 def choose(
@@ -77,9 +81,12 @@ def choose(
     fresh: Sequence[Report] = (),
     by_turns: Callable[[Manifest | None], Report | None] | None = None,
 ) -> Choice:
-    """Return the best source. Without the reports of the disks (`with_data`), that is the best of the bucket.
+    """Return the best source.
 
-    `fresh` tells the etcd versions. `by_turns` gets the newest snapshot, and picks one of the equally good raft logs.
+    `with_data` has the surviving members' reports. Without them, the result is the best source in the bucket.
+    `fresh` has all fresh reports, which name the instances' etcd versions.
+    `by_turns` picks one of several equally good raft logs. It is called with the newest snapshot, whose size sets the
+    length of a turn. Without it, the first log is picked.
     """
     newest = snapshot_to_restore(observed, record)
     if isinstance(newest, actions.Decision):
@@ -90,6 +97,7 @@ def choose(
     stuck = alert_on_unrescued_volume(with_data, survivor, newest)
     if stuck is not None:
         return Choice(replay, stuck)
+
     if survivor is not None and not _snapshot_supersedes(fresh, newest, survivor):
         return Choice(replay, Rescue(survivor))
     if newest is not None:
@@ -101,16 +109,21 @@ def choose(
 def _without_source(
     observed: Observation, record: GenerationRecord, with_data: Sequence[Report]
 ) -> BeginEmpty | actions.Decision:
+    """Return BeginEmpty if the generation provably had no data. Otherwise alert, or wait until that is known."""
     had_no_data = False if with_data else never_served(observed, record)
     if isinstance(had_no_data, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"generation lost, and which of its members have started is {had_no_data}")
     if had_no_data:
         return _doubt_about_the_claims(observed, record) or BeginEmpty()
 
+    # The generation may have had data, so an empty cluster would hide a loss.
     steps = (ADD_AN_INSTANCE,) if _has_only_excluded_instances(observed) else FIND_A_SOURCE
+
+    # Its own source snapshot may just have been deleted. That is worth restoring only if the generation never formed:
+    # otherwise the source lacks its writes.
     source = source_snapshot_of(record)
     is_bad = any(snapshot.name == source and snapshot.bad for snapshot in known_or(observed.snapshots, ()))
-    if source is not None and observed.formed is None and not is_bad:  # once it has formed, the source lacks its writes
+    if source is not None and observed.formed is None and not is_bad:
         steps = (repair(f"restore the snapshot from the bucket's versions: {source}"), *steps)
 
     why = f"generation {record.generation} is lost, and there is nothing to restore it from"
@@ -129,16 +142,20 @@ def _has_only_excluded_instances(observed: Observation) -> bool:
 
 
 def _doubt_about_the_claims(observed: Observation, record: GenerationRecord) -> actions.Decision | None:
-    """Missing claims prove nothing if a lifecycle rule could have expired them. S3 expires objects in no order."""
+    """Return None if no lifecycle rule of the bucket can have expired a claim, and else an alert or a wait.
+
+    Missing claims prove nothing otherwise. S3 expires objects in no order, so the record can outlast its claims.
+    """
     rules = observed.bucket_rules
     if isinstance(rules, Unknown):
         doubt = f"the bucket's lifecycle rules are {rules}"
         if rules.why is not UnknownReason.DENIED:
             return wait(Blocker.UNKNOWN_FACT, f"generation lost, and {doubt}")
-    elif rules.records is None:
+    elif rules.records is None:  # no rule expires them
         return None
     else:
         doubt = str(rules.records)
+
     why = f"generation {record.generation} is lost, and its claims and backups may have expired: {doubt}"
     return do(actions.AlertOperator.advising(Reason.NOTHING_TO_RESTORE, RESTORE_THE_EXPIRED, *FIND_A_SOURCE), why)
 
@@ -151,6 +168,8 @@ def snapshot_to_restore(observed: Observation, record: GenerationRecord) -> Mani
     """
     if isinstance(observed.snapshots, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"generation lost, and the snapshot listing is {observed.snapshots}")
+
+    # A later generation has run, and its record is lost. Recovering this one would go back to older data.
     if later := unrecorded(record, observed.snapshots):
         why = f"the newest record is of generation {record.generation}, but the bucket has {later[-1].name}"
         return do(actions.AlertOperator.advising(Reason.RECORDS_MISSING, *what_to_do_about(later)), why)
@@ -167,6 +186,7 @@ def snapshot_to_restore(observed: Observation, record: GenerationRecord) -> Mani
             return manifest
         return wait(Blocker.UNKNOWN_FACT, f"the newest snapshot is {name}, but the manifest read is of {manifest.name}")
 
+    # The read of the manifest has failed. Only an invalid one is proof against the snapshot.
     if manifest.why is UnknownReason.MALFORMED:
         return do(actions.MarkBad(name, manifest.detail), f"the manifest of {name} is invalid: {manifest.detail}")
 
@@ -178,17 +198,21 @@ def snapshot_to_restore(observed: Observation, record: GenerationRecord) -> Mani
 
 
 def _snapshot_supersedes(fresh: Sequence[Report], newest: Manifest | None, survivor: Report) -> bool:
-    """Return whether the snapshot has everything in this member's raft log, and was not made from that log."""
+    """Return whether to restore the snapshot instead of rescuing this member's raft log."""
     if newest is None or not holds_all_of(newest, survivor) or stands_in_for(fresh, newest, survivor):
         return False
+
+    # A snapshot of this very log is the result of its rescue. That stays the choice, and its agent writes the record.
     return newest.rescued is None or not same_log(newest.rescued, rescued_from(survivor))
 
 
 def rescued_from(survivor: Report) -> Rescued:
+    """Return how a rescue's task and manifest name this member's raft log."""
     assert survivor.position is not None
     assert survivor.member_id is not None, "a report with a log position has a member ID"
     return Rescued(survivor.instance, survivor.member_id, survivor.position)
 
 
 def same_log(one: Rescued, other: Rescued) -> bool:
+    """Return whether both name the same member's log with the same last entry. The commit indexes may differ."""
     return (one.instance, one.member_id, one.position.end) == (other.instance, other.member_id, other.position.end)

@@ -1,8 +1,10 @@
 """Proof that a lost generation never acknowledged a write. Only then may the agents begin the next one empty.
 
-`formed.json` follows the first write, so its absence proves nothing. But a write needs a quorum of the initial members,
-and each stores its claim before its etcd starts. The claims are read after the facts of the proof of loss, by which no
-initial member can still start. So none is missed.
+A cluster can accept a write before `formed.json` exists, so the absence of that file proves nothing. But a write needs
+a quorum of the initial members, and each stores its claim before its etcd starts. So too few claims are a proof.
+
+No claim is missed. The proof of loss shows that no initial member can still start, and the claims are read after the
+facts of that proof.
 """
 
 from __future__ import annotations
@@ -16,7 +18,7 @@ from agent.model.observation import Observation
 
 
 def may_begin_empty(observed: Observation, record: GenerationRecord) -> bool:
-    """Return whether only the claims can show that this generation had data."""
+    """Return whether the generation began empty and is not known to have formed. `never_served` decides the rest."""
     return observed.formed is None and record.seed is None and not record.is_adopted
 
 
@@ -26,6 +28,8 @@ def never_served(observed: Observation, record: GenerationRecord) -> bool | Unkn
         return False
     if isinstance(observed.claims, Unknown):
         return observed.claims
+
+    # A claim that was written only to give the slot up shows no start.
     withdrawn = {filed.report.instance for filed in known_or(observed.reports, ()) if filed.report.never_started}
     return sum(claim.instance not in withdrawn for claim in observed.claims) < quorum_of(len(record.founders))
 
@@ -33,7 +37,9 @@ def never_served(observed: Observation, record: GenerationRecord) -> bool | Unkn
 def has_withdrawn(s: Situation, record: GenerationRecord) -> bool:
     """Return whether this initial member has spent its claim without a start.
 
-    No instance joins before `formed.json` exists, so until then only `give_up_initial_slot` stamps a disk as `adding`.
+    An initial member that gives up its slot will join as a learner instead, so `give_up_initial_slot` stamps its disk
+    with the first stage of a join, `adding`. No real join begins before `formed.json` exists. So until then, that
+    stage can mean nothing else.
     """
     identity = s.identity
     if identity is None or not may_begin_empty(s.observed, record) or not isinstance(s.observed.claim, Claim):
