@@ -1,5 +1,8 @@
 """The report that an agent without a working cluster writes: before the first generation, and after a quorum loss.
 
+Without a quorum, the bucket is the only place where agents can learn about each other's disks. The first cluster forms
+from these reports, and the proof of a loss (`loss`) and the choice of a source (`source_choice`) rest on them.
+
 - A healthy cluster writes no reports.
 - A report is a binding statement about one generation. `ReportedData.NONE` means that no data on this instance can ever
   serve that generation again. Data that has lost its identity file can: its etcd may run, or the file may return.
@@ -35,7 +38,7 @@ from agent.model.etcd.versions import CORRUPTING_VERSIONS
 from agent.model.host.disk import Data, Stage, StartFailure, StartFailureKind
 from agent.model.host.tls import LocalTls, Port
 from agent.model.ids import GenerationNumber, InstanceId, MemberId
-from agent.model.known import NOT_ASKED, Unknown, UnknownReason
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason, known_or
 from agent.model.memory.expected_instances import awaited
 from agent.model.policy import DEFAULT_GRACE
 
@@ -44,6 +47,7 @@ Entries = tuple[MemberEntry, ...]
 NO_IDENTITY = "its data has no identity.json"
 
 CANNOT_START = {
+    # The reason in a report for each kind of start failure. The failure's own text could change from round to round.
     StartFailureKind.DISK: "its disk fails",
     StartFailureKind.FULL: "its disk is full",
     StartFailureKind.PORT: "a port of its etcd is taken",
@@ -64,6 +68,7 @@ def file_report(s: Situation) -> Decision | None:
     if s.observed.reports == NOT_ASKED or s.memory.attempts.just_failed(FileReport):
         return None
 
+    # The bucket lacks a generation that this report could be about.
     filed = () if isinstance(s.observed.reports, Unknown) else s.observed.reports
     if s.observed.head is None:
         because = "there is no generation yet: reporting this instance's state"
@@ -76,9 +81,11 @@ def file_report(s: Situation) -> Decision | None:
     if record is None or not s.without_a_cluster:
         return None
 
+    # An older agent on this instance may have reported the claim as spent, and a proof may rely on that. The report is
+    # the only sign of it, so it is not overwritten with an open slot. The same holds while that answer is Unknown.
     report = _report_on_generation(s, record)
     if report.seat is InitialSlot.OPEN and was_reported_as_spent(s) is not False:
-        return None  # the report that this would overwrite may be the only sign that the claim is spent
+        return None
 
     because = f"no quorum of generation {record.generation} answers: reporting this instance's state"
     return _file_if_due(s, record.generation, report, because, filed)
@@ -88,13 +95,14 @@ def _file_if_due(
     s: Situation, generation: GenerationNumber, report: Report, because: str, filed: Sequence[FiledReport]
 ) -> Decision | None:
     """Write the report unless an equivalent one is recent. Memory counts too, because the listing may lag."""
-    due = s.policy.report_interval
-    own = (each for each in filed if each.report.instance == report.instance)
-    listed = any(_is_equivalent(each.report, report) and each.age_seconds < due.total_seconds() for each in own)
-    before = s.memory.attempts.filed_report
+    interval = s.policy.report_interval
+    recent = (earlier.report for earlier in filed if earlier.age_seconds < interval.total_seconds())
+    is_listed = any(earlier.instance == report.instance and _is_equivalent(earlier, report) for earlier in recent)
+
+    last_report = s.memory.attempts.filed_report
     filed_at = s.memory.attempts.last_at(FileReport, Outcome.DONE)
-    recent = filed_at is not None and s.observed.now - filed_at < due
-    if listed or (recent and before is not None and _is_equivalent(before, report)):
+    has_just_filed = filed_at is not None and s.observed.now - filed_at < interval
+    if is_listed or (has_just_filed and last_report is not None and _is_equivalent(last_report, report)):
         return None
     return do(FileReport(generation, report), because)
 
@@ -109,20 +117,27 @@ def _is_equivalent(earlier: Report, report: Report) -> bool:
 
 
 def _report_without_generation(s: Situation) -> Report:
-    """Return a report that attests nothing about the generation with whose reports it is stored, and blocks its proof.
+    """Return this instance's report while the bucket has no generation, or lacks the one on this disk.
 
-    It names the disk's generation, cluster and member: if the records were lost, only the disks know them. Unless the
-    member serves, it describes the files too. The generation of a cluster with another name would mislead.
+    It is stored among the reports of generation 1, or of the bucket's newest generation. It says nothing about that
+    generation's leader, so it blocks a proof of its loss. It names the disk's own generation, cluster and member: if
+    the records were lost, only the disks know them. Unless the member serves, it describes etcd's files too.
     """
     data = ReportedData.INTACT if s.holds_data else ReportedData.NONE
     report = replace(_base_report(s, data), sight=LeaderView.UNKNOWN)
     identity = s.identity
+
+    # When a fleet scales to zero, the last member saves its log in the bucket, and its data goes to quarantine. If the
+    # bucket is then emptied, that is the only copy. As damaged data it never serves, but keeps an empty cluster from
+    # forming.
     if identity is None and not s.holds_data and s.disk.quarantined is not None:
-        # A last member fences its volume once the bucket has its log. Now that may be the only copy.
         where = "its data is only in quarantine/"
         return replace(report, data=ReportedData.DAMAGED, generation=s.disk.quarantined, trouble=where)
+
+    # The generation of a cluster with another name would be taken for one of this cluster.
     if identity is None or identity.cluster != s.policy.cluster:
         return report
+
     files = _files(s)
     return replace(
         report,
@@ -143,25 +158,27 @@ def _base_report(s: Situation, data: ReportedData) -> Report:
     """Return a report with the fields by which initial members are chosen."""
     policy = s.policy
     report = Report(s.me.instance, s.me.peer_url, s.me.boot_id, data, cannot_start=_why_cannot_start(s))
-    if isinstance(found := s.observed.installation, Installation):
-        problem = next(filter(None, (found.problem, *_restore_problems(s))), "")
-        report = replace(report, installation=replace(found, problem=problem))
+    if isinstance(installation := s.observed.installation, Installation):
+        problem = next(filter(None, (installation.problem, *_restore_problems(s))), "")
+        report = replace(report, installation=replace(installation, problem=problem))
     return replace(report, tls_mode=policy.tls_mode, tls_also=policy.tls_also, client_port=policy.client_port)
 
 
 def _restore_problems(s: Situation) -> Iterator[str]:
-    """Yield what `recover` would find in this agent's view, which it may have no route to. Some are empty."""
-    for read in (s.observed.reports, s.observed.snapshots):
-        if (
-            isinstance(read, Unknown) and read.why is UnknownReason.DENIED
-        ):  # as by a KMS key that it may only write with
-            yield f"the agent cannot read the bucket: {read.detail}"
+    """Yield what would keep this instance from restoring a snapshot. The caller skips an empty text.
+
+    `recover` could see the same at this agent's `/view`, but may have no route to it.
+    """
+    # A role can be allowed to write and not to read, as with a KMS key that it may not decrypt with.
+    for fact in (s.observed.reports, s.observed.snapshots):
+        if isinstance(fact, Unknown) and fact.why is UnknownReason.DENIED:
+            yield f"the agent cannot read the bucket: {fact.detail}"
     if isinstance(s.observed.tls, LocalTls):
         yield s.observed.tls.files.unusable or s.observed.tls.files.why_invalid(s.observed.wall, Port.PEER)
 
 
 def _why_cannot_start(s: Situation) -> str:
-    """Return why etcd cannot start here, or "". The text must not change from round to round."""
+    """Return why etcd cannot start here, or "". A text that changed in each round would make each round report."""
     if s.holds_data and s.identity is None:
         return NO_IDENTITY
     if s.policy.issues_certificates and s.observed.issued is None:
@@ -174,16 +191,16 @@ def _why_cannot_start(s: Situation) -> str:
 def _awaited(s: Situation) -> tuple[InstanceId, ...]:
     """Return the expected instances without a fresh report. If the reports are unknown, that is all of them.
 
-    An agent that skips the reports in a large fleet adds none: it would name hundreds, and other agents name theirs.
+    The report names them so that an agent that starts later, and never saw them listed, waits for them too.
     """
-    fresh = (
-        () if isinstance(s.observed.reports, Unknown) else fresh_reports(s.observed.reports, s.policy.report_max_age)
-    )
+    fresh = fresh_reports(known_or(s.observed.reports, ()), s.policy.report_max_age)
     silent = awaited(s.memory.recovery.expected, (s.me.instance, *(report.instance for report in fresh)))
     if s.observed.reports != REPORTS_SKIPPED:
         return silent
-    before = s.memory.attempts.filed_report
-    return () if before is None else tuple(name for name in silent if name in before.awaited)
+
+    # An agent that skips the reports in a large fleet would name hundreds. It keeps its earlier names, and adds none.
+    last_report = s.memory.attempts.filed_report
+    return () if last_report is None else tuple(name for name in silent if name in last_report.awaited)
 
 
 def _report_on_generation(s: Situation, record: GenerationRecord) -> Report:
@@ -205,9 +222,11 @@ def _report_on_generation(s: Situation, record: GenerationRecord) -> Report:
     )
     if data is ReportedData.NONE:
         return without_data
+
     report = _with_data(without_data, s, record)
     if identity is None:
-        # Only an operator can use this log or give it up. Without a member list it blocks the proof of every release.
+        # Only an operator can use this log or give it up. A report of data without a member list blocks the proof,
+        # also in agents of older releases.
         return replace(report, members=(), restart_members=())
     return report
 
@@ -235,7 +254,7 @@ def _with_data(report: Report, s: Situation, record: GenerationRecord) -> Report
 
 
 def _files(s: Situation) -> DataInspection | None:
-    """Return the description of etcd's files, also of damaged ones on which etcd can hold an election."""
+    """Return the inspection of etcd's files, or None. Damaged files count if etcd can hold an election on them."""
     if isinstance(s.observed.survey, Damaged):
         return s.observed.survey.readable
     return s.observed.survey if isinstance(s.observed.survey, DataInspection) else None
@@ -249,9 +268,11 @@ def _data_state(s: Situation, record: GenerationRecord) -> ReportedData:
 
 
 def _may_be_of(s: Situation, record: GenerationRecord) -> bool:
-    """Without an identity file, only another cluster ID in etcd's files shows that the data is foreign."""
+    """Return whether the disk's data may be able to serve this generation."""
     if s.identity is not None:
         return s.identity.generation == record.generation and s.identity.stage is not Stage.FENCED
+
+    # The identity file may have been deleted under a serving member. Only another cluster ID rules that data out.
     files = s.observed.survey
     formed = s.memory.bucket.formed
     return not isinstance(files, DataInspection) or formed is None or files.cluster_id == formed.cluster_id
@@ -263,6 +284,8 @@ def _initial_slot(s: Situation, record: GenerationRecord) -> InitialSlot:
         return InitialSlot.NONE
     if not isinstance(s.observed.claim, Claim):
         return InitialSlot.OPEN
+
+    # The claim is usable only by the disk that has its nonce, and only while etcd has never run in its data directory.
     identity = s.identity
     usable = identity is not None and identity.stage is Stage.STARTING and identity.nonce == s.observed.claim.nonce
     return InitialSlot.OPEN if usable and s.disk.data is Data.EMPTY else InitialSlot.SPENT
@@ -280,9 +303,13 @@ def _leader_view(s: Situation) -> LeaderView:
 
 
 def _answered_roll_call(s: Situation) -> str:
-    """Return the roll call if an earlier round found it: this round has read the local state before the bucket."""
+    """Return the roll call that this report answers, or "" for none."""
+    # An answer must describe a state from after the roll call was read. A round reads the local state before the
+    # bucket, so the roll call must be from an earlier round.
     recovery = s.memory.recovery
     is_earlier = recovery.roll_call_since is not None and recovery.roll_call_since < s.observed.now
+
+    # A roll call cuts the grace period short. An operator who has set a longer one than the default wants that time.
     return recovery.roll_call if is_earlier and s.policy.leaderless_grace <= DEFAULT_GRACE else ""
 
 
@@ -301,7 +328,10 @@ def _revision(status: MemberStatus | None, files: DataInspection | None) -> int 
 
 
 def _members(s: Situation, status: MemberStatus | None, files: DataInspection | None) -> Entries:
-    """Return the applied member list. A learner does not serve it, but gets no changes, so its files are current."""
+    """Return the applied member list, from the running etcd or else from its files. Empty means unknown.
+
+    A learner does not serve its list. Without a leader it gets no changes either, so its files are current.
+    """
     if status is not None and not status.is_learner:
         return () if isinstance(s.observed.own_list, Unknown) else s.observed.own_list
     return () if files is None else _with_local_name(s, files.members)
@@ -314,8 +344,9 @@ def _member_lists(s: Situation, status: MemberStatus | None, files: DataInspecti
     two lists. If there are three it has none, which blocks the proof of loss.
     """
     members = _members(s, status, files)
+    # In the files, `restart_members` is empty unless its voters differ from those of `members`.
     on_disk = () if files is None else (files.restart_members, files.members)
-    others = [each for each in on_disk if each and _voters(each) != _voters(members)]
+    others = [entries for entries in on_disk if entries and _voters(entries) != _voters(members)]
     if len(others) > 1:
         return (), ()
     return members, _with_local_name(s, others[0] if others else ())
@@ -344,14 +375,17 @@ def _rescue_problem(s: Situation) -> str:
 
 
 def was_reported_as_spent(s: Situation) -> bool | Unknown:
-    """Return whether this instance's report calls its `raised` claim spent. A proof of loss may rely on that."""
-    if (
-        not isinstance(s.observed.claim, Claim)
-        or not s.observed.claim.raised
-        or isinstance(s.observed.membership, Membership)
-    ):
+    """Return whether this instance's own report calls its raised claim spent, or Unknown if that cannot be read.
+
+    An older agent takes a raised claim for another disk's, and reports it as spent. A proof of loss may rely on that
+    report, so the member must not start on that claim afterwards, even under a newer agent.
+    """
+    claim = s.observed.claim
+    if not isinstance(claim, Claim) or not claim.raised or isinstance(s.observed.membership, Membership):
         return False
+
     own = s.observed.own_report
     if isinstance(own, Unknown):
-        return own.why is UnknownReason.MALFORMED or own  # to give the slot up is always safe
+        # An invalid report may have said so, and reading it again will not help. Giving the slot up is always safe.
+        return True if own.why is UnknownReason.MALFORMED else own
     return own is not None and own.seat is InitialSlot.SPENT

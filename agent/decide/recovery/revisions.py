@@ -30,9 +30,9 @@ NOT_RAISED = f"revisions are not raised: {RESTART_WATCHERS}"
 
 
 def generations_without_snapshot(head: GenerationRecord, listed: Iterable[ListedSnapshot]) -> list[GenerationNumber]:
-    """Return the generations before `head` of whose revisions only the record can tell."""
+    """Return the generations before `head` that have no snapshot. Only their records show their revisions."""
     saved = {snapshot.name.generation for snapshot in listed}
-    return [GenerationNumber(each) for each in range(FIRST_GENERATION, head.generation) if each not in saved]
+    return [GenerationNumber(number) for number in range(FIRST_GENERATION, head.generation) if number not in saved]
 
 
 def revision_bump(
@@ -44,10 +44,12 @@ def revision_bump(
 ) -> int:
     """Return what the restore of this new generation adds to its source's revision. A `step` of 0 adds nothing.
 
-    Each earlier generation without a snapshot and without a readable record may have begun one step higher.
+    `answers` are the members' statuses. With a source at revision 900, a report of revision 1,000 and a step of 10**9,
+    the result is 100 + 10**9.
     """
     if not step:
         return 0
+
     listed = known_or(observed.snapshots, ())
     records = known_records(observed)
     chunk = observed.log_archive.header if isinstance(observed.log_archive, ArchiveEnd) else None
@@ -58,15 +60,16 @@ def revision_bump(
         *(status.revision for status in answers),
         0 if chunk is None else chunk.revision,
     )
-    highest = max(source_revision, *(each for each in known if each < IMPLAUSIBLE))
+    highest = max(source_revision, *(revision for revision in known if revision < IMPLAUSIBLE))
+
+    # An earlier generation with neither a snapshot nor a readable record may have begun one step above all of these.
     traced = {record.generation for record in records} | {snapshot.name.generation for snapshot in listed}
-    untraced = generation - FIRST_GENERATION - sum(FIRST_GENERATION <= each < generation for each in traced)
+    earlier_count = generation - FIRST_GENERATION
+    untraced = earlier_count - sum(FIRST_GENERATION <= number < generation for number in traced)
     return highest - source_revision + step * (1 + untraced)
 
 
 def known_records(observed: Observation) -> list[GenerationRecord]:
-    return [
-        record
-        for record in (*known_or(observed.earlier_records, ()), observed.head)
-        if isinstance(record, GenerationRecord)
-    ]
+    """Return the newest record and the earlier ones, as far as this round has read them."""
+    records = (*known_or(observed.earlier_records, ()), observed.head)
+    return [record for record in records if isinstance(record, GenerationRecord)]

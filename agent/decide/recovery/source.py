@@ -24,25 +24,32 @@ def best_survivor(reports: Iterable[Report]) -> Report | None:
 def best_survivors(reports: Iterable[Report]) -> list[Report]:
     """Return the reports whose usable raft logs are equal and the most complete, in the order of their turns.
 
-    A learner that never received data is skipped: etcd would serve an empty database. The ranking must not depend on
-    anything that a rescue changes, or two equal members would wait for each other.
+    The ranking must not depend on anything that a rescue changes, or two equal members would wait for each other.
     """
+    # A learner that never received data has an empty log. It is skipped, because etcd would serve an empty database.
     usable = [report for report in reports if report.data is ReportedData.INTACT and not report.trouble]
     logs = {report.instance: report.position for report in usable if report.position and report.position.last_index}
-    whole = [
-        report for report in usable if report.instance in logs and all(map(logs[report.instance].covers, logs.values()))
-    ]
-    ranked = sorted(whole, key=_completeness, reverse=True)
+
+    # One log `covers` another if it has every entry that the other's member knows to be committed.
+    with_a_log = [report for report in usable if report.instance in logs]
+    candidates = [report for report in with_a_log if all(map(logs[report.instance].covers, logs.values()))]
+
+    ranked = sorted(candidates, key=_completeness, reverse=True)
     return [report for report in ranked if logs[report.instance].end == logs[ranked[0].instance].end]
 
 
 def _completeness(report: Report) -> tuple[LogEnd, str]:
+    """Return the key for raft's ranking. The instance ID gives equal logs the same order on every agent."""
     assert report.position is not None
     return report.position.end, report.instance
 
 
 def has_every_write(with_data: Sequence[Report]) -> bool:
-    """Return whether the best raft log has every committed entry, because a majority of its voters' logs is usable."""
+    """Return whether the best raft log has every committed entry, because a majority of its voters' logs is usable.
+
+    Every committed entry is on a majority, so one of those logs has it. A cloned volume (`is_copy`) does not count: it
+    may lack entries that its member acknowledged after the cloning.
+    """
     best = best_survivor(with_data)
     usable = {report.member_id for report in with_data if report.position and not report.trouble and not report.is_copy}
     voters = set() if best is None else {member.id for member in best.members if not member.is_learner}
@@ -52,21 +59,27 @@ def has_every_write(with_data: Sequence[Report]) -> bool:
 def holds_all_of(manifest: Manifest, survivor: Report) -> bool:
     """Return whether the snapshot has every entry of this member's raft log that can have been committed.
 
-    This happens when the only surviving member was stopped for days: the others' writes are in the snapshot, but not in
-    its log. The log can still be longer, by entries that it appended as a leader without followers. But a snapshot has
-    only committed entries. If its last one has a later term than the whole log, the leader of that term started with
-    everything committed before. The rest of the log was never committed. The same holds for a log that ends in a later
-    term, but lacks the snapshot's last entry.
+    A member that was stopped for days lacks the others' writes, which the snapshot has. Its log can still be longer,
+    by entries that it appended as a leader without followers. So the ends are compared by term first. A snapshot that
+    ends in term 8 at index 900 beats a log that ends in term 7 at index 950: the leader of term 8 began with every
+    committed entry, so the rest of that log was never committed.
     """
     assert survivor.position is not None
     same_cluster = manifest.cluster_id is not None and manifest.cluster_id == survivor.cluster_id
-    committed = manifest.rescued is None or manifest.rescued.position.covers(survivor.position)
+
+    # A rescue may itself end in entries that were never committed. It must have all that the member knows as committed.
+    has_committed_entries = manifest.rescued is None or manifest.rescued.position.covers(survivor.position)
+
+    # A log that lacks the snapshot's last entry is an uncommitted branch from there on, even with a later term.
     is_branch = manifest.has_only_committed_entries and survivor.position.is_behind(manifest.end)
-    return same_cluster and committed and (manifest.end >= survivor.position.end or is_branch)
+    return same_cluster and has_committed_entries and (manifest.end >= survivor.position.end or is_branch)
+
+
+# ---- advice for an operator who has to choose the source -------------------------------------------------------------
 
 
 def what_to_do_about(later: Iterable[ListedSnapshot]) -> Advice:
-    """Return the advice for snapshots that are `unrecorded`."""
+    """Return the advice for snapshots of a later generation than the newest record's, whose own record is lost."""
     is_sound = any(snapshot.sound for snapshot in later)
     command = f"etcd-asg-agent recover {'--records' if is_sound else '--from SOURCE'}"
     return (

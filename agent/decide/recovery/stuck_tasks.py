@@ -13,6 +13,8 @@ from agent.model.faults import TRANSIENT_REASONS
 from agent.model.units import size
 
 FAILURES_BEFORE_ALERT = 3
+
+"""Failures in a row, for a cause that may pass by itself, such as a timeout."""
 FIX_CAUSE = repair(
     "fix the cause (memory, free space in etcd.data_root, a permission, the KMS key): the agent retries automatically"
 )
@@ -23,19 +25,27 @@ def describe_progress(work: TaskRunning) -> str:
 
 
 def alert_if_stuck(s: Situation, *way_out: Step) -> Decision | None:
-    """Alert between retries if this instance lacks something, or the task keeps failing. Otherwise return None.
+    """Return an alert if the last task failed and an operator is needed, and else None. The retries go on meanwhile.
 
-    Every task gets one retry first: a killed etcd looks like a lack of memory. `way_out` tells the operator how to
-    do without the data.
+    `way_out` tells the operator how to do without the data.
     """
     work = s.observed.work
     if not isinstance(work, TaskEnded) or work.trouble is None or isinstance(work.task, RestoreTest):
         return None
+
+    # Every kind of task gets one retry first. To the agent, a temporary etcd that was killed looks like a lack of
+    # memory, and yet the retry may succeed seconds later.
     tasks = s.memory.tasks
-    if tasks.awaits_retry or (work.trouble.why not in TRANSIENT_REASONS and tasks.failures < FAILURES_BEFORE_ALERT):
+    if tasks.awaits_retry:
+        return None
+
+    # Despite their name, `TRANSIENT_REASONS` last until an operator mends them: a full disk, a denied call.
+    may_pass_by_itself = work.trouble.why not in TRANSIENT_REASONS
+    if may_pass_by_itself and tasks.failures < FAILURES_BEFORE_ALERT:
         return None
     return stuck(f"the data cannot be saved or restored: {work.trouble.detail}", *way_out)
 
 
 def stuck(why: str, *way_out: Step) -> Decision:
+    """Return the alert that the recovery cannot go on until an operator fixes the cause."""
     return do(AlertOperator.advising(Reason.RECOVERY_STUCK, FIX_CAUSE, *way_out), why)

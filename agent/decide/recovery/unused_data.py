@@ -30,54 +30,70 @@ from agent.model.decision.tasks import ReplayArchive
 from agent.model.known import known_or
 
 MOST_NAMED = 12
-"""For each kind of source, so that a long list of one kind hides no other. The rest is counted."""
+"""How many sources of each kind are named, so that a long list of one kind hides no other. The rest is counted."""
 
 
 def evidence(s: Situation, record: GenerationRecord, lost: Lost, source: Manifest | None) -> dict[str, Any]:
-    """Return what the next record says about its sources: what was passed over, and how far the archive reached."""
-    archive = s.observed.log_archive
+    """Return what the next record says about its sources: what was passed over, and how far the archive reached.
+
+    `source` is the manifest of the chosen snapshot, or None if the next generation begins empty. A field of the
+    Provenance that is None is left out of the record.
+    """
     is_whole = has_every_write(lost.with_data)
-    lines = [] if is_whole else _disks_and_snapshots(s, record, lost, source)
-    own = source if source is not None and source.name.generation == record.generation else None
-    doubt = None if own is None else own.doubt or None
+    passed_over = [] if is_whole else _disks_and_snapshots(s, record, lost, source)
+
+    # How the source was made concerns this recovery only if it is a snapshot of the lost generation, not an older one.
+    of_lost_generation = source if source is not None and source.name.generation == record.generation else None
+    doubt = None if of_lost_generation is None else of_lost_generation.doubt or None
+
+    archive = s.observed.log_archive
     if not isinstance(archive, ArchiveEnd):
         was_off = None if s.policy.archive_interval else True
-        return Provenance(passed_over=lines or None, archive_was_off=was_off, replay_doubt=doubt).added_to({})
+        return Provenance(passed_over=passed_over or None, archive_was_off=was_off, replay_doubt=doubt).added_to({})
 
     stopped = "" if is_whole else _why_the_replay_stopped(s, archive, record, source)
-    lines = [f"the log archive: {stopped}", *lines] if stopped else lines
-    until = None if own is None or own.replayed is None else own.replayed.at
-    found = Provenance(passed_over=lines or None, replayed_until=until, replay_stopped=stopped, replay_doubt=doubt)
-    return found.added_to({"log_archive": _reach(archive)})
+    if stopped:
+        passed_over = [f"the log archive: {stopped}", *passed_over]
+
+    replayed = None if of_lost_generation is None else of_lost_generation.replayed
+    provenance = Provenance(
+        passed_over=passed_over or None,
+        replayed_until=None if replayed is None else replayed.at,
+        replay_stopped=stopped,
+        replay_doubt=doubt,
+    )
+    return provenance.added_to({"log_archive": _reach(archive)})
 
 
 def _reach(archive: ArchiveEnd) -> dict[str, Any]:
-    if (end := archive.header) is None:
+    """Describe the newest chunk that can be read. If none can, give only the highest chunk number."""
+    if (chunk := archive.header) is None:
         return {"chunk": archive.newest.number}
-    return {"chunk": end.number, "term": end.end.term, "index": end.end.index, "at": end.at.isoformat()}
+    return {"chunk": chunk.number, "term": chunk.end.term, "index": chunk.end.index, "at": chunk.at.isoformat()}
 
 
 def _why_the_replay_stopped(
     s: Situation, archive: ArchiveEnd, record: GenerationRecord, source: Manifest | None
 ) -> str:
     """Return why the source may lack entries of the log archive, or "" if it has all."""
-    newest = s.observed.manifest
-    own = s.memory.recovery.replay
     if source is None or source.name.generation != record.generation:
         return f"generation {record.generation} has no valid snapshot to replay it on"
 
+    # `newest` is the chunk with the highest number. `last` is the header of the newest chunk that can be read.
     last = archive.last
     if last is not None and last.number == archive.newest.number and last.end <= source.end:
         return ""
 
-    replays = [newest]
+    # A replay that stopped early says why in its manifest. One that failed for good is known only to its own agent.
+    manifests = [s.observed.manifest]
+    own = s.memory.recovery.replay
     if own is not None and isinstance(own.task, ReplayArchive) and own.task.end.generation == record.generation:
         if own.trouble is not None:
             return own.trouble.detail
-        replays.append(own.manifest)
+        manifests.append(own.manifest)
 
     stopped = [
-        manifest.replayed.stopped for manifest in replays if isinstance(manifest, Manifest) and manifest.replayed
+        manifest.replayed.stopped for manifest in manifests if isinstance(manifest, Manifest) and manifest.replayed
     ]
     if last is None:
         stopped.append("its newest chunks are damaged")
@@ -88,7 +104,10 @@ def _why_the_replay_stopped(
 
 
 def _disks_and_snapshots(s: Situation, record: GenerationRecord, lost: Lost, source: Manifest | None) -> list[str]:
-    """Return the damage first: the operator knows of the exclusions, and `status` cuts a long text."""
+    """Return a line for each raft log, snapshot and excluded disk that was passed over.
+
+    Damage comes first, because the operator knows of the exclusions, and `status` cuts a long text.
+    """
     excluded = (f"any data of {instance_id}: an operator excluded it" for instance_id in sorted(lost.excluded))
     return [
         *_shortened(_logs(lost, source), "damaged raft logs"),
@@ -97,24 +116,29 @@ def _disks_and_snapshots(s: Situation, record: GenerationRecord, lost: Lost, sou
     ]
 
 
-def _shortened(found: Iterator[str], kind: str) -> list[str]:
-    lines = list(found)
+def _shortened(descriptions: Iterator[str], kind: str) -> list[str]:
+    """Return the first `MOST_NAMED` descriptions. If there are more, add a line that counts them as `kind`."""
+    lines = list(descriptions)
     more = len(lines) - MOST_NAMED
     return [*lines[:MOST_NAMED], f"{kind}: {more} more"] if more > 0 else lines
 
 
 def _logs(lost: Lost, source: Manifest | None) -> Iterator[str]:
+    """Yield the raft logs that could not be rescued, unless the source is known to have all of their writes."""
     for report in lost.with_data:
         if report.trouble and not (source and report.position and holds_all_of(source, report)):
             yield f"the raft log of {report.instance}: {report.trouble}"
 
 
 def _snapshots(s: Situation, record: GenerationRecord, source: Manifest | None) -> Iterator[str]:
+    """Yield the unusable snapshots that are newer than the source. The newest come first, so older ones get counted."""
     reached = (0, 0) if source is None else (source.name.generation, source.name.revision)
-    for each in sorted(known_or(s.observed.snapshots, ()), key=lambda each: each.name, reverse=True):
-        is_newer = (each.name.generation, each.name.revision) > reached and is_in_history(each.name, record)
-        if is_newer and not each.sound and not each.undone:
-            yield f"{each.name}: {_fault_of(each)}"
+    for snapshot in sorted(known_or(s.observed.snapshots, ()), key=lambda snapshot: snapshot.name, reverse=True):
+        name = snapshot.name
+        is_newer = (name.generation, name.revision) > reached and is_in_history(name, record)
+        # An undone snapshot is of a history that a rollback has abandoned, so this recovery does not lose it.
+        if is_newer and not snapshot.sound and not snapshot.undone:
+            yield f"{name}: {_fault_of(snapshot)}"
 
 
 def _fault_of(snapshot: ListedSnapshot) -> str:

@@ -23,51 +23,60 @@ def alert_on_unrescued_volume(
 ) -> Decision | None:
     """Alert instead of using a shorter log, when an intact kept volume cannot be rescued on its present instance.
 
-    The cause may be that instance, such as its etcd version. A quorum of usable logs has every acknowledged write.
-    A copy is no such log: it may lack what its member acknowledged later.
+    The cause may be that instance, such as its etcd version, so the volume's writes need not be lost.
+    `survivor` has the best usable log, and `newest` is the newest snapshot.
     """
+    # A cloned volume (`is_copy`) does not count as usable: it may lack what its member acknowledged after the cloning.
     intact = [report for report in with_data if report.data is ReportedData.INTACT]
     usable = {report.member_id for report in intact if not report.trouble and not report.is_copy}
-    for each in intact:
-        if each.volume is None or not each.trouble or each.position is None:
+
+    for report in intact:
+        if report.volume is None or not report.trouble or report.position is None:
             continue
-        voters = {one.id for one in each.members if not one.is_learner}
-        is_covered = (
-            survivor is not None and survivor.position is not None and survivor.position.end >= each.position.end
+
+        # The volume is not needed if another source has its writes. A quorum of usable logs has every write.
+        voters = {member.id for member in report.members if not member.is_learner}
+        is_in_best_log = (
+            survivor is not None and survivor.position is not None and survivor.position.end >= report.position.end
         )
-        if not (
-            is_covered or (newest and holds_all_of(newest, each)) or len(usable & voters) >= quorum_of(len(voters))
-        ):
-            fix = repair(f"fix the cause on {each.instance}, and restart its agent", each.instance)
-            give_up = exclusion((each.instance, each.volume), only_if="that is impossible")
-            why = (
-                f"{each.volume} on {each.instance} may have acknowledged writes, and cannot be rescued: {each.trouble}"
-            )
-            return do(AlertOperator.advising(Reason.RECOVERY_STUCK, fix, give_up), why)
+        if is_in_best_log or (newest and holds_all_of(newest, report)):
+            continue
+        if len(usable & voters) >= quorum_of(len(voters)):
+            continue
+
+        fix = repair(f"fix the cause on {report.instance}, and restart its agent", report.instance)
+        give_up = exclusion((report.instance, report.volume), only_if="that is impossible")
+        where = f"{report.volume} on {report.instance}"
+        why = f"{where} may have acknowledged writes, and cannot be rescued: {report.trouble}"
+        return do(AlertOperator.advising(Reason.RECOVERY_STUCK, fix, give_up), why)
 
     return None
 
 
 def alert_on_older_agent(observed: Observation, record: GenerationRecord, survivor: Report) -> Decision | None:
-    """Alert when the best log belongs to an agent of release 0.1.0, which kept volumes keep from proving the loss."""
-    is_guarded = any(entry.generation == record.generation for entry in known_or(observed.volumes, ()))
-    if survivor.tls_mode or not is_guarded:
+    """Alert when the best log belongs to an agent of release 0.1.0, in a generation with kept volumes.
+
+    That release knows no kept volumes, so an object in the bucket blocks its proof of loss. It would never rescue.
+    """
+    has_kept_volumes = any(entry.generation == record.generation for entry in known_or(observed.volumes, ()))
+    is_old_agent = not survivor.tls_mode  # that release does not report this field, and later ones always do
+    if not is_old_agent or not has_kept_volumes:
         return None
+
     why = f"{survivor.instance} has the most complete log, but its agent is too old to rescue a kept volume"
     upgrade = repair(f"upgrade the agent on {survivor.instance}, in place", survivor.instance)
     return do(AlertOperator.advising(Reason.RECOVERY_STUCK, upgrade), why)
 
 
 def alert_on_parked_handover(s: Situation) -> Decision | None:
-    """Alert when a handover forbids the recovery, and the members that are not parked can never be a quorum.
+    """Alert when an open handover blocks the recovery, and so many members are parked that no quorum can return.
 
-    Every quorum then includes a parked member, so their volumes have every acknowledged write.
+    Parked members wait for a quorum, so this outage would never end. Every quorum includes a parked member, so their
+    volumes have every acknowledged write, and the operator can exclude the unmanaged members without a loss.
     """
-    if (
-        s.handover is None
-        or not s.handover.is_open
-        or UNMANAGED in excluded_ids(known_or(s.observed.exclusions, ()), s.observed)
-    ):
+    if s.handover is None or not s.handover.is_open:
+        return None
+    if UNMANAGED in excluded_ids(known_or(s.observed.exclusions, ()), s.observed):
         return None
 
     reports = fresh_reports(known_or(s.observed.reports, ()), s.policy.report_max_age)
@@ -75,10 +84,9 @@ def alert_on_parked_handover(s: Situation) -> Decision | None:
         report for report in reports if report.data is ReportedData.INTACT and report.members and not report.is_copy
     ]
     parked = {report.member_id for report in intact if report.parked}
-    lists = [
-        {one.id for one in members if not one.is_learner} for report in intact for members in member_lists_of(report)
-    ]
-    if not parked or any(len(voters - parked) >= quorum_of(len(voters)) for voters in lists):
+    member_lists = [members for report in intact for members in member_lists_of(report)]
+    voter_sets = [{member.id for member in members if not member.is_learner} for members in member_lists]
+    if not parked or any(len(voters - parked) >= quorum_of(len(voters)) for voters in voter_sets):
         return None
 
     stop = repair("stop every member without an agent for good")
