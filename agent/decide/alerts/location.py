@@ -1,7 +1,8 @@
 """Detects settings that were copied to another account or region: they name the same bucket, but not the same cluster.
 
 EC2 in that location has never known the cluster's instances, so it proves nothing about them. The agents there start
-nothing and alert the operator. They also file a report under a separate prefix, so that the real cluster alerts too.
+nothing and alert the operator (`alert_on_foreign_bucket`). They also file a report under a separate prefix, so that the
+real cluster alerts too (`alert_on_shared_bucket`).
 
 The record that fences a site after `recover --from-copy` has a foreign location too, so the same holds there.
 """
@@ -24,10 +25,11 @@ from agent.model.policy import Policy
 
 REPORT_EVERY = timedelta(minutes=1)
 RECENT_REPORT_SECONDS = 5 * REPORT_EVERY.total_seconds()
+"""An older foreign report is ignored, so that the real cluster's alert ends once the copy has stopped reporting."""
 
 
 def alert_on_foreign_bucket(s: Situation) -> Decision | None:
-    """File a report and alert when the newest generation belongs to another account or region."""
+    """In the wrong account or region: file a report and alert, because the newest generation belongs to another."""
     if not s.observed.is_foreign or (s.terminating and not s.holds_data):
         return None
     if s.record is not None and (move := s.record.move) is not None:
@@ -35,6 +37,7 @@ def alert_on_foreign_bucket(s: Situation) -> Decision | None:
         return do(alert, f"the cluster has moved to {move.to}")
 
     why = f"the cluster in this bucket belongs to {s.observed.location}, and this instance runs in {s.me.location}"
+    # The report tells the real cluster of this instance. It takes one round a minute; the other rounds alert.
     last = s.memory.attempts.last_at(FileReport, Outcome.DONE)
     if not s.memory.attempts.just_failed(FileReport) and (last is None or s.observed.now - last >= REPORT_EVERY):
         report = Report(s.me.instance, s.me.peer_url, s.me.boot_id, ReportedData.NONE, location=s.me.location)
@@ -46,16 +49,19 @@ def alert_on_foreign_bucket(s: Situation) -> Decision | None:
 
 
 def after_a_move(policy: Policy) -> Advice:
-    """Return the steps at the old site. No agent there ends a scale-in protection any more."""
+    """Return the steps at the old site after the cluster has moved.
+
+    The agents there only alert from then on. So the operator has to remove any scale-in protection that they have set.
+    """
     unprotect = ", and remove any scale-in protection of their instances" if policy.protect_voters else ""
-    look = "it shows an instance's last data, which you must save before it terminates"
+    shows_data = "it shows an instance's last data, which you must save before it terminates"
     return (
         repair("check `status` at the new site. Until that site serves, keep this site's instances and its bucket"),
         repair(
             f"point the clients at it. Then, {AS_ADMINISTRATOR}, scale this site's groups to zero{unprotect}",
             only_if="the new site serves",
         ),
-        run("etcd-asg-agent quarantine list", effect=look, only_if="the new site lacks writes that you need"),
+        run("etcd-asg-agent quarantine list", effect=shows_data, only_if="the new site lacks writes that you need"),
     )
 
 
@@ -65,14 +71,20 @@ def ec2_knows_a_member(fleet: FleetDescription | None, membership: Membership) -
 
 
 def write_location(s: Situation) -> Decision | None:
-    """Record the account and region of this member's generation when the bucket does not name them."""
+    """Record the account and region of this member's generation when the bucket does not name them.
+
+    Without them, agents with a copy of the settings in another region could take the cluster for lost, and replace it.
+    """
     if s.observed.location is not None or s.me.location is None or s.identity is None or not is_settled(s.observed):
         return None
     return do(WriteLocation(s.identity.generation, s.me.location), f"this generation serves in {s.me.location}")
 
 
 def alert_on_shared_bucket(s: Situation) -> Decision | None:
-    """Alert when agents in another account or region have reported recently. Other rules go first, so repairs run."""
+    """In the real cluster: alert when agents in another account or region have reported recently.
+
+    This rule is near the end of the table, so that repairs go on.
+    """
     recent = foreign_agents(s.memory)
     foreign = [f"{report.instance} ({report.location})" for report in recent if report.location != s.me.location]
     if not foreign:

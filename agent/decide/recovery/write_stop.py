@@ -18,6 +18,8 @@ def stop_follower(s: Situation) -> Decision | None:
     """Stop etcd when a hold stops its generation and it is a voter that follows another leader."""
     hold = current_hold(s.observed, s.memory)
     local = s.observed.local
+
+    # `stopped_by` gives the generation that the hold of `recover` stops. An operator's ordinary hold stops none.
     if s.identity is None or stopped_by(hold) != s.identity.generation:
         return None
     if not isinstance(local, MemberStatus) or not local.sees_a_leader or local.leads:
@@ -29,6 +31,9 @@ def stay_stopped(s: Situation) -> Decision | None:
     """Keep etcd stopped while a hold stops its generation, and until the newest generation was read after that hold."""
     if s.running or not s.holds_data or not is_stopped(s):
         return None
+
+    # `recover` writes its record just before it releases the hold. So a released hold alone must not restart the old
+    # generation.
     hold = current_hold(s.observed, s.memory)
     if stopped_by(hold) is None:
         return wait(Blocker.UNKNOWN_FACT, "etcd stays stopped until it is known whether `recover` wrote a record")
@@ -36,5 +41,5 @@ def stay_stopped(s: Situation) -> Decision | None:
 
 
 def is_stopped(s: Situation) -> bool:
-    """Return whether this disk's generation is stopped, or was and may have been replaced since."""
+    """Return whether a hold stops this disk's generation, or did and the newest record has not been read since."""
     return s.identity is not None and s.memory.bucket.stopped == s.identity.generation
