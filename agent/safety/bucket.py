@@ -9,13 +9,14 @@ from agent.model.observation import BucketUnsound, Observation
 from agent.safety.shared import seen
 from agent.safety.truth import failing
 
-CHANGE_NO_MEMBER = (
+ALWAYS_ALLOWED = (
     actions.Wait,
     actions.AlertOperator,
     actions.HeartbeatHook,
     actions.CreateAuthority,
     actions.IssueCertificates,
 )
+"""What the rules above the bucket's alert, and that alert itself, can choose. None of it relies on the bucket."""
 
 
 def check_bucket(action: actions.Action, observed: Observation, memory: Memory) -> tuple[str, ...]:
@@ -25,6 +26,7 @@ def check_bucket(action: actions.Action, observed: Observation, memory: Memory) 
 
 
 def _needs_no_arbiter(action: actions.Action, observed: Observation) -> bool:
+    """Return whether the action is safe without conditional writes: a restart on its data, or a step of fencing."""
     match action:
         case actions.StartEtcd():
             return seen.has_data(observed).proven
@@ -33,4 +35,4 @@ def _needs_no_arbiter(action: actions.Action, observed: Observation) -> bool:
         case actions.StopEtcd(why=actions.StopReason.FENCED) | actions.Quarantine():
             return True
         case _:
-            return isinstance(action, CHANGE_NO_MEMBER)
+            return isinstance(action, ALWAYS_ALLOWED)

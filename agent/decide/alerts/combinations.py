@@ -15,14 +15,17 @@ from agent.model.settings.lockout import LockedOut, remedy_for_lockout
 
 
 def alert_on_refused_pair(s: Situation) -> Decision | None:
-    """Alert instead of joining, or of moving a member here. Without a quorum, every member may be needed."""
-    if (
-        isinstance(s.observed.membership, Unknown)
-        or not is_about_to_join(s.observed)
-        or s.terminating
-        or s.in_warm_pool
-    ):
+    """Alert instead of joining, or of moving a member here, if the TLS settings cannot work during the handover.
+
+    For example, unmanaged members can get no certificate from the agents' CA. `agent.model.settings.combinations` has
+    the pairs of features that exclude each other.
+    """
+    # Without a quorum every member may be needed, so none is kept out.
+    if isinstance(s.observed.membership, Unknown):
         return None
+    if not is_about_to_join(s.observed) or s.terminating or s.in_warm_pool:
+        return None
+
     pair = clash(of_tls(s.policy.tls_mode, s.policy.tls_also), of_handover(s.record, s.handover))
     if pair is None:
         return None
@@ -31,11 +34,11 @@ def alert_on_refused_pair(s: Situation) -> Decision | None:
 
 
 def alert_on_lockout(s: Situation) -> Decision | None:
-    """Alert when etcd's authentication keeps this agent from the member list, or from its own member.
-
-    Tokens from before a password became wrong still work with each member that has not restarted.
-    """
-    refusal = next((each for each in (s.observed.membership, s.observed.local) if isinstance(each, LockedOut)), None)
+    """Alert when etcd's authentication keeps this agent from the member list, or from its own member."""
+    # Either refusal is enough. After the password has become wrong, an earlier token still works with each member that
+    # has not restarted. So the agent may get the member list through another member, and be refused by its own.
+    answers = (s.observed.membership, s.observed.local)
+    refusal = next((answer for answer in answers if isinstance(answer, LockedOut)), None)
     if refusal is None or s.in_warm_pool:
         return None
     alert = AlertOperator(remedy_for_lockout(s.policy), Reason.LOCKED_OUT)

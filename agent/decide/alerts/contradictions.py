@@ -23,7 +23,7 @@ from agent.model.known import Unknown, known_or
 from agent.model.observation import BucketUnsound
 
 INVALID_RECORD_ADVICE = (
-    *INVALID_OBJECT_ADVICE,
+    *INVALID_OBJECT_ADVICE,  # restore the object's first version, or upgrade the agent
     run("etcd-asg-agent recover", effect="it supersedes an invalid record", only_if="neither is possible"),
 )
 
@@ -38,9 +38,8 @@ def alert_on_unsafe_bucket(s: Situation) -> Decision | None:
 
 def alert_on_invalid_record(s: Situation) -> Decision | None:
     """Alert when a record in the bucket cannot be parsed. A newer agent or another program may have written it."""
-    return alert_if_invalid(s.observed.head, advice=INVALID_RECORD_ADVICE) or alert_if_invalid(
-        s.observed.formed, s.observed.claim
-    )
+    invalid_record = alert_if_invalid(s.observed.head, advice=INVALID_RECORD_ADVICE)
+    return invalid_record or alert_if_invalid(s.observed.formed, s.observed.claim)
 
 
 def alert_on_missing_identity(s: Situation) -> Decision | None:
@@ -68,6 +67,7 @@ def alert_on_bucket_behind_disk(s: Situation) -> Decision | None:
     """Alert when the disk belongs to a generation that the bucket lacks: it is the wrong bucket, or was emptied."""
     if s.identity is None or not lacks_own_generation(s.observed, s.memory):
         return None
+
     newest = "none" if s.record is None else s.record.generation
     why = f"this disk belongs to generation {s.identity.generation}, the bucket's newest is {newest}"
     if s.holds_data and not s.running and (reason := why_not_to_start(s, s.identity)):
@@ -76,7 +76,7 @@ def alert_on_bucket_behind_disk(s: Situation) -> Decision | None:
 
 
 def alert_on_wrong_cluster_id(s: Situation) -> Decision | None:
-    """Alert when the local etcd has another cluster ID than the one recorded for its generation."""
+    """Alert when the local etcd has another cluster ID than its generation, as after a restore by hand."""
     formed = s.memory.bucket.formed
     local = s.observed.local
     identity = s.identity
@@ -104,31 +104,36 @@ def alert_on_wrong_cluster_id(s: Situation) -> Decision | None:
 
 def alert_on_corruption(s: Situation) -> Decision | None:
     """Alert when any member reports a CORRUPT alarm. An automatic repair could destroy the good copy."""
-    statuses = [
-        status for status in (s.observed.local, *s.observed.answers.of.values()) if isinstance(status, MemberStatus)
-    ]
-    raised = [error for status in statuses for error in status.errors if "CORRUPT" in error]
+    raised = [error for status in s.observed.statuses for error in status.errors if "CORRUPT" in error]
     if not raised or _is_being_replaced(s):
         return None
+
     hint = "compare HashKV of all members at one revision, keep the majority's data, replace the odd one"
-    named = ", ".join(sorted({_member_named_in(each, s) for each in raised}))
+    named = ", ".join(sorted({_member_named_in(error, s) for error in raised}))
     why = f"etcd raised a CORRUPT alarm: members' data differ; it names {named}"
     return do(AlertOperator(hint, Reason.CORRUPTION), why)
 
 
 def _is_being_replaced(s: Situation) -> bool:
-    """Return whether the rules of fencing apply, because a newer generation exists. They keep the data."""
+    """Return whether a newer generation exists, so that the rules of fencing apply.
+
+    Those rules are later in the table, and an alert would block them: `recover` would write a record that no agent
+    follows. Fencing destroys nothing, because it keeps the data in quarantine.
+    """
     if s.identity is None or s.record is None or s.record.generation <= s.identity.generation:
         return False
+
+    # A new fence needs a record that was read in this round. One that is under way goes on without it.
     return s.identity.stage is Stage.FENCED or isinstance(s.observed.head, GenerationRecord)
 
 
 def _member_named_in(error: str, s: Situation) -> str:
     """Return the member named in `memberID:123 alarm:CORRUPT`. The ID is decimal here, not hex; 0 names no member."""
-    found = re.search(r"memberID:(\d+)", error)
-    if found is None or int(found[1]) == 0:
+    id_match = re.search(r"memberID:(\d+)", error)
+    if id_match is None or int(id_match[1]) == 0:
         return "no member in particular"
-    member = MemberId(int(found[1]))
+
+    member = MemberId(int(id_match[1]))
     membership = s.memory.cluster.membership if isinstance(s.observed.membership, Unknown) else s.observed.membership
     entry = None if membership is None else membership.find(member)
     return f"member {member}" if entry is None else str(entry)
@@ -136,12 +141,8 @@ def _member_named_in(error: str, s: Situation) -> str:
 
 def alert_on_corrupting_version(s: Situation) -> Decision | None:
     """Alert when the installed etcd version is known to lose committed writes in a crash."""
-    if (
-        isinstance(s.observed.etcd_version, str)
-        and s.observed.etcd_version in CORRUPTING_VERSIONS
-        and not _is_being_replaced(s)
-    ):
-        hint = what_to_install(s.observed.etcd_version)
-        why = f"etcd {s.observed.etcd_version} is known to lose committed writes in a crash"
-        return do(AlertOperator(hint, Reason.CORRUPTING_VERSION), why)
+    version = s.observed.etcd_version
+    if isinstance(version, str) and version in CORRUPTING_VERSIONS and not _is_being_replaced(s):
+        why = f"etcd {version} is known to lose committed writes in a crash"
+        return do(AlertOperator(what_to_install(version), Reason.CORRUPTING_VERSION), why)
     return None

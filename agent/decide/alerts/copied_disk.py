@@ -1,9 +1,9 @@
-"""Checks data that another instance wrote: a volume that was moved, or a copy of a disk that is still in use.
+"""Checks data that another instance wrote: a volume that was moved, or a clone of a disk that is still in use.
 
 Two etcd processes with one member ID corrupt that member. So such data starts only once the original cannot run again.
 
     the original instance                                this disk   action
-    answers as that member                               a copy      fence it; this instance joins as a new member
+    answers as that member                               a clone     fence it; this instance joins as a new member
     is terminated, or reports that it has no data        moved       restart the member here
     does not answer, and is running or stopped           unknown     alert the operator
     is terminated, but ran while this disk was here      unknown     alert the operator: it may have written more
@@ -11,6 +11,8 @@ Two etcd processes with one member ID corrupt that member. So such data starts o
 
 An instance that reports data of the same member also counts as an original. Without a quorum only the reports reveal
 such an instance, so the start waits for them while any other instance is running.
+
+This is only for ordinary disks. With a kept volume, the volume's ID tells a move from a clone.
 """
 
 from __future__ import annotations
@@ -35,26 +37,31 @@ from agent.model.observation import Observation
 
 
 def check_copied_disk(s: Situation) -> Decision | None:
-    """When another instance wrote this data, fence a copy, or delay the start until the original is terminated."""
+    """When another instance wrote this data, fence a clone, or delay the start until the original is terminated."""
     identity = s.identity
     membership = s.observed.membership
     if identity is None or identity.instance == s.me.instance or not s.holds_data or s.running:
         return None
     if is_from_elsewhere(s):
-        return None  # a kept volume's ID tells the two apart (`agent.decide.volumes.takeover`)
+        return None  # a kept volume is involved, which `agent.decide.volumes.takeover` handles
 
+    # 1. The member answers although this etcd is stopped. So it runs on the original.
     entry = None if isinstance(membership, Unknown) else s.own_entry(membership)
     if entry is not None and s.observed.answers.answered(entry.id):
         why = f"this disk is a clone: member {entry} runs on another instance"
         return do(StampIdentity(replace(identity, stage=Stage.FENCED)), why)
 
+    # 2. The original instance runs, and may go on writing. Once it is terminated, this disk would look like a moved
+    #    one, although it may be outdated. So the identity file notes the doubt, which then outlasts a reboot.
     running = [instance.id for instance in s.recent_listing.up] if s.recent_listing else []
     if identity.instance in running and identity.maybe_copy_of != identity.instance:
         why = f"this disk may be a clone: it was written on {identity.instance}, which still runs"
         return do(StampIdentity(replace(identity, maybe_copy_of=identity.instance)), why)
 
+    # 3. Every other instance that had this member must be ruled out. A terminating instance does not wait for an
+    #    operator to do that, if a quorum does without its disk.
     owners = _other_owners(s, identity, entry)
-    doubt = next(filter(None, (_wait_for_termination(instance_id, s) for instance_id in sorted(owners))), None)
+    doubt = next(filter(None, (_doubt_about(owner, s) for owner in sorted(owners))), None)
     needs_operator = doubt is not None and isinstance(doubt.action, AlertOperator)
     if needs_operator and entry is not None and s.imds_reports_termination:
         why = "this instance is terminating, and a quorum answers without this disk, which may be a clone"
@@ -74,6 +81,7 @@ def _other_owners(s: Situation, identity: Identity, entry: Member | None) -> set
 
 
 def _wait_for_reports(s: Situation, others: set[InstanceId]) -> Decision | None:
+    """Wait until a quorum or the reports can show whether one of these running instances has a clone of this disk."""
     if not others or not isinstance(s.observed.membership, Unknown) or not isinstance(s.observed.reports, Unknown):
         return None
     why = s.observed.head if isinstance(s.observed.head, Unknown) else s.observed.reports
@@ -81,14 +89,17 @@ def _wait_for_reports(s: Situation, others: set[InstanceId]) -> Decision | None:
     return alert_if_invalid(s.observed.reports) or unread
 
 
-def _wait_for_termination(owner: InstanceId, s: Situation) -> Decision | None:
+def _doubt_about(owner: InstanceId, s: Situation) -> Decision | None:
+    """Return None if this instance can no longer have a newer state of the member. Otherwise wait or alert."""
     listing = s.recent_listing
-    ran = s.identity is not None and s.identity.maybe_copy_of == owner
+    ran_beside_this_disk = s.identity is not None and s.identity.maybe_copy_of == owner
     instance = None if listing is None else listing.find(owner)
-    emptied = any(report.instance == owner and report.data is ReportedData.NONE for report in _fresh(s))
-    if emptied or (_is_terminated(owner, s) and not ran):
+    has_no_data = any(report.instance == owner and report.data is ReportedData.NONE for report in _fresh(s))
+    if has_no_data or (_is_terminated(owner, s) and not ran_beside_this_disk):
         return None
-    if not ran and (instance is None or not instance.live):
+
+    # It is shutting down, or EC2 has no state for it yet. Time will tell.
+    if not ran_beside_this_disk and (instance is None or not instance.live):
         return wait(
             Blocker.UNKNOWN_FACT, f"this disk was written on {owner}, whose termination EC2 has not confirmed yet"
         )
@@ -106,6 +117,7 @@ def _wait_for_termination(owner: InstanceId, s: Situation) -> Decision | None:
 
 
 def _is_terminated(owner: InstanceId, s: Situation) -> bool:
+    """Return whether EC2 or its group shows the instance as terminated, or EC2 has not known it for minutes."""
     listing = s.recent_listing
     fleet = s.observed.fleet
     instance = None if listing is None else listing.find(owner)
@@ -113,6 +125,7 @@ def _is_terminated(owner: InstanceId, s: Situation) -> bool:
         return instance.state is InstanceState.TERMINATED
     if not isinstance(fleet, Fleet) or s.identity is None:
         return False
+
     unknown_for = s.observed.now - s.memory.ec2.ended_since.get(owner, s.observed.now)
     forgotten = owner in fleet.unheard_of and unknown_for >= UNKNOWN_FOR
     return owner in fleet.ended_by_group or (

@@ -4,8 +4,10 @@ Such an instance adds no member and does not complete its launching hook, so its
 Settings are compared only while no quorum answers this agent, because an answer proves that they match. Recovery comes
 earlier in the table, so a fleet that was replaced as a whole recovers with its new settings.
 
-During a change of the TLS mode, an answer proves that only for the member that gave it. So an instance that is about to
-join also checks every other member, by its URLs and by a handshake.
+The TLS mode changes in *steps*. Each step is one pair of `tls.mode` and `tls.also` on all instances, and works only
+with the steps before and after it. `tls.also` is "" outside such a change. Within one it is the other mode: "off"
+(plain text), "files" or "ca". An answer then proves a match only for the member that gave it. So an instance that is
+about to join also checks every other member, by its URLs and by a handshake.
 """
 
 from __future__ import annotations
@@ -35,36 +37,41 @@ CORRECT_TLS_STEP = repair(
 
 
 def alert_on_skipped_tls_step(s: Situation) -> Decision | None:
-    """Alert instead of joining, or of moving a member here, if this instance and some member could not talk.
-
-    Its URLs do not show which CAs a member trusts. So while those change, wait for a member that is silent.
-    """
+    """Alert instead of joining, or of moving a member here, if this instance and some member could not talk."""
     membership = s.observed.membership
     if isinstance(membership, Unknown) or not is_about_to_join(s.observed) or s.terminating or s.in_warm_pool:
         return None
 
     own = s.own_entry(membership)
     others = [member for member in membership.members if member.started and member != own and _stays(s, member)]
+
+    # The CAs are changing if the local settings say so, or if a member trusts those of both "files" and "ca". Outside
+    # any change of the mode, a failed handshake is no sign of a skipped step, and does not keep this instance out.
     changes_authority = s.policy.tls_also in ("files", "ca") or s.observed.trusts_both is True
     distrust = known_or(s.observed.distrust, {}) if changes_authority or s.policy.tls_also else {}
-    found = {member: why for member in others if (why := _conflict_of_urls(s, member) or distrust.get(member.id))}
-    if found:
+
+    conflicts = {member: why for member in others if (why := _conflict_of_urls(s, member) or distrust.get(member.id))}
+    if conflicts:
         here = SharedSettings.of(s.policy).tls
-        names = [member.name for member in found]
+        names = [member.name for member in conflicts]
         mend = repair(f"repair the certificates on {' and '.join(names)}", *names, only_if="no step was skipped")
         alert = AlertOperator.advising(Reason.SETTINGS_DIFFER, CORRECT_TLS_STEP, terminate(s.me.instance), mend)
-        conflicts = "; ".join(f"{each} {why}" for each, why in found.items())
-        return do(alert, f"this instance cannot join: tls.mode is {here} here, and {conflicts}")
+        described = "; ".join(f"{member} {why}" for member, why in conflicts.items())
+        return do(alert, f"this instance cannot join: tls.mode is {here} here, and {described}")
 
+    # If this instance already has a member, that is silent itself. Two such instances would wait for each other.
     has_moved_here = own is not None and own.started
     if has_moved_here or membership.named(s.me.instance):
-        return None  # it is a silent member itself, and two of these would wait for each other
+        return None
 
     return _wait_for_unknown_tls_step(s, others, changes_authority)
 
 
 def _wait_for_unknown_tls_step(s: Situation, others: list[Member], changes_authority: bool) -> Decision | None:
-    """Wait while the TLS mode may be changing, and it is unknown whether every member accepts this instance."""
+    """Wait while the TLS mode may be changing, and it is unknown whether every member accepts this instance.
+
+    A member's URLs do not show which CAs it trusts. So while those change, nothing is known about a silent member.
+    """
     failed = s.observed.failed_reads()
     silent = ", ".join(str(member) for member in others if not s.observed.answers.answered(member.id))
     if silent and (changes_authority or "trusts_both" in failed):
@@ -90,20 +97,21 @@ def is_about_to_join(observed: Observation) -> bool:
     """Return whether etcd is stopped, and would start as a new member or under a new peer URL."""
     if not isinstance(observed.process, EtcdStopped) or isinstance(observed.disk, Unknown):
         return False
-    return (
-        observed.disk.data is not Data.PRESENT
-        or observed.disk.identity is None
-        or observed.disk.identity.peer_url != observed.me.peer_url
-    )
+    disk = observed.disk
+    return disk.data is not Data.PRESENT or disk.identity is None or disk.identity.peer_url != observed.me.peer_url
 
 
 def _conflict_of_urls(s: Situation, member: Member) -> str:
-    """Return what this member does that keeps it and this instance apart, or ""."""
+    """Return what this member's URLs show that keeps it and this instance apart, or ""."""
     has_tls_peer_url = any(map(is_tls, member.peer_urls))
+
+    # Without TLS here, the member must offer plain text to clients and to peers.
     if s.policy.client_scheme == "http":
         answers_plain = not member.client_urls or not all(map(is_tls, member.client_urls))
         return "" if answers_plain and not has_tls_peer_url else "requires TLS"
-    # only an agent is known to give etcd peer certificates along with those for clients
+
+    # To reach a TLS peer URL here, the member needs peer certificates. An agent gives etcd those together with the ones
+    # for clients, so a TLS client URL shows them. That is not known of an unmanaged member.
     dials_tls = has_tls_peer_url or (not member.is_unmanaged and any(map(is_tls, member.client_urls)))
     return "uses plain text between members" if is_tls(s.me.peer_url) and not dials_tls else ""
 
@@ -129,37 +137,44 @@ def etcd_refuses_flags(s: Situation) -> bool:
 
 
 def alert_if_settings_differ(s: Situation) -> Decision | None:
-    """Return an alert that shows both values if this instance's settings match those of no known member."""
+    """Return an alert that shows both values if this instance's settings match those of no known member.
+
+    `SharedSettings.differences` compares the cluster's name, the TLS mode and the client port.
+    """
     local = SharedSettings.of(s.policy)
     compared = {where: local.differences(theirs) for where, theirs in _cluster_settings(s).items()}
     if not isinstance(s.observed.membership, Unknown) or not compared or not all(compared.values()):
         return None
 
-    where, found = min(compared.items())
-    both = "; ".join(f"{key} is {here} here and {there} {where}" for key, here, there in found)
+    # One source is enough for the message. Taking the first by name keeps the text the same in each round.
+    where, differences = min(compared.items())
+    both = "; ".join(f"{key} is {here} here and {there} {where}" for key, here, there in differences)
     if s.observed.head is None:
         hint = "correct these settings, storage.bucket and storage.prefix here and in the launch template"
         why = f"there is no generation in the bucket, but an etcd runs on another instance: {both}"
         return do(AlertOperator(hint, Reason.CLUSTER_ELSEWHERE), why)
 
     hint = "cancel the instance refresh, put the cluster's values into the launch template, and correct this instance"
-    if any(key == "tls.mode" for key, _, _ in found):
+    if any(key == "tls.mode" for key, _, _ in differences):
         hint += "; the TLS mode changes in steps, through tls.also (docs/tasks/tls.md)"
 
     return do(AlertOperator(hint, Reason.SETTINGS_DIFFER), f"this instance cannot reach its cluster: {both}")
 
 
 def _cluster_settings(s: Situation) -> dict[str, SharedSettings]:
-    """Return the settings of serving members, by source. If none answers, the record's peer URLs imply TLS modes.
-
-    The mode may have changed since the record was written. So only initial members count that are still up and
-    have filed no report: one that has reported is without a quorum itself.
-    """
+    """Return what is known of the cluster's settings. Each key names its source for a message, such as "on i-0abc"."""
+    # The best source is what the agents of serving members say.
     if not isinstance(s.observed.serving, Unknown) and s.observed.serving:
-        return {f"on {each.instance}": each.settings for each in s.observed.serving}
+        return {f"on {member.instance}": member.settings for member in s.observed.serving}
+
+    # A member whose data has its present peer URL has already served with these settings' scheme.
     record = s.record
     if record is None or (s.holds_data and s.identity is not None and s.identity.peer_url == s.me.peer_url):
         return {}
+
+    # Otherwise the peer URLs in the record imply TLS modes. With `tls.also = "off"` they show no conflict, because this
+    # instance asks in both schemes. The mode may also have changed since the record was written. So only initial
+    # members count that are still up and have filed no report: one that has reported is without a quorum itself.
     fleet = s.memory.ec2.known_fleet
     up = {instance.id for instance in fleet.up} if fleet is not None and s.policy.tls_also != "off" else set()
     silent = up - {filed.report.instance for filed in known_or(s.observed.reports, ())} - {s.me.instance}

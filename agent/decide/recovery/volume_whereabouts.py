@@ -1,5 +1,8 @@
 """Finds where each kept volume is that a recovery waits for, and the steps that bring it back. Only for messages.
 
+
+A recovery waits until some instance reports each kept volume, because any of them may have the only copy of a write.
+An instance attaches a volume only at its boot, and only in the volume's zone. So this wait may not end by itself.
     the volume is                                       step
     on a stopped instance                               start that instance
     on a dead instance that its group is terminating    terminate it: its hook would only time out
@@ -11,9 +14,9 @@
     free otherwise                                      launch one there, unless the group is still expected to
     deleted, broken, or missing from two answers        exclude it, once no other volume needs a step
 
-A volume that EC2 has not described counts as free once the instance that used it last has ended. One that a
-terminating instance still reports is about to be free for as long as a handover may take, and gets the same steps if
-the group is full.
+A volume is *free* if a new instance could attach it. One that EC2 has not described counts as free once the instance
+that used it last has ended. A volume is *leaving* while a terminating instance still reports it, and is about to detach
+it. If the group is full, a leaving volume gets the same steps as a free one.
 
 No exclusion is advised while a report names a leader: `recover` refuses it, and the quorum may return without a loss.
 """
@@ -47,6 +50,8 @@ ENDED_STATES = (VolumeState.DELETING, VolumeState.DELETED)
 
 @dataclass(frozen=True, slots=True)
 class AwaitedVolumes:
+    """What `status` and the alert say about the volumes that a recovery waits for."""
+
     places: tuple[str, ...] = ()  # each volume and where it is, then the other instances that have not reported
     advice: Advice = ()  # none: nothing is known that an operator could do for a volume
     silent: tuple[InstanceId, ...] = ()  # the running members that have one of the volumes
@@ -59,24 +64,31 @@ def awaited_volumes(observed: Observation, memory: Memory, policy: Policy) -> Aw
     if fleet is None or not known_or(observed.volumes, ()):
         return AwaitedVolumes()
 
+    # 1. Find each volume.
     search = _Search(observed, memory, policy, fleet)
     missing = missing_volumes(observed, memory.bucket.head, policy)
     leaving = [entry for entry in search.missing_soon() if entry not in missing]
     places = [search.place_of(entry) for entry in missing]
-    free = [place.entry for place in places if place.is_free]
-    holders = {entry.instance for entry in missing}
 
+    # 2. The steps that keep the data: mend what holds a volume back, and find an instance for each that needs one.
+    free = [place.entry for place in places if place.is_free]
+    last_users = {entry.instance for entry in missing}
     repairs = [place.step for place in places if place.step]
-    keeping_data = (*repairs, *search.steps_to_take([*free, *leaving], holders))
-    if not missing and not keeping_data:
+    saving_steps = (*repairs, *search.steps_to_take([*free, *leaving], last_users))
+    if not missing and not saving_steps:
         return AwaitedVolumes()
-    if keeping_data:
+    if saving_steps:
         places += [_Place(entry, f"about to leave {search.holder_of(entry)}") for entry in leaving]
 
-    stopped = [instance.id for instance in search.unreported if instance.state not in UP and instance.id not in holders]
-    advice = _with_exclusions(keeping_data, places)
+    # 3. Add the steps that give data up. Beside a reported leader, a check of the disks takes their place.
+    advice = _with_exclusions(saving_steps, places)
     if advice and search.a_leader_is_reported:
-        advice = (*steps_beside_a_leader(search.reports.values()), *keeping_data)
+        advice = (*steps_beside_a_leader(search.reports.values()), *saving_steps)
+
+    # 4. Other stopped instances block the recovery too. Name them, or the advice would not end the outage.
+    stopped = [
+        instance.id for instance in search.unreported if instance.state not in UP and instance.id not in last_users
+    ]
     if stopped and advice:
         advice = (start(*stopped), *advice)
 
@@ -84,19 +96,23 @@ def awaited_volumes(observed: Observation, memory: Memory, policy: Policy) -> Aw
         places=(*map(str, places), *(f"{name} (stopped)" for name in stopped)),
         advice=advice,
         silent=tuple(place.entry.instance for place in places if place.is_silent),
-        leaving=tuple(entry.volume for entry in leaving) if keeping_data else (),
+        leaving=tuple(entry.volume for entry in leaving) if saving_steps else (),
     )
 
 
-def _with_exclusions(keeping_data: Advice, places: Sequence[_Place]) -> Advice:
-    """Add the steps that give volumes up. A lost one is excluded only once no other volume may still arrive."""
+def _with_exclusions(saving_steps: Advice, places: Sequence[_Place]) -> Advice:
+    """Return the steps that keep data, followed by those that give volumes up."""
+    # A volume that looks free may be in a zone that is lost for good. EC2 does not say so, and only the operator knows.
     free = [place.entry.volume for place in places if place.is_free]
-    if keeping_data and free:  # their zone may be lost, which EC2 does not say
-        return (*keeping_data, exclusion_if_gone(free))
+    if saving_steps and free:
+        return (*saving_steps, exclusion_if_gone(free))
+
+    # A lost volume is excluded only once no other volume needs a step, and no silent member may still have a quorum.
     lost = [place.entry.volume for place in places if place.is_lost]
     may_have_a_quorum = any(place.is_silent for place in places)
-    if keeping_data or may_have_a_quorum or not lost:
-        return keeping_data
+    if saving_steps or may_have_a_quorum or not lost:
+        return saving_steps
+
     recycled = repair("restore it from there", only_if="a deleted volume is in the Recycle Bin")
     return exclusion(lost, effect="the recovery then goes on with what is left"), recycled
 
@@ -112,12 +128,14 @@ def is_overdue(observed: Observation, memory: Memory, policy: Policy) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class _Place:
-    entry: VolumeEntry
-    where: str
-    step: Step | None = None
+    """Where one awaited volume is."""
+
+    entry: VolumeEntry  # the volume's last entry in the ledger
+    where: str  # in words
+    step: Step | None = None  # what an operator must do about this place, if anything
     is_free: bool = False
-    is_lost: bool = False
-    is_silent: bool = False
+    is_lost: bool = False  # deleted or failed
+    is_silent: bool = False  # it is on the running instance that used it last, which files no report
 
     def __str__(self) -> str:
         return f"{self.entry.volume} in {self.entry.zone} ({self.where})"
@@ -131,31 +149,42 @@ class _Search:
         self.memory = memory
         self.policy = policy
         self.fleet = fleet
-        self.described = memory.recovery.ebs
+        self.described = memory.recovery.ebs  # EC2's last answer about the awaited volumes; None for an unknown one
+
         fresh = fresh_reports(known_or(observed.reports, ()), policy.report_max_age)
         self.reports = {report.instance: report for report in fresh}
-        settled = {*self.reports, *excluded_ids(known_or(observed.exclusions, ()), observed), observed.me.instance}
+
+        # The other live instances whose reports the recovery still waits for.
+        not_awaited = {*self.reports, *excluded_ids(known_or(observed.exclusions, ()), observed), observed.me.instance}
         live = [instance for instance in fleet.instances if instance.live and not instance.in_warm_pool]
-        self.unreported = [instance for instance in live if instance.id not in settled]
+        self.unreported = [instance for instance in live if instance.id not in not_awaited]
 
     @property
     def a_leader_is_reported(self) -> bool:
         return any(report.sight is LeaderView.LEADER for report in self.reports.values())
 
     def missing_soon(self) -> tuple[VolumeEntry, ...]:
-        """Return the volumes that are missing once the terminating instances have gone, if the group launches none."""
+        """Return the volumes that will be missing once the terminating instances have gone.
+
+        Return none if the group is expected to launch instances, which would take those volumes.
+        """
         if isinstance(self.observed.reports, Unknown) or self._group_will_launch:
             return ()
+
         ending = {
             instance.id for instance in self.fleet.instances if not instance.live or self._is_handing_over(instance)
         }
         leaderless = (report for report in self.reports.values() if report.sight is not LeaderView.LEADER)
-        going = ending & {report.instance for report in leaderless if report.data is not ReportedData.NONE}
-        staying = tuple(filed for filed in self.observed.reports if filed.report.instance not in going)
+        ending_with_data = ending & {report.instance for report in leaderless if report.data is not ReportedData.NONE}
+        staying = tuple(filed for filed in self.observed.reports if filed.report.instance not in ending_with_data)
         return missing_volumes(replace(self.observed, reports=staying), self.memory.bucket.head, self.policy)
 
     def _is_handing_over(self, instance: Instance) -> bool:
-        """An agent that takes longer waits for an operator, and keeps its volume."""
+        """Return whether this terminating instance is still expected to detach its volume by itself.
+
+        The limit covers the grace without a leader and the detaching, with a margin. An agent that takes longer is
+        waiting for an operator, and keeps its volume.
+        """
         since = self.memory.ec2.began_to_terminate.get(instance.id)
         if since is None:
             return False
@@ -163,24 +192,30 @@ class _Search:
         return self.observed.now - due_since < self.policy.leaderless_grace + 2 * HANDOVER_TIMEOUT
 
     def holder_of(self, entry: VolumeEntry) -> InstanceId:
-        """The ledger still names the previous instance until this one has recorded the volume."""
-        return next(
-            (report.instance for report in self.reports.values() if report.volume == entry.volume), entry.instance
-        )
+        """Return the instance that reports the volume, or else the ledger's. The ledger lags right after a move."""
+        reporters = (report.instance for report in self.reports.values() if report.volume == entry.volume)
+        return next(reporters, entry.instance)
 
     def place_of(self, entry: VolumeEntry) -> _Place:
+        """Return where this missing volume is."""
+        # EC2 has not described it, as after a failed read. That must not look like a deletion, so go by its last user.
         if entry.volume not in self.described:
-            last = self.fleet.find(entry.instance)
-            has_it = last is not None and last.live and last.id not in self.reports
-            return self._on(entry, last) if last and has_it else _Place(entry, "no instance has it", is_free=True)
+            last_user = self.fleet.find(entry.instance)
+            if last_user is not None and last_user.live and last_user.id not in self.reports:
+                return self._on(entry, last_user)
+            return _Place(entry, "no instance has it", is_free=True)
 
+        # A volume counts as deleted only if two answers in a row lack it, because the advice then gives its data up.
         volume = self.described[entry.volume]
-        if volume is None and (entry.volume, None) not in self.memory.recovery.ebs_before.items():
+        previous_answer = self.memory.recovery.ebs_before
+        was_missing_before = entry.volume in previous_answer and previous_answer[entry.volume] is None
+        if volume is None and not was_missing_before:
             return _Place(entry, "missing from EC2's last answer")
         if volume is None or volume.state in ENDED_STATES:
             return _Place(entry, "deleted", is_lost=True)
         if volume.state is VolumeState.ERROR:
             return _Place(entry, "EC2 reports it as failed", is_lost=True)
+
         if volume.attachments:
             return self._attached(entry, volume.attachments[0].instance)
         if not {CLUSTER_TAG, BUCKET_TAG} <= volume.tags.keys():
@@ -191,18 +226,23 @@ class _Search:
         return _Place(entry, "no instance has it", is_free=True)
 
     def _attached(self, entry: VolumeEntry, name: InstanceId) -> _Place:
-        """EC2 takes a while to release the volume of a terminated instance, and to list a new instance."""
+        """Return the place of a volume that EC2 shows as attached to this instance."""
         holder = self.fleet.find(name)
         if holder is not None and holder.live:
             return self._on(entry, holder)
+
+        # EC2 takes a while to release the volume of a terminated instance, and to list a new instance. So the volume
+        # is stuck only if its instance ended minutes ago, or if one outside the fleet has it when the wait is overdue.
         ended_for = self.observed.now - self.memory.ec2.ended_since.get(name, self.observed.now)
-        if ended_for >= UNKNOWN_FOR or (holder is None and name != entry.instance and self._is_overdue):
+        is_outside_the_fleet = holder is None and name != entry.instance
+        if ended_for >= UNKNOWN_FOR or (is_outside_the_fleet and self._is_overdue):
             how = f"{AS_ADMINISTRATOR}, and by force only if that instance is terminated"
             detach = repair(f"detach {entry.volume} from {name}, {how}")
             return _Place(entry, f"still attached to {name}", detach)
         return _Place(entry, f"not yet released by {name}", is_free=True)
 
     def _on(self, entry: VolumeEntry, holder: Instance) -> _Place:
+        """Return the place of a volume on a live instance that does not report it."""
         is_dead = holder.healthy is False or holder.state not in UP
         if is_dead and holder.group_terminates:
             release = terminate(holder.id, effect=f"that releases {entry.volume}, with its data")
@@ -214,17 +254,22 @@ class _Search:
         step = None if self._is_booting(holder) else _repair_boot(holder, entry)
         return _Place(entry, f"attached to {holder.id}, which does not use it yet", step)
 
-    def steps_to_take(self, free: Sequence[VolumeEntry], holders: set[InstanceId]) -> Iterator[Step]:
-        """Yield what gives each free volume an instance. An instance takes one volume."""
-        in_use = [each for each in known_or(self.observed.volumes, ()) if not each.retired]
-        attached = {one.instance for volume in self.described.values() if volume for one in volume.attachments}
-        taken = {*holders, *attached, *(each.instance for each in in_use if self._is_current(each))}
-        spare = [each for each in self.fleet.staying_with_agent if each.id not in taken]
-        spare.sort(key=lambda each: not self._may_take(each))
+    def steps_to_take(self, free: Sequence[VolumeEntry], last_users: set[InstanceId]) -> Iterator[Step]:
+        """Yield the steps that give each of these volumes an instance in its zone. An instance takes one volume."""
+        # The candidates are the instances that have no volume with needed data. Those that may still attach come first.
+        in_use = [entry for entry in known_or(self.observed.volumes, ()) if not entry.retired]
+        described = (volume for volume in self.described.values() if volume)
+        attached = {attachment.instance for volume in described for attachment in volume.attachments}
+        taken = {*last_users, *attached, *(entry.instance for entry in in_use if self._is_current(entry))}
+        candidates = [instance for instance in self.fleet.staying_with_agent if instance.id not in taken]
+        candidates.sort(key=lambda instance: not self._may_take(instance))
+
         for entry in free:
-            usable = (each for each in spare if each.zone == entry.zone and self._may_take(each) | self._is_empty(each))
+            in_zone = (candidate for candidate in candidates if candidate.zone == entry.zone)
+            usable = (candidate for candidate in in_zone if self._may_take(candidate) or self._is_empty(candidate))
             instance = next(usable, None)
-            spare = [each for each in spare if each is not instance]
+            candidates = [candidate for candidate in candidates if candidate is not instance]
+
             if instance is None and (self._is_overdue or not self._group_will_launch):
                 yield launch(entry.zone, f"it takes {entry.volume}. If need be, raise the group's desired capacity")
             elif instance is not None and self._is_empty(instance):
@@ -233,23 +278,30 @@ class _Search:
                 yield _repair_boot(instance, entry)
 
     def _is_current(self, entry: VolumeEntry) -> bool:
+        """Return whether this volume is in use in the newest generation."""
         return self.memory.bucket.head is not None and entry.is_in_use(self.memory.bucket.head.generation)
 
     def _may_take(self, instance: Instance) -> bool:
-        """An agent starts once its instance has a volume. A member on another kind of disk has been named."""
+        """Return whether the instance may not have attached a volume yet.
+
+        An agent starts only once its instance has its disk, so any report rules that out. An instance that the
+        generation's documents name has had a member, so it has a disk too, even if that is no kept volume.
+        """
         has_reported = any(filed.report.instance == instance.id for filed in known_or(self.observed.reports, ()))
         is_known = instance.id in self.memory.recovery.named_since or instance.id == self.observed.me.instance
         return not has_reported and not is_known
 
     def _is_empty(self, instance: Instance) -> bool:
-        """One without a kept volume is no use to replace: the next one may have none either."""
+        """Return whether the instance has no data, and its replacement would attach an awaited volume."""
+        # If it uses no kept volume, its replacement may use none either. Outside a group it gets no replacement.
         report = self.reports.get(instance.id)
         if report is None or report.volume is None or instance.group is None:
             return False
-        if any(
-            entry.volume == report.volume and self._is_current(entry) for entry in known_or(self.observed.volumes, ())
-        ):
-            return False  # the next one may take this emptied volume again
+
+        # If the ledger has its own, emptied volume in use, the replacement may attach that one again.
+        ledger = known_or(self.observed.volumes, ())
+        if any(entry.volume == report.volume and self._is_current(entry) for entry in ledger):
+            return False
         return report.data is ReportedData.NONE and report.seat is not InitialSlot.OPEN
 
     def _is_booting(self, instance: Instance) -> bool:
@@ -261,9 +313,12 @@ class _Search:
 
     @property
     def _group_will_launch(self) -> bool:
-        """A group that has launched a replacement first launches no other until that is in service."""
+        """Whether the group is expected to launch an instance without an operator. In doubt it is."""
         if not isinstance(self.fleet, Fleet) or not self.fleet.is_at_capacity:
             return True
+
+        # A full group still replaces an unhealthy instance. But once it has launched a replacement first, and so has
+        # a surplus, it launches no other until that is in service.
         return not self.fleet.surplus and any(instance.healthy is False for instance in self.fleet.up)
 
 
