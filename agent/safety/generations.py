@@ -12,14 +12,17 @@ from agent.safety.truth import failing
 
 
 def check_create_generation(record: GenerationRecord, observed: Observation, memory: Memory) -> tuple[str, ...]:
+    """Require what every record needs, and then the conditions of a first generation or of a successor."""
     if isinstance(observed.reports, Unknown):
         return ("the reports are unknown",)
+
     reported = {filed.report.instance: filed.report.peer_url for filed in observed.reports}
     always = failing(
         the_bucket_honours_preconditions=isinstance(observed.bucket, BucketSound),
         there_is_an_initial_member=len(record.founders) > 0,
         every_initial_member_has_reported=all(reported.get(name) == url for name, url in record.founders.items()),
     )
+
     if observed.head is None:
         return always + check_first(record, observed.reports, observed, memory)
     return always + check_successor(record, observed, memory)

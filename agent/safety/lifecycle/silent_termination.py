@@ -1,4 +1,7 @@
-"""The safety check for completing the terminating hook of another instance, which then ends with its disk."""
+"""The safety check for completing the terminating hook of another instance, which then ends with its disk.
+
+An instance whose agent is silent cannot complete its own hook. Its member's vote would be missing until that times out.
+"""
 
 from __future__ import annotations
 
@@ -19,11 +22,13 @@ def check_complete_hook_of(action: CompleteHookOf, observed: Observation, memory
     fleet = observed.fleet
     if not isinstance(fleet, Fleet) or memory.ec2.groups_read_at != observed.now:
         return ("the fleet or its groups were not read in this round",)
+
     waiting = {
         (instance.id, instance.group) for instance in fleet.instances if instance.lifecycle == "Terminating:Wait"
     }
+    # A group can be set to keep an instance whose hook times out. Completing the hook would defeat that.
     retaining = {group.name for group in fleet.groups if group.retains}
-    has_only_managed_members = seen.every_member(observed, lambda each: has_an_agent(each, observed, memory))
+    has_only_managed_members = seen.every_member(observed, lambda member: has_an_agent(member, observed, memory))
     return failing(
         its_terminating_hook_waits=(action.instance, action.group) in waiting,
         the_instance_has_this_member=seen.member(action.member, observed, lambda entry: entry.name == action.instance),
@@ -41,7 +46,10 @@ def check_complete_hook_of(action: CompleteHookOf, observed: Observation, memory
 
 
 def _a_quorum_stays(voters: list[Member], fleet: Fleet, observed: Observation) -> bool:
-    """Count of all voters: the instance ends before its member is removed."""
+    """Return whether the voters that work and stay are a majority of all voters.
+
+    The silent voter counts among all, because its instance ends before its member is removed.
+    """
     running = (instance for instance in fleet.instances if instance.state is InstanceState.RUNNING)
     staying = {
         instance.id
