@@ -3,6 +3,11 @@
 The checks follow from the guarantees (docs/how-it-works/guarantees.md) and share no code with the rules, so a mistake
 in a rule is not repeated here. A check can only reject. A rejected decision becomes a wait that names the failed
 checks. Conditions are written with `truth.py` and `shared/seen.py`, so that an unknown fact satisfies none by accident.
+
+Every `check_…` function returns one message for each condition that is not proven, so an empty tuple means "safe".
+Checks that are joined by `or` stop at the first that fails, and a later one may rely on the earlier ones. With `+`, the
+operator sees the failures of both. The checks have their own copies of the rules' numbers, some of them more lenient,
+so that a wrong constant in a rule is not repeated here either.
 """
 
 from __future__ import annotations
@@ -32,20 +37,27 @@ def failed_checks(decision: actions.Decision, observed: Observation, memory: Mem
 
 
 def _check_local_state(action: actions.Action, observed: Observation) -> tuple[str, ...]:
-    """Only wait while the disk or the etcd process is unknown. No other check then has to prove that they are known."""
+    """Allow only a wait while the disk or the etcd process is unknown.
+
+    So another check may let an unknown disk pass. An action must pass both, whichever runs first.
+    """
     is_known = exists(observed.disk) & exists(observed.process)
     return failing(the_disk_and_the_etcd_process_are_known=isinstance(action, actions.Wait) | is_known)
 
 
 def _check_action(action: actions.Action, observed: Observation, memory: Memory) -> tuple[str, ...]:  # noqa: C901, PLR0911 - a table
-    """Run the action's own checks. The match is exhaustive, so a new action cannot go unchecked by accident."""
+    """Run the action's own checks.
+
+    The match is exhaustive, so mypy rejects a new action without a case. That does not hold for a new kind of task,
+    which falls to the unchecked `BeginTask()` at the end.
+    """
     match action:
+        # The etcd cluster
         case actions.AddLearner():
             return join.check_add_learner(observed, memory) or handover.check_agents_may_join(observed, memory)
         case actions.PromoteMember(member=member):
-            return join.check_promote(member, observed, memory) or handover.check_promotion_in_handover(
-                member, observed, memory
-            )
+            failed = join.check_promote(member, observed, memory)
+            return failed or handover.check_promotion_in_handover(member, observed, memory)
         case actions.RemoveMember():
             return removal.check_remove_member(action.member, observed, memory)
         case actions.UpdatePeerUrl():
@@ -59,6 +71,7 @@ def _check_action(action: actions.Action, observed: Observation, memory: Memory)
         case actions.Compact():
             return upkeep.check_compact(action.revision, observed, memory)
 
+        # This instance's disk and etcd process
         case actions.StampIdentity():
             return fencing.check_stamp_identity(action, observed, memory)
         case actions.StartEtcd() if action.launch.state == "new":
@@ -82,8 +95,8 @@ def _check_action(action: actions.Action, observed: Observation, memory: Memory)
         case actions.RetireVolume():
             return departure.check_retire(action.entry, observed, memory)
         case actions.HandOverVolume():
-            return departure.check_handover(observed)
-        case actions.StopEtcd() | actions.Quarantine():
+            return departure.check_handover(observed)  # of a kept volume; the module `handover` is about `adopt`
+        case actions.StopEtcd() | actions.Quarantine():  # the remaining reason for a stop is FENCED
             return fencing.check_stop_or_quarantine(action, observed)
         case actions.ExpireCopies():
             return copy_expiry.check_expire_copies(action.names, observed)
@@ -102,12 +115,15 @@ def _check_action(action: actions.Action, observed: Observation, memory: Memory)
         case actions.BeginTask(task=RestoreSource() as task):
             return start_index.check_restore(task, observed)
 
+        # The bucket
         case actions.CreateGeneration():
             return generations.check_create_generation(action.record, observed, memory)
         case actions.WriteClaim():
             return first_start.check_claim(action.claim, observed)
         case actions.ExpireSnapshots():
             return upkeep.check_expire_snapshots(action.names, observed)
+
+        # Auto Scaling
         case actions.CompleteHook() | actions.LetRootBeReplaced():
             return hooks.check_hook(action, observed, memory)
         case actions.CompleteHookOf():
@@ -117,13 +133,13 @@ def _check_action(action: actions.Action, observed: Observation, memory: Memory)
         case actions.MarkUnhealthy():
             return failures.check_mark_unhealthy(action, observed, memory)
         case actions.AbandonLaunch():
-            return termination.check_replacement(observed, memory) + failing(
-                the_launching_hook_waits=memory.lifecycle.state == "Pending:Wait"
-            )
+            hook_waits = memory.lifecycle.state == "Pending:Wait"
+            return termination.check_replacement(observed, memory) + failing(the_launching_hook_waits=hook_waits)
         case actions.LetGroupReplace():
-            return hung_instances.check_let_group_replace(
-                action, observed, memory
-            ) + hung_instances.check_quorum_remains(action.hung, observed)
+            failed = hung_instances.check_let_group_replace(action, observed, memory)
+            return failed + hung_instances.check_quorum_remains(action.hung, observed)
+
+        # DNS, target groups and the CA
         case actions.PublishRecords():
             return clients.check_publish_records(action.records, observed)
         case actions.RegisterTarget() | actions.DeregisterTarget():
@@ -131,6 +147,7 @@ def _check_action(action: actions.Action, observed: Observation, memory: Memory)
         case actions.CreateAuthority():
             return upkeep.check_create_authority(observed)
 
+        # These have no checks of their own. They do nothing, delay a termination, or begin one of the other tasks.
         case (
             actions.NoAction()
             | actions.Wait()
@@ -140,6 +157,7 @@ def _check_action(action: actions.Action, observed: Observation, memory: Memory)
             | actions.ProtectFromScaleIn()
         ):
             return ()
+        # Nor have these, which write a document or certificates and change no member. `MarkBad` deletes nothing.
         case (
             actions.FileReport()
             | actions.WriteFormed()

@@ -26,6 +26,7 @@ def check_publish_records(records: frozenset[RecordSet], observed: Observation) 
 
 
 def _belongs_to_a_voter(address: str, observed: Observation) -> Truth:
+    """Return whether a voter's client URL has this address. With `//` and `:`, 10.0.0.1 does not match 10.0.0.11."""
     host = f"//{url_host(address)}:"
     return seen.voters(observed, lambda voters: any(host in url for voter in voters for url in voter.client_urls))
 
@@ -33,7 +34,10 @@ def _belongs_to_a_voter(address: str, observed: Observation) -> Truth:
 def check_target_change(
     action: RegisterTarget | DeregisterTarget, observed: Observation, memory: Memory
 ) -> tuple[str, ...]:
-    """Register only a voter that is not terminating. Deregister only if another target is healthy."""
+    """Register only a voter that is not terminating. Deregister only if another target is healthy.
+
+    Without that condition, instances that terminate at once would all deregister, while they all still serve.
+    """
     if not isinstance(observed.membership, Membership):
         return ("changing a target group needs a member list from a quorum",)
 
@@ -41,6 +45,7 @@ def check_target_change(
     voters = [member for member in observed.membership.members if not member.is_learner]
     is_listed = given(observed.local, lambda local: local.member_id in {voter.id for voter in voters})
     terminating = memory.lifecycle.terminating_since is not None
+
     if isinstance(action, RegisterTarget):
         return failing(
             the_local_member_is_a_voter=is_listed & given(observed.local, lambda local: not local.is_learner),
@@ -48,13 +53,9 @@ def check_target_change(
         )
 
     is_voter = is_listed.proven or any(voter.name == me for voter in voters)  # the local etcd may not run at all
-    others = {
-        target
-        for target_group in memory.routing.targets or ()
-        if target_group.arn == action.group
-        for target in target_group.healthy
-    } - {me}
+    target_groups = (group for group in memory.routing.targets or () if group.arn == action.group)
+    other_healthy_targets = {target for group in target_groups for target in group.healthy} - {me}
     return failing(
         this_instance_is_terminating_or_not_a_voter=terminating or not is_voter,
-        another_target_is_healthy=bool(others),
+        another_target_is_healthy=bool(other_healthy_targets),
     )

@@ -14,13 +14,20 @@ from agent.safety.shared import seen
 from agent.safety.shared.members import applies_commits, is_named_as_differing, others_commit
 from agent.safety.truth import exists, failing, given
 
+SLOW_SYNC = timedelta(milliseconds=50)
+"""A mean sync of the raft log that takes this long is slow. etcd's FAQ asks for a 99th percentile below 10 ms."""
+
 
 def check_move_leader(action: MoveLeader, observed: Observation, memory: Memory) -> tuple[str, ...]:
+    """Require a reason why the leader must go, and a successor that works and has the right data."""
+    # An agent knows only of its own member that it is about to stop. `action.leader` is None if that member leads.
     stops = (action.leader is None) & (
         seen.auto_scaling_terminates(observed) | exists(observed.spot) | seen.restart_is_requested(observed)
     )
     is_sick = given(observed.local, lambda local: has_sick_disk(local.leader, memory))
     differs = given(observed.local, lambda local: local.leader in memory.cluster.differing)
+
+    # A leader that picked itself would stay, and writes would wait for an election after its stop.
     is_voter = seen.member(action.to, observed, lambda entry: not entry.is_learner)
     leads = given(observed.local, lambda local: local.leader == action.to)
     return failing(
@@ -31,22 +38,25 @@ def check_move_leader(action: MoveLeader, observed: Observation, memory: Memory)
 
 
 def has_sick_disk(member: MemberId | None, memory: Memory) -> bool:
-    """Return whether the member has stopped applying, or its last syncs took at least 50 ms."""
-    means = [mean for id_, each in memory.health.syncs.items() if id_ == member for mean in each.means[-1:]]
-    return member in memory.health.standstills or any(each >= timedelta(milliseconds=50) for each in means)
+    """Return whether the member has stopped applying, or its syncs were slow at the last read of its metrics."""
+    syncs = None if member is None else memory.health.syncs.get(member)
+    is_slow = syncs is not None and bool(syncs.means) and syncs.means[-1] >= SLOW_SYNC
+    return member in memory.health.standstills or is_slow
 
 
 def check_mark_unhealthy(action: MarkUnhealthy, observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Require a quorum of the whole list without this member: the group may end its instance before it is removed."""
-    unlisted = not seen.has_quorum(observed).proven  # the first condition rejects this
+    # `the_instance_has_this_member` rejects an unknown member list. The condition on agents need not say so again.
+    list_is_unknown = not seen.has_quorum(observed).proven
+    all_have_agents = seen.every_member(observed, lambda member: has_an_agent(member, observed, memory))
+
     applies = applies_commits(action.member, observed)  # unknown if the member hangs so badly that it does not answer
     fleet = known_or(observed.fleet, memory.ec2.fleet)
     instance = None if fleet is None else fleet.find(action.instance)
     return failing(
         the_instance_has_no_hold_tag=instance is not None and not tag_holds(instance.hold, observed, memory),
         the_instance_has_this_member=seen.member(action.member, observed, lambda entry: entry.name == action.instance),
-        every_member_has_an_agent=unlisted
-        | seen.every_member(observed, lambda each: has_an_agent(each, observed, memory)),
+        every_member_has_an_agent=list_is_unknown | all_have_agents,
         the_member_applies_nothing=action.member in memory.health.standstills and not applies.proven,
         the_other_voters_commit_without_it=others_commit(observed, lambda member: member == action.member),
     )

@@ -12,18 +12,27 @@ from agent.safety.shared import seen
 from agent.safety.shared.instances import missing_from_listing
 from agent.safety.truth import failing, given
 
+SIGN_OF_LIFE_SECONDS = 60
+"""A report shows for this long that its instance exists, even if EC2 does not list that."""
+
 
 def check_first(
     record: GenerationRecord, reports: tuple[FiledReport, ...], observed: Observation, memory: Memory
 ) -> tuple[str, ...]:
-    fleet = known_or(observed.fleet, memory.ec2.fleet)  # None: EC2 has never answered, and only the rule waits for it
+    """Require that no snapshot, report, disk or running etcd shows a cluster, and that none could be overlooked.
+
+    The caller has found that the bucket has no generation.
+    """
+    fleet = known_or(observed.fleet, memory.ec2.fleet)  # None if EC2 has never answered; only the rule rejects that
     rules = known_or(observed.bucket_rules, memory.bucket.rules)
     return failing(
         there_is_no_generation=record.generation == 1 and record.seed is None,
         there_are_no_snapshots=observed.snapshots == (),
         no_rule_expires_the_records=given(rules, lambda known: known.records is None),
         the_desired_capacity_is_known=fleet is None or not any(group.uncounted for group in fleet.agent_groups),
+        # While a zone is impaired, EC2 gives only a partial answer. `described` is set if its last answer was one.
         ec2_lists_the_whole_fleet=not isinstance(observed.fleet, Unlisted) and memory.ec2.described is None,
+        # Even a full listing may omit an instance that its group lists, or that was seen before.
         the_listing_is_complete=fleet is None or not missing_from_listing(fleet, observed, memory),
         no_instance_reports_data=not any(_holds_data(filed, fleet) for filed in reports),
         no_etcd_runs_in_the_fleet=observed.listening == frozenset(),
@@ -32,11 +41,17 @@ def check_first(
 
 
 def _holds_data(filed: FiledReport, fleet: Fleet | None) -> bool:
-    """Return whether the report has data that can come back. Terminated and silent unlisted instances have none."""
+    """Return whether the report shows data on an instance that can come back."""
     if filed.report.data is ReportedData.NONE:
         return False
+
     states = {instance.id: instance.state for instance in fleet.instances} if fleet is not None else {}
     state = states.get(filed.report.instance)
     if state is None:
-        return fleet is None or filed.age_seconds < 60 or filed.report.instance in dict(fleet.undescribed)
+        # EC2 does not list the instance. It counts while it keeps reporting, or its group lists it.
+        return (
+            fleet is None
+            or filed.age_seconds < SIGN_OF_LIFE_SECONDS
+            or filed.report.instance in dict(fleet.undescribed)
+        )
     return state not in (InstanceState.SHUTTING_DOWN, InstanceState.TERMINATED)

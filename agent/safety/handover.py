@@ -1,6 +1,7 @@
-"""Safety checks for a cluster that has members without an agent.
+"""Safety checks for a cluster that has members without an agent, while `adopt` or `release` hands it over.
 
-Where this round has not read the record or the handover, the last read counts. If there was none, no handover is open.
+The handover's state is its last entry in the bucket, which has its phase and names the unmanaged members. Where this
+round has not read the record or that entry, the last read counts. If there was none, no handover is open.
 """
 
 from __future__ import annotations
@@ -19,49 +20,72 @@ from agent.model.observation import Observation
 from agent.safety.shared import seen
 from agent.safety.truth import failing
 
+MOST_VOTERS = 7
+"""Beyond this, slower writes outweigh the gain in fault tolerance."""
+
 
 def _record(observed: Observation, memory: Memory) -> GenerationRecord | None:
     return known_or(observed.head, memory.bucket.head)
 
 
-def _entry(observed: Observation, memory: Memory) -> Handover | None:
+def _handover(observed: Observation, memory: Memory) -> Handover | None:
+    """Return the handover's last entry. None if there is none, or a later generation has replaced its cluster."""
     last = known_or(observed.handover, memory.bucket.handover)
     record = _record(observed, memory)
     return last if last is not None and (record is None or record.generation <= last.generation) else None
 
 
 def _awaits_first_entry(observed: Observation, memory: Memory) -> bool:
+    """Return whether `adopt` has written its record, and has yet to store the snapshot and then the first entry."""
     record = _record(observed, memory)
-    return record is not None and record.cause.kind == "adopted" and _entry(observed, memory) is None
+    return record is not None and record.cause.kind == "adopted" and _handover(observed, memory) is None
 
 
 def tag_holds(hold: Hold | None, observed: Observation, memory: Memory) -> bool:
-    """Return whether a tag's hold is in force. The value `adopt` holds only until there is a record."""
+    """Return whether a tag's hold is in force.
+
+    The value `adopt` keeps a new group from forming a cluster of its own beside the one that it is to adopt. It lapses
+    with the first record, which `adopt` writes.
+    """
     return hold is not None and (hold.why.strip().lower() != "adopt" or _record(observed, memory) is None)
 
 
 def has_an_agent(member: Member | MemberEntry, observed: Observation, memory: Memory) -> bool:
-    entry = _entry(observed, memory)
+    """Return whether the member is the fleet's: the bucket does not name it as unmanaged, and its name fits."""
+    # The last entry names the unmanaged members. Before the first entry, the record of an adoption does.
+    handover = _handover(observed, memory)
     record = _record(observed, memory)
     adopted = record.adopted_members if record else ()
-    others = entry.members if entry else adopted
-    awaited = {url for each in others if each.id is None for url in each.peer_urls}
-    is_named = member.id in {each.id for each in others} or not awaited.isdisjoint(member.peer_urls)
-    return not is_named and member.name not in {each.name or None for each in others} and member.name[:2] in ("", "i-")
+    unmanaged = handover.members if handover else adopted
+
+    # One that `release` is about to add has no ID yet, and is known by its peer URL. The name counts too, because
+    # another tool may add its member again, with a new ID.
+    urls_without_id = {url for other in unmanaged if other.id is None for url in other.peer_urls}
+    is_unmanaged = (
+        member.id in {other.id for other in unmanaged}
+        or not urls_without_id.isdisjoint(member.peer_urls)
+        or member.name in {other.name for other in unmanaged if other.name}
+    )
+
+    # An agent's member is named after its instance, and has no name before its first start.
+    has_an_agents_name = member.name == "" or member.name.startswith("i-")
+    return not is_unmanaged and has_an_agents_name
 
 
 def has_open_handover(observed: Observation, memory: Memory) -> bool:
     """Return whether the cluster may have members without an agent: an adoption or a release has begun."""
-    entry = _entry(observed, memory)
-    return _awaits_first_entry(observed, memory) or (entry is not None and entry.phase is not Phase.TAKEN_OVER)
+    handover = _handover(observed, memory)
+    return _awaits_first_entry(observed, memory) or (handover is not None and handover.phase is not Phase.TAKEN_OVER)
 
 
 def is_being_handed_over(observed: Observation, memory: Memory) -> bool:
-    entry = _entry(observed, memory)
-    return entry is not None and entry.phase in (Phase.HANDING_OVER, Phase.HANDED_OVER)
+    """Return whether the fleet is giving the cluster to the unmanaged members, or has done so."""
+    handover = _handover(observed, memory)
+    return handover is not None and handover.phase in (Phase.HANDING_OVER, Phase.HANDED_OVER)
 
 
 def check_agents_may_join(observed: Observation, memory: Memory) -> tuple[str, ...]:
+    """Let no member join before a snapshot of an adopted cluster exists, or while the fleet's members are leaving."""
     return failing(
         the_adoption_has_stored_its_snapshot=not _awaits_first_entry(observed, memory),
         the_cluster_is_not_being_handed_over=not is_being_handed_over(observed, memory),
@@ -69,16 +93,20 @@ def check_agents_may_join(observed: Observation, memory: Memory) -> tuple[str, .
 
 
 def check_promotion_in_handover(member: MemberId, observed: Observation, memory: Memory) -> tuple[str, ...]:
+    """Require that agents may join, that the learner is theirs, and that both sides together have few enough voters."""
+    # Unmanaged voters do not count towards the fleet's target, so the two sides add up. Without them, that target
+    # limits the number of voters.
     all_have_agents = seen.voters(
         observed, lambda voters: all(has_an_agent(voter, observed, memory) for voter in voters)
     )
     return check_agents_may_join(observed, memory) + failing(
         the_learner_has_an_agent=seen.member(member, observed, lambda entry: has_an_agent(entry, observed, memory)),
-        there_is_room_for_a_voter=seen.voters(observed, lambda voters: len(voters) < 7) | all_have_agents,
+        there_is_room_for_a_voter=seen.voters(observed, lambda voters: len(voters) < MOST_VOTERS) | all_have_agents,
     )
 
 
 def no_unmanaged_member_may_serve(excluded: Collection[str], observed: Observation, memory: Memory) -> bool:
+    """Return whether no handover is open, or the operator has excluded its members. After a failed read, False."""
     if isinstance(observed.handover, Unknown) and observed.handover != NOT_ASKED:
         return False
     return not has_open_handover(observed, memory) or "unmanaged" in excluded
@@ -88,8 +116,8 @@ def absent_unmanaged_members(
     members: Iterable[MemberEntry], excluded: Collection[str], observed: Observation, memory: Memory
 ) -> set[MemberId]:
     """Return the members without an agent that a quorum has removed, or that an operator has excluded."""
-    entry = _entry(observed, memory)
-    removed = set(() if entry is None else entry.removed)
-    return removed | {
-        member.id for member in members if "unmanaged" in excluded and not has_an_agent(member, observed, memory)
-    }
+    handover = _handover(observed, memory)
+    absent = set(() if handover is None else handover.removed)
+    if "unmanaged" in excluded:
+        absent |= {member.id for member in members if not has_an_agent(member, observed, memory)}
+    return absent

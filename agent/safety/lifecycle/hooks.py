@@ -16,20 +16,29 @@ from agent.safety.volumes.departure import outlives_instance
 
 
 def check_hook(action: CompleteHook | LetRootBeReplaced, observed: Observation, memory: Memory) -> tuple[str, ...]:
+    """Check the completion of one of this instance's own hooks. Auto Scaling then goes on, which cannot be undone."""
     if not isinstance(action, CompleteHook):
         return _check_reboot(observed, memory)
+
+    # The checks below want data to be fenced or saved first. A disk that refuses writes allows neither, so its instance
+    # could never leave. It may if its generation was replaced, or its member removed.
     if (seen.auto_scaling_terminates(observed) & is_failed_and_superfluous(observed, memory)).proven:
-        return ()  # such a disk cannot be fenced
-    return (
-        _check_launch(observed, memory) if action.transition is Transition.LAUNCHING else _check_termination(observed)
-    )
+        return ()
+
+    if action.transition is Transition.LAUNCHING:
+        return _check_launch(observed, memory)
+    return _check_termination(observed)
 
 
 def _check_launch(observed: Observation, memory: Memory) -> tuple[str, ...]:
-    """Complete a launching hook once the instance has joined or cannot join, or takes no needed data to a warm pool."""
-    leaves = seen.auto_scaling_terminates(observed)
+    """Check a launching hook, after which the instance either enters service or is stopped in a warm pool.
+
+    For service, it must be a member or be unable to join: an instance refresh terminates the next voter afterwards.
+    For the warm pool, it must have no data that is still needed.
+    """
+    leaves = seen.auto_scaling_terminates(observed)  # also true on the way to a warm pool
     stays = ~leaves if leaves.is_known else _is_listed_as_entering_service(observed, memory)
-    is_member = seen.some_member(observed, lambda each: each.name == observed.me.instance)
+    is_member = seen.some_member(observed, lambda member: member.name == observed.me.instance)
     return failing(
         no_needed_data_goes_into_the_warm_pool=stays | ~seen.has_data(observed) | is_saved(observed),
         this_instance_is_a_member_or_cannot_join=leaves | is_member | _is_learner_slot_taken(observed),
@@ -43,9 +52,9 @@ def _is_listed_as_entering_service(observed: Observation, memory: Memory) -> boo
 
 def _is_learner_slot_taken(observed: Observation) -> Truth:
     """Return whether this empty instance cannot join a healthy cluster because etcd allows only one learner."""
-    all_work = seen.every_member(observed, lambda each: applies_commits(each.id, observed))
+    all_work = seen.every_member(observed, lambda member: applies_commits(member.id, observed))
     empty = ~seen.has_data(observed) & seen.etcd_has_stopped(observed)
-    return all_work & empty & seen.some_member(observed, lambda each: each.is_learner)
+    return all_work & empty & seen.some_member(observed, lambda member: member.is_learner)
 
 
 def _check_termination(observed: Observation) -> tuple[str, ...]:
@@ -58,20 +67,23 @@ def _check_termination(observed: Observation) -> tuple[str, ...]:
 
 
 def _check_reboot(observed: Observation, memory: Memory) -> tuple[str, ...]:
-    """Require that the data is on another volume, and that all other voters are up for the reboot."""
-    votes = seen.some_member(observed, lambda each: is_own_voter(each, observed, memory))
+    """Check the hook before a root volume replacement, in which the member stays and its instance reboots.
 
-    def others(condition: Condition[Member]) -> Truth:
-        """An instance without a vote needs no voter. The first condition rejects an unknown member list."""
+    Its data must be on another volume, and all other voters must be up meanwhile.
+    """
+    has_a_voter = seen.some_member(observed, lambda member: is_own_voter(member, observed, memory))
+
+    def other_voters(condition: Condition[Member]) -> Truth:
+        """Return whether every other voter meets the condition. An instance without a voter may reboot regardless."""
         met = seen.voters(
             observed, lambda voters: every(is_own_voter(voter, observed, memory) | condition(voter) for voter in voters)
         )
-        return met | (not votes.proven)
+        return met | (not has_a_voter.proven)  # an unknown member list passes here, and fails the first condition
 
     return failing(
-        a_quorum_returned_the_member_list=seen.members(observed, bool),
+        a_quorum_returned_the_member_list=seen.members(observed, lambda members: len(members) > 0),
         only_the_root_volume_is_replaced=exists(observed.fleet) & is_replacing_root(observed, memory),
         the_data_is_not_on_the_root_volume=given(observed.disk, lambda disk: disk.on_root is False),
-        every_other_voter_works=others(lambda each: applies_commits(each.id, observed)),
-        no_other_voter_is_about_to_stop=others(lambda each: stays_up(each, observed)),
+        every_other_voter_works=other_voters(lambda voter: applies_commits(voter.id, observed)),
+        no_other_voter_is_about_to_stop=other_voters(lambda voter: stays_up(voter, observed)),
     )

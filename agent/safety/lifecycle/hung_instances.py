@@ -1,4 +1,14 @@
-"""Safety checks for a launching hook that is ended without a member: the group then terminates an instance."""
+"""Safety checks for completing a launching hook without a member, after which the group terminates an instance.
+
+A group that launches first terminates an unhealthy instance only once its replacement is in service. But the
+replacement cannot become a member while that instance hangs. So its agent completes the hook without one
+(`agent.decide.lifecycle.hung_instances`). The action names the hung instances, but the group chooses which instance
+goes. These checks require that it cannot choose a *survivor*, one with needed data, and that the hung ones can be
+spared.
+
+`action.grace` is the setting `autoscaling.hung_grace`: how long instances must hang before their disks are given up
+without a quorum. Zero means never. None means `KEPT_VOLUME_GRACE` if all have kept volumes, and else never.
+"""
 
 from __future__ import annotations
 
@@ -22,14 +32,18 @@ from agent.safety.recovery.next_generation import is_new_enough
 from agent.safety.shared.members import applies_commits, has_quorum_without
 from agent.safety.truth import Truth, every, exists, failing, given
 
+KEPT_VOLUME_GRACE = timedelta(minutes=5)
+
 
 def check_let_group_replace(action: LetGroupReplace, observed: Observation, memory: Memory) -> tuple[str, ...]:
-    """Require that the group can end only instances that are empty, held by their agents, or named and spared."""
+    """Require that the group can terminate only a hung instance, an empty one, or one that its own agent protects."""
     fleet = observed.fleet
     settings = observed.aws_settings
     if not isinstance(fleet, Fleet) or isinstance(settings, Unknown) or memory.ec2.groups_read_at != observed.now:
         return ("the fleet, its groups or their settings were not read in this round",)
 
+    # 1. Which instances have needed data? With a quorum, those whose members work. Without one, all that report data.
+    #    Some of them `may_end` all the same, such as a member that has woken up, if their agents run.
     terminating = {instance.id for instance in fleet.live if instance.lifecycle in ("Terminating", "Terminating:Wait")}
     if isinstance(observed.membership, Membership):
         needed = {member.name for member in observed.membership.members if applies_commits(member.id, observed).proven}
@@ -41,18 +55,21 @@ def check_let_group_replace(action: LetGroupReplace, observed: Observation, memo
         may_end = terminating | _given_up(action, fleet, reports)
         failures = _check_without_a_quorum(action, fleet, reports, observed, memory)
 
+    # 2. Those are protected only by a terminating hook, which their agents keep waiting until the data is safe.
+    #    The other needed instances are the survivors. One that is in no group cannot be terminated by a group.
     at_risk = needed - (may_end & _with_a_hook(fleet, settings))
-    grouped = [instance for instance in fleet.instances if instance.id in at_risk and instance.group is not None]
-    calm = {group.name for group in settings.groups if group.refreshes == ()}
+    survivors = [instance for instance in fleet.instances if instance.id in at_risk and instance.group is not None]
+
+    # 3. The group must have no reason to take a survivor: by its health, a refresh, a health check or a scale-in.
+    groups_without_refresh = {group.name for group in settings.groups if group.refreshes == ()}
+    unhealthy = {instance.id for instance in fleet.live if instance.healthy is False}
+    has_hold_tag = any(tag_holds(instance.hold, observed, memory) for instance in fleet.live)
     return failures + failing(
         the_launching_hook_waits=fleet.lifecycle_of(observed.me.instance) == "Pending:Wait",
-        no_hold_is_set_now=observed.hold is None
-        and not any(tag_holds(instance.hold, observed, memory) for instance in fleet.live),
-        the_hung_instances_are_listed_as_unhealthy={
-            instance.id for instance in fleet.live if instance.healthy is False
-        }.issuperset(action.hung),
-        every_survivor_is_listed_as_healthy=all(instance.healthy for instance in grouped),
-        no_refresh_can_take_a_survivor=all(instance.group in calm for instance in grouped),
+        no_hold_is_set_now=observed.hold is None and not has_hold_tag,
+        the_hung_instances_are_listed_as_unhealthy=unhealthy.issuperset(action.hung),
+        every_survivor_is_listed_as_healthy=all(instance.healthy for instance in survivors),
+        no_refresh_can_take_a_survivor=all(instance.group in groups_without_refresh for instance in survivors),
         no_health_check_needs_a_quorum=_checks_only_the_instance(settings, fleet),
         the_group_has_no_healthy_instance_to_spare=_wants_every_healthy_instance(fleet, observed),
     )
@@ -70,16 +87,17 @@ def check_quorum_remains(instances: tuple[InstanceId, ...], observed: Observatio
 
 
 def _given_up(action: LetGroupReplace, fleet: Fleet, reports: list[Report]) -> set[InstanceId]:
-    """Return the reporting instances that are unhealthy and in service, and to which the grace applies."""
+    """Return the unhealthy instances in service that the grace would let the group terminate, if they still hung."""
     unhealthy = {
         instance.id for instance in fleet.live if instance.healthy is False and instance.lifecycle == "InService"
     }
-    if action.grace is None:
+    if action.grace is None:  # by default, the grace applies only to instances with a kept volume
         return unhealthy & {report.instance for report in reports if report.volume is not None}
     return unhealthy if action.grace else set()
 
 
 def _with_a_hook(fleet: Fleet, settings: AwsSettings) -> set[InstanceId]:
+    """Return the instances whose termination waits for a lifecycle hook."""
     groups = {group.name for group in settings.groups if group.has_terminating_hook is True}
     return {
         instance.id for instance in fleet.live if instance.group in groups or instance.lifecycle == "Terminating:Wait"
@@ -87,7 +105,10 @@ def _with_a_hook(fleet: Fleet, settings: AwsSettings) -> set[InstanceId]:
 
 
 def _recent_reports(action: LetGroupReplace, fleet: Fleet, observed: Observation) -> list[Report]:
-    """Return the recent reports of the other live instances. `_check_without_a_quorum` rejects unknown reports."""
+    """Return the recent reports of the live instances that do not hang.
+
+    Unknown reports give an empty list here, and `_check_without_a_quorum` rejects them.
+    """
     others = {instance.id for instance in fleet.live}.difference(action.hung)
     recent = (filed.report for filed in known_or(observed.reports, ()) if filed.age_seconds < RECENT_SECONDS)
     return [report for report in recent if report.instance in others]
@@ -96,7 +117,10 @@ def _recent_reports(action: LetGroupReplace, fleet: Fleet, observed: Observation
 def _check_without_a_quorum(
     action: LetGroupReplace, fleet: Fleet, reports: list[Report], observed: Observation, memory: Memory
 ) -> tuple[str, ...]:
-    """Require that only the named instances can bring the quorum back, and that the operator has given them up."""
+    """Require that only the hung instances could bring the quorum back, and that they may be given up.
+
+    Their termination can then delete a majority of the disks.
+    """
     record = observed.head
     if (
         not isinstance(record, GenerationRecord)
@@ -105,35 +129,45 @@ def _check_without_a_quorum(
     ):
         return ("the newest generation, the reports or the kept volumes are unknown",)
 
+    # 1. The loss would be proven but for the hung instances: every other one has reported, or is excluded.
     with_data = [report for report in reports if report.data is not ReportedData.NONE]
-    heard = {report.instance for report in reports}
+    reporting = {report.instance for report in reports}
     staying = [instance for instance in fleet.live if not instance.terminating_or_in_warm_pool]
-    unnamed = [instance for instance in staying if instance.id not in heard and instance.id not in action.hung]
-    kept = {entry.instance for entry in observed.volumes if entry.is_in_use(record.generation)}.issuperset(action.hung)
-    grace = timedelta(minutes=5 if kept else 0) if action.grace is None else action.grace
-    since = memory.hung.unhealthy_since
+    silent = [instance for instance in staying if instance.id not in reporting and instance.id not in action.hung]
+
+    # 2. The grace is switched on, and has passed without a report from a hung instance.
+    with_kept_volume = {entry.instance for entry in observed.volumes if entry.is_in_use(record.generation)}
+    all_are_kept = with_kept_volume.issuperset(action.hung)
+    default_grace = KEPT_VOLUME_GRACE if all_are_kept else timedelta(0)
+    grace = default_grace if action.grace is None else action.grace
+    unhealthy_for = [observed.now - memory.hung.unhealthy_since.get(name, observed.now) for name in action.hung]
+    report_ages = [filed.age_seconds for filed in observed.reports if filed.report.instance in action.hung]
+
+    # 3. Something is left to recover from. A log on an unhealthy instance does not count: the group may take that too.
     unhealthy = {instance.id for instance in fleet.live if instance.healthy is False}
     a_log_is_safe = any(_has_a_usable_log(report) for report in with_data if report.instance not in unhealthy)
+
+    are_leaderless = observed.me.instance in reporting and all(map(_is_leaderless, reports))
     return failing(
-        no_instance_has_a_leader_or_may_start_one=observed.me.instance in heard and all(map(_is_leaderless, reports)),
+        no_instance_has_a_leader_or_may_start_one=are_leaderless,
         the_others_cannot_elect_a_leader=not any(_has_its_quorum(report, with_data) for report in with_data),
-        every_other_instance_reports=every(_is_excluded(instance.id, observed) for instance in unnamed),
+        every_other_instance_reports=every(_is_excluded(instance.id, observed) for instance in silent),
         the_operator_allows_it=not action.hung or grace > timedelta(0),
-        the_grace_has_passed=all(
-            observed.now - since.get(instance_id, observed.now) >= grace for instance_id in action.hung
-        ),
-        they_were_silent_during_the_grace=all(
-            filed.age_seconds >= grace.total_seconds()
-            for filed in observed.reports
-            if filed.report.instance in action.hung
-        ),
+        the_grace_has_passed=all(duration >= grace for duration in unhealthy_for),
+        they_were_silent_during_the_grace=all(age_seconds >= grace.total_seconds() for age_seconds in report_ages),
         a_snapshot_is_overdue_if_nothing_else_shows_life=_missed_a_snapshot(action, observed),
         no_snapshot_has_left_the_archive_behind=_archive_kept_up(action, observed),
-        a_source_to_recover_from_remains=kept or a_log_is_safe or _has_verified_snapshot(observed),
+        a_source_to_recover_from_remains=all_are_kept or a_log_is_safe or _has_verified_snapshot(observed),
     )
 
 
+# Members that only seem to hang, because they are cut off from this instance, still accept writes and store backups.
+# So their backups must have ceased too. The action has `archive_interval` if the rule went by the log archive's chunks,
+# and `snapshot_interval` if the archive is not in use. Each of the next two checks passes in the other's case.
+
+
 def _missed_a_snapshot(action: LetGroupReplace, observed: Observation) -> Truth | bool:
+    """Return whether no snapshot was stored for a whole interval, if the rule went by the snapshots."""
     if not action.hung or action.snapshot_interval is None:
         return True
     seconds = action.snapshot_interval.total_seconds()
@@ -141,15 +175,21 @@ def _missed_a_snapshot(action: LetGroupReplace, observed: Observation) -> Truth 
 
 
 def _archive_kept_up(action: LetGroupReplace, observed: Observation) -> Truth | bool:
-    """If the lack of chunks counts as silence, require that no member stored later entries long after the last one."""
+    """Return whether the log archive worked until the end, if the rule went by its chunks.
+
+    An archive that had broken earlier has no new chunks either, although the members may serve. A snapshot shows that:
+    it was stored well after the last chunk, and has entries that the archive lacks.
+    """
     if not action.hung or action.archive_interval is None:
         return True
+
+    # A working archive can pause for three intervals, until a standby has taken the shipping over.
     margin_seconds = 3 * action.archive_interval.total_seconds() + RECENT_SECONDS
 
     def kept_up(archive: ArchiveEnd) -> Truth:
-        youngest = archive.newest.age_seconds - margin_seconds
+        least_age_seconds = archive.newest.age_seconds - margin_seconds
         none_came_later = given(
-            observed.snapshots, lambda listed: all(snapshot.age_seconds >= youngest for snapshot in listed)
+            observed.snapshots, lambda listed: all(snapshot.age_seconds >= least_age_seconds for snapshot in listed)
         )
         return none_came_later | exists(observed.manifest, lambda manifest: _shows_no_later_entry(manifest, archive))
 
@@ -157,6 +197,8 @@ def _archive_kept_up(action: LetGroupReplace, observed: Observation) -> Truth | 
 
 
 def _shows_no_later_entry(manifest: Manifest, archive: ArchiveEnd) -> bool:
+    """Return whether this snapshot is no sign that the cluster has written beyond the archive's end."""
+    # A rescue or a replay is made during the outage, so its late date shows no running member.
     if not manifest.is_of_a_running_member:
         return True
     last = archive.header
@@ -168,12 +210,14 @@ def _is_excluded(name: InstanceId, observed: Observation) -> Truth:
 
 
 def _is_leaderless(report: Report) -> bool:
+    """Return whether the instance has seen no leader for `leaderless_grace`, and cannot start as an initial member."""
     return report.sight is LeaderView.LONG_LEADERLESS and report.seat is not InitialSlot.OPEN
 
 
 def _has_its_quorum(report: Report, with_data: list[Report]) -> bool:
+    """Return whether a majority of the voters in this report's member list has data that is not parked."""
     voters = {member.id for member in report.members if not member.is_learner}
-    return 2 * len(voters & {each.member_id for each in with_data if not each.parked}) > len(voters)
+    return 2 * len(voters & {other.member_id for other in with_data if not other.parked}) > len(voters)
 
 
 def _has_a_usable_log(report: Report) -> bool:
@@ -182,6 +226,7 @@ def _has_a_usable_log(report: Report) -> bool:
 
 
 def _has_verified_snapshot(observed: Observation) -> bool:
+    """Return whether this agent has fetched and verified the newest snapshot, and its etcd is not too old for it."""
     if not isinstance(observed.manifest, Manifest) or not isinstance(observed.disk, Disk):
         return False
     manifest = observed.manifest
@@ -190,7 +235,10 @@ def _has_verified_snapshot(observed: Observation) -> bool:
 
 
 def _checks_only_the_instance(settings: AwsSettings, fleet: Fleet) -> bool:
-    """Return whether every group is known to judge its instances by nothing but EC2, EBS and the agent's /livez."""
+    """Return whether every group is known to judge its instances by nothing but EC2, EBS and the agent's /livez.
+
+    Other checks, such as a load balancer's, fail without a quorum. The group would then terminate the survivors too.
+    """
     harmless = {
         group.name
         for group in settings.groups
@@ -202,11 +250,11 @@ def _checks_only_the_instance(settings: AwsSettings, fleet: Fleet) -> bool:
 
 
 def _wants_every_healthy_instance(fleet: Fleet, observed: Observation) -> bool:
-    own = {instance.group for instance in fleet.instances if instance.id == observed.me.instance}
-    healthy = sum(
-        instance.group in own and bool(instance.healthy) and not instance.terminating_or_in_warm_pool
-        for instance in fleet.live
-    )
+    """Return whether this instance's group has no more healthy instances than it wants, and so will not scale in."""
+    own_group = {instance.group for instance in fleet.instances if instance.id == observed.me.instance}  # one, or none
+    staying = (instance for instance in fleet.live if not instance.terminating_or_in_warm_pool)
+    healthy_count = sum(instance.group in own_group and bool(instance.healthy) for instance in staying)
     return any(
-        group.name in own and not group.uncounted and healthy <= group.desired_capacity for group in fleet.groups
+        group.name in own_group and not group.uncounted and healthy_count <= group.desired_capacity
+        for group in fleet.groups
     )

@@ -16,16 +16,21 @@ from agent.safety.truth import Truth, exists, failing, given
 
 
 def check_stop_last_voter(observed: Observation, memory: Memory) -> tuple[str, ...]:
-    me = [observed.me.instance]
+    """Require that this is the only voter, and that its disk is about to go with no other instance to take over."""
+    only_this_instance = [observed.me.instance]
+
+    # Shortly before AWS reclaims a spot instance, saving the log comes first, even if a learner is catching up.
     if _is_reclaimed_soon(observed, memory).proven:
-        return failing(
-            no_other_voter_exists=seen.voters(observed, lambda voters: [voter.name for voter in voters] == me)
-        )
+        is_only_voter = seen.voters(observed, lambda voters: [voter.name for voter in voters] == only_this_instance)
+        return failing(no_other_voter_exists=is_only_voter)
+
+    # Otherwise the voter must serve on while a replacement is wanted, which can join and take its place.
     none_wanted = given(observed.fleet, lambda fleet: {group.desired_capacity for group in fleet.agent_groups} == {0})
+    is_only_member = seen.members(observed, lambda members: [member.name for member in members] == only_this_instance)
     return failing(
         auto_scaling_is_terminating_this_instance=seen.auto_scaling_terminates(observed),
         no_other_instance_is_wanted=_is_only_instance_replacing_root(observed, memory) | none_wanted,
-        no_other_member_exists=seen.members(observed, lambda members: [member.name for member in members] == me),
+        no_other_member_exists=is_only_member,
     )
 
 
@@ -35,20 +40,30 @@ def _is_only_instance_replacing_root(observed: Observation, memory: Memory) -> T
 
 
 def _is_reclaimed_soon(observed: Observation, memory: Memory) -> Truth:
-    """Return whether little time is left, by the two-minute notice's time or its age. A large database needs more."""
-    little = timedelta(seconds=110 if memory.etcd.db_size_bytes > 10**9 else 60)
+    """Return whether AWS reclaims this spot instance so soon that the only voter may stop to save its log."""
+    # The rule stops 45 s before the end, and up to 100 s for a database of more than 1 GB. These limits are wider.
+    limit = timedelta(seconds=110 if memory.etcd.db_size_bytes > 10**9 else 60)
+    is_due_by_clock = exists(observed.spot, lambda notice: notice.at - observed.wall <= limit)
+
+    # The local clock may be wrong. A notice comes at most two minutes before the end, so its age shows the same.
     first_seen = memory.lifecycle.spot_since or observed.now
-    is_due = exists(observed.spot, lambda notice: notice.at - observed.wall <= little)
-    return seen.is_reclaimed(observed) & (is_due | (observed.now - first_seen >= timedelta(minutes=2) - little))
+    is_due_by_age = observed.now - first_seen >= timedelta(minutes=2) - limit
+    return seen.is_reclaimed(observed) & (is_due_by_clock | is_due_by_age)
 
 
 def check_replacement(observed: Observation, memory: Memory) -> tuple[str, ...]:
-    """Require a quorum without this member, because Auto Scaling terminates the instance with its disk."""
+    """Require that the cluster does not need this disk, because Auto Scaling terminates the instance with it."""
+    # An instance without data loses nothing. It asks for its replacement in two cases: its disk fails, or it has an
+    # empty kept volume while a recovery waits for another, which only a new instance can attach.
     is_kept = given(observed.disk, lambda disk: disk.volume is not None)
     if ((is_kept | disk_fails(observed)) & ~seen.has_data(observed)).proven:
         return failing(etcd_is_not_starting=seen.etcd_has_stopped(observed))
+
+    # Nor is anything lost with a failed disk whose member was removed, or whose generation was replaced.
     if is_failed_and_superfluous(observed, memory).proven:
         return ()
+
+    # Any other member needs a quorum without it.
     can_spare = seen.identity(
         observed, lambda own: given(observed.membership, lambda listed: _can_spare(own, listed, observed))
     )
@@ -56,7 +71,7 @@ def check_replacement(observed: Observation, memory: Memory) -> tuple[str, ...]:
 
 
 def _can_spare(identity: Identity, listed: Membership, observed: Observation) -> bool:
+    """Return whether this disk's own cluster lists its member, and keeps a quorum after that member's removal."""
     entry = seen.entry_of(identity.member_id, listed)
-    return (
-        entry is not None and identity.cluster_id == listed.cluster_id and has_quorum_without(entry, listed, observed)
-    )
+    is_own_cluster = identity.cluster_id == listed.cluster_id
+    return entry is not None and is_own_cluster and has_quorum_without(entry, listed, observed)

@@ -11,7 +11,7 @@ MUTANTS = (
         "The group destroys a majority of the disks, and no operator has allowed that.",
         VALUES,
         always("hung_instances._grace", "keeps_volumes"),
-        replaces("_check_without_a_quorum", "5 if kept else 0", "5"),
+        replaces("_check_without_a_quorum", "KEPT_VOLUME_GRACE if all_are_kept else ...", "KEPT_VOLUME_GRACE"),
     ),
     Mutant(
         "instances-that-serve-elsewhere-count-as-hung",
