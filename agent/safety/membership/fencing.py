@@ -1,4 +1,7 @@
-"""Safety checks for writing the identity file, for fencing its data, and for what follows a fence."""
+"""Safety checks for writing the identity file, for fencing its data, and for what follows a fence.
+
+Fenced data never serves again. A wrong fence costs a member, and the same mistake on every instance costs the quorum.
+"""
 
 from __future__ import annotations
 
@@ -20,23 +23,25 @@ def check_stamp_identity(action: StampIdentity, observed: Observation, memory: M
     """Allow a justified fence, or a next stage that keeps the nonce, generation and volume of existing data."""
     if not isinstance(observed.disk, Disk):
         return ("the disk is unknown",)
+
+    # A fence has one of three reasons: the instance is about to end, the data's origin, or a change of the cluster.
     identity = action.identity
     if identity.stage is Stage.FENCED:
         if action.ends:
             return _check_fence_before_termination(observed)
-        return (
-            ()
-            if is_retired_or_unneeded_copy(observed.disk, observed).proven
-            else _check_fence(observed.disk.identity, observed, memory)
-        )
+        if is_retired_or_unneeded_copy(observed.disk, observed).proven:
+            return ()
+        return _check_fence(observed.disk.identity, observed, memory)
+
+    # Any other write is a step of a start or a join. It must not let existing data pass for an empty or another disk.
     before = observed.disk.identity
     same_identity = before is not None and (identity.nonce, identity.generation) == (before.nonce, before.generation)
+    is_newest = memory.bucket.head is None or identity.generation == memory.bucket.head.generation
+    keeps_generation = before is not None and before.generation == identity.generation
     return check_volume_in_identity(identity, observed.disk, observed, memory) or failing(
         existing_data_keeps_its_identity=same_identity or observed.disk.data is not Data.PRESENT,
         this_stage_may_follow_the_current_one=identity.stage in NEXT_STAGES[None if before is None else before.stage],
-        the_generation_is_the_newest_or_unchanged=memory.bucket.head is None
-        or identity.generation == memory.bucket.head.generation
-        or (before is not None and before.generation == identity.generation),
+        the_generation_is_the_newest_or_unchanged=is_newest or keeps_generation,
     )
 
 
@@ -44,45 +49,59 @@ def _check_fence(before: Identity | None, observed: Observation, memory: Memory)
     """Fence only data of an older generation, or of a member that the cluster has removed or can do without."""
     if before is None:
         return ("there is no identity file to fence",)
-    newer = exists(observed.head, lambda head: head.generation > before.generation)
+
+    # Only a record that was read counts. Otherwise a failure of S3 could fence every member.
+    is_replaced = exists(observed.head, lambda head: head.generation > before.generation)
+
+    # A terminating instance has removed its own member, and may no longer get a member list that shows it.
     is_removed = before.member_id in memory.cluster.removed
-    left = (
-        seen.is_terminating(observed)
-        & is_removed
-        & (seen.etcd_has_stopped(observed) | _had_time_to_exit(observed, memory))
-    )
+    has_exited = seen.etcd_has_stopped(observed) | _had_time_to_exit(observed, memory)
+    has_left = seen.is_terminating(observed) & is_removed & has_exited
+
     unneeded = given(observed.membership, lambda listed: _is_unneeded_by_quorum(before, listed, observed, memory))
-    return failing(a_newer_generation_or_a_quorum_has_replaced_this_member=newer | left | unneeded)
+    return failing(a_newer_generation_or_a_quorum_has_replaced_this_member=is_replaced | has_left | unneeded)
 
 
 def _is_unneeded_by_quorum(identity: Identity, listed: Membership, observed: Observation, memory: Memory) -> Truth:
-    """Return whether this disk's member is unlisted or a learner, or the disk may be a copy."""
+    """Return whether this quorum does without the disk: its member is unlisted or a learner, or the disk is a clone."""
+    # 1. Find the member's entries. Until its ID is recorded, they are found by the instance.
     if identity.member_id is None:
         entries = [member for member in listed.members if member.name == identity.instance]
-        if identity.instance == observed.me.instance:  # on another instance, a voter without a name never starts
+        # An initial member has no name before its first start, and its restored data must not look unlisted. That holds
+        # only on the instance that the record names: on any other, this data could never start as that member.
+        if identity.instance == observed.me.instance:
             entries += [member for member in listed.members if is_own_voter(member, observed, memory)]
     else:
         entries = [member for member in listed.members if member.id == identity.member_id]
 
+    # 2. An etcd that may run is fenced only if its own cluster has removed it, and it does not exit by itself.
     absent = not entries and identity.cluster_id in (None, listed.cluster_id)
     if not seen.etcd_has_stopped(observed).proven:
         return truth(absent and _is_left_without_leader(observed, memory))
 
-    learner = bool(entries) and all(member.is_learner for member in entries)
+    # 3. etcd is stopped. Data from another instance is a clone if its member answers. On a terminating instance it is
+    #    about to be deleted anyway, and this quorum has answered without it.
+    is_learner = bool(entries) and all(member.is_learner for member in entries)
     answers = some(seen.answers(member.id, observed) for member in entries)
-    copy = (identity.instance != observed.me.instance) & (answers | seen.is_terminating(observed))
-    return absent | learner | copy
+    is_clone = (identity.instance != observed.me.instance) & (answers | seen.is_terminating(observed))
+    return absent | is_learner | is_clone
 
 
 def _is_left_without_leader(observed: Observation, memory: Memory) -> bool:
-    """Return whether the local etcd does not answer as a voter that follows a leader's log, and had time to exit."""
-    due = memory.health.due_index
-    follows = given(observed.local, lambda it: not it.is_learner and it.leader is not None and it.applied_index >= due)
-    return not follows.proven and _had_time_to_exit(observed, memory)
+    """Return whether the local etcd has had time to exit, and nothing shows that it is a voter that still works."""
+    due_index = memory.health.due_index
+    is_working_voter = given(
+        observed.local,
+        lambda local: not local.is_learner and local.leader is not None and local.applied_index >= due_index,
+    )
+    return not is_working_voter.proven and _had_time_to_exit(observed, memory)
 
 
 def _had_time_to_exit(observed: Observation, memory: Memory) -> bool:
-    """Return whether the member list is 30 s old. A removed etcd that still runs then will not exit by itself."""
+    """Return whether the member list has been unchanged for 30 s. A removed etcd that still runs then will not exit.
+
+    Stopping a removed leader sooner could keep the others from learning that its removal is committed.
+    """
     return observed.now - (memory.cluster.members_since or observed.now) >= timedelta(seconds=30)
 
 

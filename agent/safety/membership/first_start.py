@@ -1,4 +1,9 @@
-"""Safety checks for the first start of an initial member: its claim, and its empty or restored data."""
+"""Safety checks for the first start of an initial member: its claim, and its empty or restored data.
+
+Raft must never meet a voter that has forgotten its vote and its log, so an initial member starts only once. Its agent
+writes a fresh nonce to the identity file, and then to the claim in the bucket. A disk that was lost and replaced has
+another nonce than the claim, and so cannot start as that member again.
+"""
 
 from __future__ import annotations
 
@@ -12,6 +17,7 @@ from agent.safety.truth import Truth, exists, failing, given
 
 
 def check_claim(claim: Claim, observed: Observation) -> tuple[str, ...]:
+    """Require that the disk has the nonce first. In the other order, a crash in between would look like a lost disk."""
     if claim.instance != observed.me.instance:
         return check_claim_of_another(claim, observed)
     return failing(
@@ -25,38 +31,37 @@ def check_claim(claim: Claim, observed: Observation) -> tuple[str, ...]:
 def check_start_new(observed: Observation) -> tuple[str, ...]:
     """Require the claim in the bucket, its nonce on the disk, and no data, because `new` starts a new history."""
     if not isinstance(observed.disk, Disk) or not isinstance(observed.head, GenerationRecord) or observed.claim is None:
-        return ("the record, the claim or the disk is unknown",)
+        return ("the record, the claim or the disk is unknown",)  # an absent claim too; an unknown one fails below
+
     identity = observed.disk.identity
+    record = observed.head
     return failing(
         etcd_has_stopped=seen.etcd_has_stopped(observed),
         the_disk_has_no_data=observed.disk.data is Data.EMPTY,
         the_claim_belongs_to_this_disk=identity is not None and _is_claimed(identity.nonce, observed),
         the_claim_is_not_spent=identity is not None and identity.stage is Stage.STARTING,
-        the_disk_belongs_to_the_newest_generation=identity is not None
-        and identity.generation == observed.head.generation,
-        the_record_names_this_instance_and_peer_url=observed.head.founders.get(observed.me.instance)
-        == observed.me.peer_url,
-        the_generation_has_no_source_snapshot=observed.head.seed is None,
+        the_disk_belongs_to_the_newest_generation=identity is not None and identity.generation == record.generation,
+        the_record_names_this_instance_and_peer_url=record.founders.get(observed.me.instance) == observed.me.peer_url,
+        the_generation_has_no_source_snapshot=record.seed is None,
     )
 
 
 def check_put_in_place(nonce: Nonce, observed: Observation) -> tuple[str, ...]:
     """Require the same claim and empty disk as a start as `new`: the restored data becomes an initial member's."""
     if not isinstance(observed.disk, Disk) or not isinstance(observed.head, GenerationRecord) or observed.claim is None:
-        return ("the record, the claim or the disk is unknown",)
+        return ("the record, the claim or the disk is unknown",)  # an absent claim too; an unknown one fails below
+
     identity = observed.disk.identity
+    record = observed.head
+    starts_with_this_nonce = identity is not None and (identity.nonce, identity.stage) == (nonce, Stage.STARTING)
     return failing(
         etcd_has_stopped=seen.etcd_has_stopped(observed),
         the_disk_has_no_data=observed.disk.data is Data.EMPTY,
         the_claim_belongs_to_this_disk=_is_claimed(nonce, observed),
-        the_data_was_restored_for_this_identity=identity is not None
-        and nonce in observed.disk.restored
-        and (identity.nonce, identity.stage) == (nonce, Stage.STARTING),
-        the_generation_has_a_source_snapshot=observed.head.seed is not None,
-        the_disk_belongs_to_the_newest_generation=identity is not None
-        and identity.generation == observed.head.generation,
-        the_record_names_this_instance_and_peer_url=observed.head.founders.get(observed.me.instance)
-        == observed.me.peer_url,
+        the_data_was_restored_for_this_identity=starts_with_this_nonce and nonce in observed.disk.restored,
+        the_generation_has_a_source_snapshot=record.seed is not None,
+        the_disk_belongs_to_the_newest_generation=identity is not None and identity.generation == record.generation,
+        the_record_names_this_instance_and_peer_url=record.founders.get(observed.me.instance) == observed.me.peer_url,
     )
 
 

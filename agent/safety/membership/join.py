@@ -15,50 +15,66 @@ from agent.safety.shared.members import applies_commits, is_named_as_differing, 
 from agent.safety.truth import failing, given
 from agent.safety.upgrade import all_voters_are_newer
 
+SERVING_AFTER_FAILURE = timedelta(seconds=30)
+"""A learner that was silent must answer for this long. One that crashes seconds after each start must get no vote."""
+
 
 def check_add_learner(observed: Observation, memory: Memory) -> tuple[str, ...]:
+    """Require an empty disk that is prepared for the join, a free learner slot, and a cluster that it can copy.
+
+    An entry that can never start would stay in the member list, and block every other join.
+    """
     if not isinstance(observed.membership, Membership) or not isinstance(observed.disk, Disk):
         return ("no quorum returned a member list in this round, or the disk is unknown",)
+
     identity = observed.disk.identity
+    members = observed.membership.members
     return failing(
-        the_peer_url_is_unused=all(
-            observed.me.peer_url not in member.peer_urls for member in observed.membership.members
-        ),
+        the_peer_url_is_unused=all(observed.me.peer_url not in member.peer_urls for member in members),
         the_identity_file_says_adding=identity is not None and identity.stage is Stage.ADDING,
         the_disk_has_no_data=observed.disk.data is Data.EMPTY,
-        no_other_learner_exists=not any(member.is_learner for member in observed.membership.members),
+        no_other_learner_exists=not any(member.is_learner for member in members),
         not_all_voters_run_a_newer_etcd=not all_voters_are_newer(observed).proven,
         the_leader_does_not_differ=not leader_differs(observed, memory),
     )
 
 
 def check_stop_new_learner(observed: Observation, memory: Memory) -> tuple[str, ...]:
-    """Stop only a learner that has never served, has all of its first snapshot, and was not stopped in this join."""
-    steps = [
-        attempt.action for attempt in memory.attempts.entries if isinstance(attempt.action, StampIdentity | StopEtcd)
-    ]
+    """Stop only a learner that has never served, has all of its first snapshot, and was not stopped in this join.
+
+    etcd serves only once it has applied the entry that publishes its name. If that arrives inside the leader's
+    snapshot, etcd misses it and waits for seconds. One restart ends that wait (`agent.decide.membership.publication`).
+    """
+    # Each join writes the identity file before its first start. So a stop after the last write belongs to this join.
+    attempted = (attempt.action for attempt in memory.attempts.entries)
+    writes_and_stops = [action for action in attempted if isinstance(action, StampIdentity | StopEtcd)]
+    was_stopped = bool(writes_and_stops) and isinstance(writes_and_stops[-1], StopEtcd)
+
+    is_learner = seen.identity(
+        observed, lambda own: seen.member(own.member_id, observed, lambda entry: entry.is_learner)
+    )
+    has_a_snapshot = given(observed.startup, lambda etcd: etcd.snapshots_received > 0 and etcd.applied_index > 0)
     return failing(
-        a_quorum_lists_this_member_as_a_learner=seen.identity(
-            observed, lambda own: seen.member(own.member_id, observed, lambda entry: entry.is_learner)
-        ),
+        a_quorum_lists_this_member_as_a_learner=is_learner,
         it_has_never_answered=seen.identity(observed, lambda own: own.stage is Stage.JOINING),
         it_still_awaits_its_publication=given(observed.startup, lambda etcd: etcd.pending_proposals > 0),
-        it_has_installed_a_snapshot=given(
-            observed.startup, lambda etcd: min(etcd.snapshots_received, etcd.applied_index) > 0
-        ),
+        it_has_installed_a_snapshot=has_a_snapshot,
         no_snapshot_is_under_way=given(observed.startup, lambda etcd: etcd.snapshots_under_way == 0),
-        it_was_not_stopped_in_this_join=not any(isinstance(each, StopEtcd) for each in steps[-1:]),
+        it_was_not_stopped_in_this_join=not was_stopped,
     )
 
 
 def check_promote(member: MemberId, observed: Observation, memory: Memory) -> tuple[str, ...]:
-    """Require a learner that applies what is committed, and has not just failed."""
-    track = memory.cluster.tracks.get(member)
+    """Require a learner that works, has not just failed, and has the right data.
+
+    etcd itself promotes any learner that has most of the raft log, even one that crashes on it.
+    """
+    track = memory.cluster.tracks.get(member)  # this agent's record of when the learner has answered
     failed_at = None if track is None else track.failed_at
     return failing(
         a_quorum_lists_the_member_as_a_learner=seen.member(member, observed, lambda entry: entry.is_learner),
         the_learner_applies_what_is_committed=applies_commits(member, observed),
-        the_learner_has_not_just_failed=failed_at is None or observed.now - failed_at >= timedelta(seconds=30),
+        the_learner_has_not_just_failed=failed_at is None or observed.now - failed_at >= SERVING_AFTER_FAILURE,
         the_learner_does_not_differ=not is_named_as_differing(member, observed, memory),
         the_leader_does_not_differ=not leader_differs(observed, memory),
     )

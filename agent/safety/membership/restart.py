@@ -19,6 +19,9 @@ from agent.safety.truth import Truth, failing, given
 from agent.safety.upgrade import may_open_the_data
 from agent.safety.volumes.ledger import is_recorded
 
+MAX_REPORT_AGE_SECONDS = 60
+"""An older report does not describe the present."""
+
 
 def check_start_existing(observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Start only data, or a joining member, that is not fenced, not a copy and not known to be superseded or held.
@@ -27,8 +30,11 @@ def check_start_existing(observed: Observation, memory: Memory) -> tuple[str, ..
     """
     if not isinstance(observed.disk, Disk) or observed.disk.identity is None:
         return ("there is no identity file to start with",)
+
+    # Without data, only a learner that has never started may start. A member ID must not return with an empty log.
     identity = observed.disk.identity
     is_unstarted = seen.member(identity.member_id, observed, lambda entry: entry.name == "")
+    is_new_learner = (identity.stage is Stage.JOINING) & is_unstarted
     return failing(
         etcd_has_stopped=seen.etcd_has_stopped(observed),
         the_data_is_not_from_a_newer_etcd=may_open_the_data(observed),
@@ -36,56 +42,70 @@ def check_start_existing(observed: Observation, memory: Memory) -> tuple[str, ..
         this_disk_is_not_a_copy=not _is_stopped_on_a_possible_copy(observed, memory).proven,
         the_identity_file_is_not_fenced=identity.stage is not Stage.FENCED,
         no_newer_generation_is_known=is_not_superseded(identity, observed, memory),
-        there_is_data_or_an_unstarted_member=seen.has_data(observed)
-        | ((identity.stage is Stage.JOINING) & is_unstarted),
+        there_is_data_or_an_unstarted_member=seen.has_data(observed) | is_new_learner,
         it_copies_no_leader_that_differs=seen.has_data(observed) | (not leader_differs(observed, memory)),
     )
 
 
 def check_update_peer_url(action: UpdatePeerUrl, observed: Observation, memory: Memory) -> tuple[str, ...]:
-    """Move only a listed voter."""
-    elsewhere = given(
+    """Require a voter, because etcd turns a learner into a voter when its address is updated."""
+    # The member list must not name a port on which no etcd listens, as after a change of `etcd.peer_port`.
+    listens_elsewhere = given(
         observed.process, lambda etcd: isinstance(etcd, EtcdRunning) and action.peer_url not in etcd.peer_urls
     )
     return failing(
         a_quorum_lists_the_member_as_a_voter=seen.member(action.member, observed, lambda entry: not entry.is_learner),
-        the_local_etcd_does_not_listen_elsewhere=not elsewhere.proven,
+        the_local_etcd_does_not_listen_elsewhere=not listens_elsewhere.proven,
         no_hold_stops_this_generation=not is_stopped_by_a_hold(observed, memory).proven,
         this_disk_is_not_a_copy=not _is_stopped_on_a_possible_copy(observed, memory).proven,
     )
 
 
 def is_not_superseded(identity: Identity, observed: Observation, memory: Memory) -> bool:
-    """Return whether nothing shows a successor of this generation. Without its record, the others must be asked."""
+    """Return whether nothing shows that this disk's generation has been replaced."""
+    # A member must be able to restart while the bucket does not answer.
     if isinstance(observed.head, Unknown):
         return True
     if observed.head is not None and observed.head.generation >= identity.generation:
         return observed.head.generation == identity.generation
-    newer = given(
-        observed.reports, lambda filed: any((each.report.generation or 0) > identity.generation for each in filed)
+
+    # The bucket lacks this generation, so it cannot say. The members must have been asked, and none may be of another
+    # cluster. Nor may any report show a newer generation.
+    reports_show_newer = given(
+        observed.reports,
+        lambda reports: any((filed.report.generation or 0) > identity.generation for filed in reports),
     )
-    alone = observed.other_clusters == {} and not newer.proven
-    is_own = identity.instance == observed.me.instance
-    return alone and is_own and (observed.head is None or _serves_no_other(observed.head, identity, observed, memory))
+    shows_no_other_cluster = observed.other_clusters == {} and not reports_show_newer.proven
+    is_own_disk = identity.instance == observed.me.instance
+    if not shows_no_other_cluster or not is_own_disk:
+        return False
+    return observed.head is None or _is_no_new_cluster(observed.head, identity, observed, memory)
 
 
-def _serves_no_other(older: GenerationRecord, identity: Identity, observed: Observation, memory: Memory) -> bool:
-    """Return whether the older record is no new cluster's: by a quorum, a snapshot, or every instance's report."""
+def _is_no_new_cluster(older: GenerationRecord, identity: Identity, observed: Observation, memory: Memory) -> bool:
+    """Return whether it is ruled out that the bucket's record, which has a lower number, is of a new cluster.
+
+    Such a cluster may have formed as generation 1 after the bucket was emptied. Old data must not start beside it.
+    """
+    # A quorum of this disk's cluster already serves, so the start adds no cluster.
     if given(observed.membership, lambda quorum: quorum.cluster_id == identity.cluster_id).proven:
         return True
 
+    # No first cluster forms while a snapshot is left.
     listed = known_or(observed.snapshots, memory.snapshots.listed or ())
     if any(snapshot.name.generation == identity.generation for snapshot in listed):
         return True
 
+    # Otherwise every live instance must have reported, which a member of a working cluster does not. An initial member
+    # of that record may be about to start, so its report counts only if it has data of this disk's generation.
     fleet = known_or(observed.fleet, memory.ec2.fleet)
     if fleet is None or isinstance(observed.reports, Unknown):
         return False
 
-    ours = {filed.report.instance for filed in observed.reports if filed.report.generation == identity.generation}
-    cleared = (
-        {observed.me.instance} | ours | {filed.report.instance for filed in observed.reports}.difference(older.founders)
-    )
+    reports = [filed.report for filed in observed.reports]
+    of_this_generation = {report.instance for report in reports if report.generation == identity.generation}
+    not_initial = {report.instance for report in reports if report.instance not in older.founders}
+    cleared = {observed.me.instance} | of_this_generation | not_initial
     return all(instance.id in cleared or instance.group in fleet.agentless for instance in fleet.live)
 
 
@@ -94,27 +114,35 @@ def _is_stopped_on_a_possible_copy(observed: Observation, memory: Memory) -> Tru
 
 
 def _may_be_a_copy(disk: Disk, observed: Observation, memory: Memory) -> bool:
-    """Return whether another instance wrote this data, and its member answers or that instance may still have it."""
+    """Return whether another instance wrote this data, and may still run its member or have a newer state of it.
+
+    Two processes with one member ID would corrupt that member.
+    """
     identity = disk.identity
     if identity is None or identity.instance == observed.me.instance:
         return False
+
+    # A clone of a kept volume has another ID. The original is this instance's only once the ledger says so.
     if identity.volume or disk.volume:
         return identity.volume != disk.volume or not is_recorded(observed).proven
+
+    # On an ordinary disk, only the state of the original instance can tell.
     if identity.member_id in [status.member_id for status in statuses(observed)]:
         return True
     if _reports_no_data(identity.instance, observed).proven:
         return False
+
     # If the original was seen running while the data was here, its termination proves nothing.
-    return identity.instance == identity.maybe_copy_of or identity.instance not in _terminated_instances(
-        observed, memory
-    )
+    ran_beside_this_disk = identity.instance == identity.maybe_copy_of
+    return ran_beside_this_disk or identity.instance not in _terminated_instances(observed, memory)
 
 
 def _reports_no_data(name: InstanceId, observed: Observation) -> Truth:
-    """Return whether the instance has reported in the last 60 s that it has no data."""
+    """Return whether the instance has recently reported that it has no data."""
 
     def says_so(filed: FiledReport) -> bool:
-        return filed.age_seconds <= 60 and filed.report.instance == name and filed.report.data is ReportedData.NONE
+        is_recent = filed.age_seconds <= MAX_REPORT_AGE_SECONDS
+        return is_recent and filed.report.instance == name and filed.report.data is ReportedData.NONE
 
     return given(observed.reports, lambda reports: any(map(says_so, reports)))
 
@@ -122,7 +150,8 @@ def _reports_no_data(name: InstanceId, observed: Observation) -> Truth:
 def _terminated_instances(observed: Observation, memory: Memory) -> set[InstanceId]:
     """Return the instances that EC2 or their group reports as terminated, or that EC2 has long not known."""
     fleet = described(observed.fleet) or memory.ec2.known_fleet or NOTHING
-    ended = {instance.id for instance in fleet.instances if instance.state is InstanceState.TERMINATED} | long_unknown(
-        observed, memory
-    )
-    return ended | fleet.ended_by_group if isinstance(fleet, Fleet) else ended
+    ended = {instance.id for instance in fleet.instances if instance.state is InstanceState.TERMINATED}
+    ended |= long_unknown(observed, memory)
+    if isinstance(fleet, Fleet):  # only a complete listing has the groups' terminations
+        ended |= fleet.ended_by_group
+    return ended

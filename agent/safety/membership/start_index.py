@@ -1,4 +1,13 @@
-"""Safety checks for the raft index at which initial members restore."""
+"""Safety checks for the raft index at which initial members restore.
+
+etcd's own restore begins the raft log near 0: the *plain* index. A client with a login token of the old cluster would
+hang there, so the agents restore at the record's much higher `start_index`: the *raised* index. Agents of release 0.2.0
+or older cannot do that. If their members were a quorum, they would elect a leader, and a raised member would
+acknowledge entries that it lacks.
+
+So each claim says whether its member is raised, and the claims decide. Of three initial members, two raised claims
+allow the raised index, and two plain ones the plain index (`agent.decide.membership.start_index`).
+"""
 
 from __future__ import annotations
 
@@ -11,41 +20,61 @@ from agent.safety.truth import exists, failing
 
 
 def check_restore(task: RestoreSource, observed: Observation) -> tuple[str, ...]:
-    """Members at the plain index must never be a quorum beside one at the raised index: their data would diverge."""
+    """Require that the claims have settled the restore's index, so that no later claim can change it."""
     if not isinstance(observed.head, GenerationRecord) or isinstance(observed.claims, Unknown):
         return ("the record or the claims are unknown",)
     count = len(observed.head.founders)
     raised = {claim.instance for claim in observed.claims if claim.raised}
+
+    # The raised index. Half is enough, because the other half is no quorum.
     if task.raft_index:
         return failing(
             the_index_is_that_of_the_record=task.raft_index == observed.head.start_index,
             at_least_half_of_the_claims_are_raised=2 * len(raised.intersection(observed.head.founders)) >= count,
         )
+
+    # The plain index. A generation that has formed with too few raised claims has begun at that index too.
+    plain_count = len(observed.claims) - len(raised)
+    a_quorum_is_plain = 2 * plain_count > count
     has_formed = exists(observed.formed) | seen.has_quorum(observed)
-    is_settled = (2 * (len(observed.claims) - len(raised)) > count) | (has_formed & (2 * len(raised) < count))
-    return failing(no_member_may_restore_at_the_raised_index=is_settled)
+    has_formed_plainly = has_formed & (2 * len(raised) < count)
+    return failing(no_member_may_restore_at_the_raised_index=a_quorum_is_plain | has_formed_plainly)
 
 
 def check_own_report(observed: Observation) -> tuple[str, ...]:
-    """An older agent on this instance reports a raised claim as spent, and other agents may prove a loss with that."""
+    """Require that this instance has not reported its raised claim as spent, unless a quorum answers.
+
+    If an older agent has run here meanwhile, it took that claim for another disk's, and reported it as spent. Other
+    agents may have proven a loss with that report.
+    """
+    # An unknown claim passes here, because `check_put_in_place` has rejected it.
     if not exists(observed.claim, lambda claim: claim.raised).proven or seen.has_quorum(observed).proven:
-        return ()  # `check_put_in_place` has rejected an unknown claim
+        return ()
     if isinstance(observed.own_report, Unknown):
         return ("this instance's report is unknown",)
+
     slot = observed.own_report and observed.own_report.seat
     return failing(this_instance_has_not_reported_its_claim_as_spent=slot is not InitialSlot.SPENT)
 
 
 def check_claim_of_another(claim: Claim, observed: Observation) -> tuple[str, ...]:
-    """An initial member may spend another's claim only to settle the index, and only with a nonce that no disk has."""
+    """Allow an initial member to spend another's claim only if that is needed to settle the index.
+
+    Of three initial members, one may be plain, one raised and one absent. Spending the absent one's claim as raised
+    settles it, and that instance later joins as a new member.
+    """
     if not isinstance(observed.head, GenerationRecord) or isinstance(observed.claims, Unknown):
         return ("the record or the claims are unknown",)
+
+    count = len(observed.head.founders)
+    raised_count = sum(existing.raised for existing in observed.claims)
     return failing(
         this_instance_has_claimed=exists(observed.claim),
-        a_quorum_has_claimed=2 * len(observed.claims) > len(observed.head.founders),
+        a_quorum_has_claimed=2 * len(observed.claims) > count,
         the_record_names_that_instance=claim.instance in observed.head.founders,
+        # This round's nonce is new, so no identity file has it, and no member can start on the claim.
         the_claim_is_raised_and_belongs_to_no_disk=claim.raised and claim.nonce == observed.nonce,
-        fewer_than_half_of_the_claims_are_raised=2 * sum(each.raised for each in observed.claims)
-        < len(observed.head.founders),
+        fewer_than_half_of_the_claims_are_raised=2 * raised_count < count,
+        # Once it has formed, a missing claim may be a running member's that was deleted.
         the_generation_has_not_formed=~exists(observed.formed) & (not seen.has_quorum(observed).proven),
     )

@@ -1,4 +1,9 @@
-"""The safety check of the members that a proof of loss drops, because only outdated documents list them."""
+"""The safety check of the members that a proof of loss drops, because only outdated documents list them.
+
+`check_loss` covers the members that surviving data lists. Stale reports, the newest manifest, the record and
+`formed.json` may name others. Each of those must be accounted for too, or a later snapshot's member list must show that
+it had left. `agent.decide.recovery.former_members` argues why that is safe.
+"""
 
 from __future__ import annotations
 
@@ -20,36 +25,45 @@ BEFORE_ANY_ENTRY = LogPosition(0, 0, 0)
 
 @dataclass(frozen=True, slots=True)
 class _Document:
+    """What one document of the bucket names, and its place in time."""
+
     instances: Sequence[str]  # that it names besides its members
     members: Sequence[MemberEntry]
     age_seconds: float
-    position: LogPosition | None
+    position: LogPosition | None  # of the raft log that it describes; None: no list counts as later
 
 
 def only_former_members_are_dropped(
     current: Sequence[Report], accounted: set[str], fleet: Fleet, observed: Observation, memory: Memory
 ) -> bool:
-    """Require a later member list for each instance and learner that a document names, and nothing accounts for.
+    """Return whether a later member list lacks each instance and learner that a document names and nothing explains.
 
-    `accounted` has what is terminated or excluded, or is left to another check. `current` has the recent reports.
+    `current` has the recent reports. `accounted` has the IDs that are terminated or excluded, and the instances for
+    which `check_loss` has conditions of its own: live ones, and those that a survivor lists.
     """
     assert not isinstance(observed.reports, Unknown), "`check_loss` has rejected that"
     documents = [*_documents(observed.reports, current, observed)]
     listed = [member for document in documents for member in document.members]
-    settled = {report.member_id for report in current if report.data is not ReportedData.NONE}
-    settled |= absent_unmanaged_members(listed, accounted, observed, memory)
-    settled |= {member.id for member in listed if str(member.id) in accounted}
-    started = {member.id for member in listed if member.name}
-    addresses = {url for report in current for url in (report.peer_url, report.moved_from)}
+
+    # A member needs no later list if its data is reported, or if a quorum or an operator has ruled it out.
+    explained = {report.member_id for report in current if report.data is not ReportedData.NONE}
+    explained |= absent_unmanaged_members(listed, accounted, observed, memory)
+    explained |= {member.id for member in listed if str(member.id) in accounted}
+
+    # Nor does an instance that reports, or a learner without a name at the address of one.
     reporting = {report.instance for report in current}
+    reporting_urls = {url for report in current for url in (report.peer_url, report.moved_from)}
+    started = {member.id for member in listed if member.name}
 
     for document in documents:
-        members = [member for member in document.members if member.id not in settled]
+        members = [member for member in document.members if member.id not in explained]
         instances = {*document.instances, *(member.name for member in members if member.name)} - accounted - reporting
         unstarted = (member for member in members if member.is_learner and member.id not in started)
-        learners = {member.id for member in unstarted if addresses.isdisjoint(member.peer_urls)}
+        learners = {member.id for member in unstarted if reporting_urls.isdisjoint(member.peer_urls)}
         if not instances and not learners:
             continue
+
+        # The proof drops these. A later list must lack them, and EC2, asked by ID, must not know the instances.
         later = _later_members(document, observed)
         is_still_listed = any(member.name in instances or member.id in learners for member in later)
         if not later or is_still_listed or not instances <= fleet.unheard_of:
@@ -59,16 +73,17 @@ def only_former_members_are_dropped(
 
 
 def _documents(reports: Sequence[FiledReport], current: Sequence[Report], observed: Observation) -> Iterator[_Document]:
-    """Yield the reports of data and the newest manifest and, unless a survivor lists members, the initial ones."""
+    """Yield the reports of data, the newest manifest and, if no survivor lists members, the record and formed.json."""
     for filed in reports:
         report = filed.report
         if report.data is not ReportedData.NONE:
             members = (*report.members, *report.restart_members)
             yield _Document([report.instance], members, filed.age_seconds, report.position)
+
     if not isinstance(observed.head, GenerationRecord):
         return
     if isinstance(observed.manifest, Manifest) and observed.manifest.name.generation == observed.head.generation:
-        yield _Document((), observed.manifest.members, 0, None)
+        yield _Document(instances=(), members=observed.manifest.members, age_seconds=0, position=None)
     if any(report.members for report in current):
         return
 
@@ -80,21 +95,24 @@ def _documents(reports: Sequence[FiledReport], current: Sequence[Report], observ
 
 
 def _later_members(document: _Document, observed: Observation) -> Sequence[MemberEntry]:
-    """Return the members of a serving member's valid snapshot that follows the document in one history, or none."""
+    """Return the member list of a serving member's snapshot that is later than the document. Empty if there is none."""
     manifest = observed.served_manifest
     position = document.position
     if not isinstance(manifest, Manifest) or not isinstance(observed.formed, Formed) or position is None:
         return ()
     if isinstance(observed.snapshots, Unknown):
         return ()
+
     own = (snapshot for snapshot in observed.snapshots if snapshot.name.generation == manifest.name.generation)
     stored_since = [snapshot for snapshot in own if snapshot.age_seconds < document.age_seconds]
-    conditions = (
-        isinstance(observed.location, Location),
-        manifest.cluster_id == observed.formed.cluster_id,
-        manifest.origin is not Origin.RESCUE,
-        manifest.raft_index > position.last_index,
-        any(snapshot.name == manifest.name and snapshot.sound for snapshot in stored_since),
-        not any(snapshot.undone for snapshot in stored_since),
-    )
-    return manifest.members if all(conditions) else ()
+
+    # If the bucket names no location, the cluster may run where this EC2 knows none of its instances.
+    has_location = isinstance(observed.location, Location)
+    is_of_this_cluster = manifest.cluster_id == observed.formed.cluster_id
+    is_no_rescue = manifest.origin is not Origin.RESCUE  # a rescue has one survivor's list, which may be stale
+    is_later_in_the_log = manifest.raft_index > position.last_index
+    is_valid_and_later_by_date = any(snapshot.name == manifest.name and snapshot.sound for snapshot in stored_since)
+    is_one_history = not any(snapshot.undone for snapshot in stored_since)
+
+    is_later = is_later_in_the_log and is_valid_and_later_by_date and is_one_history
+    return manifest.members if has_location and is_of_this_cluster and is_no_rescue and is_later else ()

@@ -1,6 +1,11 @@
-"""The safety check of the proof that a quorum is lost for good, and of stopping a member to rescue its log."""
+"""The safety check of the proof that a quorum is lost for good, and of stopping a member to rescue its log.
+
+`agent.decide.recovery.loss` has the argument and its six conditions. This checks them again, with code of its own.
+"""
 
 from __future__ import annotations
+
+from math import inf
 
 from agent.model.aws.fleet import Fleet, InstanceState
 from agent.model.bucket import generation
@@ -17,12 +22,15 @@ from agent.safety.shared.instances import long_unknown, missing_from_listing
 from agent.safety.truth import exists, failing
 
 RECENT_SECONDS = 60.0
+"""An older report does not describe the present. The rules use `report_max_age`, which is 20 s by default."""
 
 
 def check_stop_for_rescue(observed: Observation, memory: Memory) -> tuple[str, ...]:
-    reported = [report for report in reports_with_data(observed) if report.instance == observed.me.instance]
+    """Require the proof of loss before a survivor stops: without a quorum, a restarted etcd would answer nothing."""
+    own_reports = [report for report in reports_with_data(observed) if report.instance == observed.me.instance]
     return check_loss(observed, memory) + failing(
-        no_quorum_answered=not seen.has_quorum(observed).proven, this_instance_has_reported_its_data=len(reported) == 1
+        no_quorum_answered=not seen.has_quorum(observed).proven,
+        this_instance_has_reported_its_data=len(own_reports) == 1,
     )
 
 
@@ -35,31 +43,35 @@ def check_loss(observed: Observation, memory: Memory) -> tuple[str, ...]:
     ):
         return ("the fleet, the reports or the exclusions are unknown",)
 
+    # Sort the instances. One that is stopped or shutting down is still alive: it may return, or serve.
+    fleet = observed.fleet
     reports = {report.instance: report for report in current_reports(observed)}
     excluded = _excluded(observed.exclusions, observed.reports, observed)
-    terminated = {instance.id for instance in observed.fleet.instances if instance.state is InstanceState.TERMINATED}
-    gone = terminated | observed.fleet.ended_by_group | long_unknown(observed, memory) | excluded
-    alive = _may_have_run_etcd(observed.fleet) - terminated
-    named = _members_without_reported_data(excluded, observed, memory)
+    terminated = {instance.id for instance in fleet.instances if instance.state is InstanceState.TERMINATED}
+    gone = terminated | fleet.ended_by_group | long_unknown(observed, memory) | excluded
+    alive = _may_have_run_etcd(fleet) - terminated
+
+    # A member that a survivor lists, and whose data no instance reports, needs an instance that is gone or reports.
+    # Members that only older documents list have a check of their own.
+    listed_without_data = _members_without_reported_data(excluded, observed, memory)
+    covered_here = {*gone, *alive, *listed_without_data}
+    drops_only_former = only_former_members_are_dropped([*reports.values()], covered_here, fleet, observed, memory)
+
     may_start = [report.instance for report in reports.values() if report.seat is generation.InitialSlot.OPEN]
-    drops_no_other = only_former_members_are_dropped(
-        [*reports.values()], {*gone, *alive, *named}, observed.fleet, observed, memory
-    )
+    reported_volumes = (report.volume for report in reports.values())
+    has_an_electable_list = any(_has_a_quorum(members, observed) for members in _member_lists(observed))
+    is_at_home = _is_at_home(listed_without_data, {*excluded, *reports}, fleet, observed)
     return failing(
-        the_cluster_is_in_this_account_and_region=_is_at_home(named, {*excluded, *reports}, observed.fleet, observed),
-        every_live_instance_has_reported=all(
-            instance_id in reports or instance_id in excluded for instance_id in alive
-        ),
-        no_member_sees_a_leader=_had_no_leader_at_one_moment([*reports.values()], observed.fleet, observed.reports),
-        every_member_is_accounted_for=all(name in gone or name in reports for name in named),
-        only_former_members_are_dropped=drops_no_other,
-        the_listing_is_complete=missing_from_listing(observed.fleet, observed, memory) <= gone | set(reports),
-        every_kept_volume_is_reported=_has_every_volume(
-            observed, {*excluded, *(report.volume for report in reports.values())}
-        ),
+        the_cluster_is_in_this_account_and_region=is_at_home,
+        every_live_instance_has_reported=all(instance in reports or instance in excluded for instance in alive),
+        no_member_sees_a_leader=_had_no_leader_at_one_moment([*reports.values()], fleet, observed.reports),
+        every_member_is_accounted_for=all(name in gone or name in reports for name in listed_without_data),
+        only_former_members_are_dropped=drops_only_former,
+        the_listing_is_complete=missing_from_listing(fleet, observed, memory) <= gone | set(reports),
+        every_kept_volume_is_reported=_has_every_volume(observed, {*excluded, *reported_volumes}),
         no_member_without_an_agent_may_serve=no_unmanaged_member_may_serve(excluded, observed, memory),
         no_initial_member_may_still_start=not may_start,
-        no_member_list_still_has_a_quorum=not any(_has_a_quorum(each, observed) for each in _member_lists(observed)),
+        no_member_list_still_has_a_quorum=not has_an_electable_list,
     )
 
 
@@ -91,39 +103,45 @@ def _has_a_quorum(members: tuple[MemberEntry, ...], observed: Observation) -> bo
 
 
 def _is_at_home(members: set[str], accounted: set[InstanceId], fleet: Fleet, observed: Observation) -> bool:
-    """EC2 does not know the instances of another account or region. So without the location, its silence is no proof.
+    """Return False if the cluster may run in another account or region, from which all its instances look gone.
 
-    The initial members count too, unless surviving data has a member list.
+    A bucket that is known to name no location passes. Only the rule looks for signs of life then.
     """
     is_elsewhere = exists(observed.location, lambda location: observed.me.location not in (None, location))
     if is_elsewhere.is_known:
         return is_elsewhere.disproven
+
+    # The location could not be read. So it is no proof that EC2 does not know an instance: AWS must know each of
+    # `members`, unless it is `accounted` for. Without any member list, the same holds for the initial members.
     if not isinstance(observed.head, generation.GenerationRecord):
         return False
-    needed = (
-        members
-        if any(report.members for report in reports_with_data(observed))
-        else {*members, *observed.head.founders}
-    )
+    has_member_list = any(report.members for report in reports_with_data(observed))
+    needed = members if has_member_list else {*members, *observed.head.founders}
     return needed <= {*(instance.id for instance in fleet.instances), *fleet.ended_by_group, *accounted}
 
 
 def _had_no_leader_at_one_moment(
-    reports: list[generation.Report], fleet: Fleet, filed: tuple[generation.FiledReport, ...]
+    reports: list[generation.Report], fleet: Fleet, all_filed: tuple[generation.FiledReport, ...]
 ) -> bool:
-    """The reports that give the same answer must make up that roll call by themselves."""
+    """Return whether the reports cover one moment without a leader, by the grace period or by a roll call."""
+    # Compute the roll call again, from only those reports that have answered it. So the old report of an excluded
+    # instance cannot complete a roll call that it never answered.
     answers = {report.roll_call for report in reports}
-    called = roll_call(fleet, (each for each in filed if each.report.roll_call in answers))
-    sights = {generation.LeaderView.LONG_LEADERLESS}
+    called = roll_call(fleet, (filed for filed in all_filed if filed.report.roll_call in answers))
+
+    # No listing shows that a member has lost its data on a live instance, so that needs the whole grace period.
     listed = {entry.name for report in reports for entry in report.members}
     empty = (report for report in reports if report.data is generation.ReportedData.NONE)
     has_lost_data = any(report.instance in listed or report.member_id is not None for report in empty)
+
+    accepted_views = {generation.LeaderView.LONG_LEADERLESS}
     if called and answers == {called} and not has_lost_data:
-        sights.add(generation.LeaderView.LEADERLESS)
-    return all(report.sight in sights for report in reports)
+        accepted_views.add(generation.LeaderView.LEADERLESS)
+    return all(report.sight in accepted_views for report in reports)
 
 
 def _has_every_volume(observed: Observation, accounted: set[str | None]) -> bool:
+    """Return whether each kept volume that the ledger has in use in this generation is among these IDs."""
     if isinstance(observed.volumes, Unknown) or not isinstance(observed.head, generation.GenerationRecord):
         return False
     in_use = [entry for entry in observed.volumes if not entry.retired and entry.generation == observed.head.generation]
@@ -138,6 +156,7 @@ def current_reports(observed: Observation) -> list[generation.Report]:
         or isinstance(observed.exclusions, Unknown)
     ):
         return []  # `check_loss` rejects this
+
     ended = {instance.id for instance in observed.fleet.instances if instance.state is InstanceState.TERMINATED}
     ended |= observed.fleet.ended_by_group | _excluded(observed.exclusions, observed.reports, observed)
     recent = [filed.report for filed in observed.reports if filed.age_seconds <= RECENT_SECONDS]
@@ -149,25 +168,27 @@ def reports_with_data(observed: Observation) -> list[generation.Report]:
 
 
 def _excluded(
-    exclusions: tuple[generation.Exclusion, ...], filed: tuple[generation.FiledReport, ...], observed: Observation
+    exclusions: tuple[generation.Exclusion, ...], reports: tuple[generation.FiledReport, ...], observed: Observation
 ) -> set[InstanceId]:
-    """Return the excluded instances. An exclusion ends if a raft log has grown since, or the disks were rolled back."""
+    """Return the excluded IDs. An exclusion ends if a raft log has grown since, or the disks were rolled back."""
     if isinstance(observed.snapshots, Unknown):
         return set()
-    for mark in observed.snapshots:
-        if (
-            mark.undone
-            and isinstance(observed.head, generation.GenerationRecord)
-            and mark.name.generation == observed.head.generation
-        ):
-            filed = tuple(each for each in filed if each.age_seconds <= mark.age_seconds)
-            exclusions = tuple(
-                exclusion
-                for exclusion in exclusions
-                if (observed.wall - exclusion.at).total_seconds() <= mark.age_seconds
-            )
-    positions = [each.report.position for each in filed if each.report.position is not None]
-    longest = max(((position.last_term, position.last_index) for position in positions), default=(0, 0))
+
+    # A rollback marks snapshots as undone. Exclusions and reports from before the last mark are of another history.
+    head = observed.head
+    undone = [snapshot for snapshot in observed.snapshots if snapshot.undone]
+    mark_ages = [
+        snapshot.age_seconds
+        for snapshot in undone
+        if isinstance(head, generation.GenerationRecord) and snapshot.name.generation == head.generation
+    ]
+    max_age = min(mark_ages, default=inf)
+    recent = [exclusion for exclusion in exclusions if (observed.wall - exclusion.at).total_seconds() <= max_age]
+    positions = [filed.report.position for filed in reports if filed.age_seconds <= max_age]
+
+    # `known_to` is the end of the longest log when the exclusion was given. Only a leader makes a log longer.
+    ends = ((position.last_term, position.last_index) for position in positions if position is not None)
+    longest = max(ends, default=(0, 0))
     return {
-        exclusion.instance for exclusion in exclusions if (exclusion.known_to.term, exclusion.known_to.index) >= longest
+        exclusion.instance for exclusion in recent if (exclusion.known_to.term, exclusion.known_to.index) >= longest
     }

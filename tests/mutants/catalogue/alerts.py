@@ -51,14 +51,14 @@ MUTANTS = (
         "Old data starts beside a cluster that formed after the bucket was emptied.",
         "test_a_member_stays_down_beside_an_older_record_while_another_instance_is_silent",
         returns("_open_question", "None"),
-        returns("_serves_no_other", "True"),
+        returns("_is_no_new_cluster", "True"),
     ),
     Mutant(
         "only-running-instances-can-serve-a-new-cluster",
         "Old data starts beside a cluster that formed after the bucket was emptied, and is stopped.",
         "test_an_only_voter_stays_down_beside_a_cluster_that_formed_in_the_emptied_bucket",
         replaces("_open_question", "fleet.live", "fleet.up"),
-        returns("_serves_no_other", "True"),
+        returns("_is_no_new_cluster", "True"),
     ),
     Mutant(
         "no-check-of-a-start-without-a-record",
