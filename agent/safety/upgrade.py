@@ -10,8 +10,12 @@ from agent.safety.truth import UNKNOWN, Truth, every, exists, failing, given, tr
 
 
 def check_end_downgrade(observed: Observation) -> tuple[str, ...]:
-    """Require an unstarted member. Without one of unknown version, etcd raises the cluster version again at once."""
-    is_unstarted = seen.some_member(observed, lambda each: observed.me.peer_url in each.peer_urls and not each.name)
+    """Require that this instance's learner is already in the member list, and has not started.
+
+    No member can join during a downgrade, so a joining agent cancels it. etcd would then raise the cluster's version
+    again at once. An unstarted member prevents that, because its version is unknown.
+    """
+    is_unstarted = seen.some_member(observed, lambda entry: observed.me.peer_url in entry.peer_urls and not entry.name)
     return failing(this_member_is_unstarted=is_unstarted)
 
 
