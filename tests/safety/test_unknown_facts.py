@@ -254,7 +254,7 @@ LOST_WITHOUT = {
 
 STAND_INS = {
     "_recent_reports",  # `_check_without_a_quorum` rejects unknown reports
-    "_lacks_a_bad_snapshot",  # `_no_snapshot_is_ahead` rejects an unknown listing
+    "_skips_a_bad_snapshot",  # `_no_snapshot_is_ahead` rejects an unknown listing
     "begins_above_known_revisions",  # it compares with the revisions that were read
     "long_unknown",  # a set of proofs: without a listing there is none
 }

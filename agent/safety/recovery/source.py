@@ -1,7 +1,11 @@
 """The safety check of a recovery's source: a better one is passed over only on proof, and the record names it.
 
-The proof against a raft log is its report's `trouble`, against a snapshot its listing, and against the log archive a
-replay that ended. An operator's exclusion removes a report before this check.
+The source is a surviving member's raft log or a snapshot. It is compared with all three kinds of data, and each kind
+has its own proof that it cannot be used:
+
+    a raft log        its report names `trouble`; an operator's exclusion removes the report before this check
+    a snapshot        the listing shows it as bad or incomplete
+    the log archive   a replay has ended, with a result or with a permanent failure
 
 An unknown listing or log archive is rejected, and so is an unknown manifest if the lost generation has a snapshot.
 """
@@ -21,32 +25,43 @@ from agent.safety.truth import failing
 def check_best_source(
     record: GenerationRecord, with_data: list[Report], observed: Observation, memory: Memory
 ) -> tuple[str, ...]:
+    """Require that no usable data has more than the new record's source. `with_data` has the survivors' reports."""
     intact = [report for report in with_data if report.data is ReportedData.INTACT and not report.trouble]
-    usable = _without_uncommitted_branches(
-        [report for report in intact if report.position and report.position.last_index]
-    )
+    with_entries = [report for report in intact if report.position and report.position.last_index]
+    usable = _without_uncommitted_branches(with_entries)
+
+    # The record names a rescued member only in this text. `chosen` is None if the source is a stored snapshot.
     source = "" if record.seed is None else record.seed.source
     chosen = next((report for report in usable if source == f"survivor {report.instance}"), None)
+
+    # Unusable data may have later writes, and the record must then name it. That is needless if a majority of the logs
+    # is intact, because the longest of those has every write.
     damaged = [report for report in with_data if report.trouble and not _is_covered(report, chosen, record, observed)]
-    is_short = bool(damaged) or _lacks_a_bad_snapshot(record, observed) or _lacks_chunks(record, observed)
-    is_whole = _are_a_majority(intact, usable)
+    may_lack_writes = bool(damaged) or _skips_a_bad_snapshot(record, observed) or _skips_chunks(record, observed)
+    has_every_write = _are_a_majority(intact, usable)
+    names_skipped_data = bool(record.provenance.passed_over)
+
+    covers_every_log = all(_is_covered(report, chosen, record, observed) for report in usable)
     return failing(
-        no_surviving_member_has_more_than_the_source=all(
-            _is_covered(report, chosen, record, observed) for report in usable
-        ),
+        no_surviving_member_has_more_than_the_source=covers_every_log,
         no_snapshot_has_more_than_the_source=_no_snapshot_is_ahead(chosen, record, observed),
-        the_log_archive_has_no_more_than_the_source=_archive_is_used(chosen, observed, memory, is_whole),
-        the_record_names_what_it_passes_over=is_whole or not is_short or bool(record.provenance.passed_over),
+        the_log_archive_has_no_more_than_the_source=_archive_adds_nothing(chosen, observed, memory, has_every_write),
+        the_record_names_what_it_passes_over=has_every_write or not may_lack_writes or names_skipped_data,
     )
+
+
+# ---- the surviving raft logs -----------------------------------------------------------------------------------------
 
 
 def _are_a_majority(intact: list[Report], usable: list[Report]) -> bool:
-    """Return whether the intact originals are a majority of the voters that a longest log lists."""
-    members = {report.member_id for report in intact if report.position and (report.moved_from or not report.parked)}
+    """Return whether the intact logs are a majority of the voters in the member list of a longest log."""
+    # Parked data that has not moved with its volume is a clone, which may lack entries that its member acknowledged.
+    originals = {report.member_id for report in intact if report.position and (report.moved_from or not report.parked)}
+
     ends = [report.position.end for report in usable if report.position]
-    lists = (report.members for report in usable if report.position and report.position.end == max(ends))
-    voters = ([one.id for one in each if not one.is_learner] for each in lists)
-    return any(2 * len(members.intersection(voter)) > len(voter) for voter in voters)
+    longest = (report for report in usable if report.position and report.position.end == max(ends))
+    voter_lists = ([member.id for member in report.members if not member.is_learner] for report in longest)
+    return any(2 * len(originals.intersection(voters)) > len(voters) for voters in voter_lists)
 
 
 def _is_covered(survivor: Report, chosen: Report | None, record: GenerationRecord, observed: Observation) -> bool:
@@ -59,37 +74,46 @@ def _is_covered(survivor: Report, chosen: Report | None, record: GenerationRecor
 def _without_uncommitted_branches(survivors: list[Report]) -> list[Report]:
     """Drop each log that lacks an entry that another member knows to be committed: its tail was never committed."""
     logs = [survivor.position for survivor in survivors if survivor.position is not None]
-    return [
-        survivor for survivor in survivors if survivor.position and all(map(survivor.position.covers, logs))
-    ] or survivors
+    complete = [survivor for survivor in survivors if survivor.position and all(map(survivor.position.covers, logs))]
+
+    # If the logs all contradict each other, keep them all. An empty list would let any source pass.
+    return complete or survivors
 
 
 def _has_all_of(manifest: Manifest | Unknown | None, survivor: Report, record: GenerationRecord) -> bool:
-    """Return whether the record's source snapshot is from the same cluster and reaches as far as this member's log.
-
-    The term counts first: a longer log with an older term has a tail that was never committed.
-    """
+    """Return whether the record's source snapshot is from the same cluster and reaches as far as this member's log."""
     if not isinstance(manifest, Manifest) or survivor.position is None or record.seed is None:
         return False
-    is_source = record.seed.manifest == manifest.name.manifest_key and manifest.cluster_id == survivor.cluster_id
-    committed = manifest.rescued is None or manifest.rescued.position.covers(survivor.position)
+    is_source = record.seed.manifest == manifest.name.manifest_key
+    is_same_cluster = manifest.cluster_id is not None and manifest.cluster_id == survivor.cluster_id
+
+    # A rescue may itself end in entries that were never committed. It must have all that the member knows as committed.
+    has_committed_entries = manifest.rescued is None or manifest.rescued.position.covers(survivor.position)
+
+    # Ends compare by term first: a longer log with an older term has a tail that was never committed. So has a log that
+    # lacks the snapshot's last, committed entry, even with a later term.
     is_branch = manifest.has_only_committed_entries and survivor.position.is_behind(manifest.end)
     reaches = manifest.end >= survivor.position.end or is_branch
-    return is_source and committed and manifest.cluster_id is not None and reaches
+    return is_source and is_same_cluster and has_committed_entries and reaches
+
+
+# ---- the snapshots ---------------------------------------------------------------------------------------------------
 
 
 def _no_snapshot_is_ahead(chosen: Report | None, record: GenerationRecord, observed: Observation) -> bool:
-    """Compare a raft log with the newest snapshot by position, and a snapshot with all others by revision."""
+    """Return whether no valid snapshot of the lost generation has more than the source."""
     if isinstance(observed.snapshots, Unknown):
         return False
 
     revisions = [
         snapshot.name.revision
         for snapshot in observed.snapshots
-        if snapshot.sound and snapshot.name.generation == _lost(observed)
+        if snapshot.sound and snapshot.name.generation == _lost_generation(observed)
     ]
     if revisions and isinstance(observed.manifest, Unknown):
         return False
+
+    # A raft log is compared with the newest snapshot by raft position.
     if chosen is not None and chosen.position is not None:
         newest = observed.manifest
         if not isinstance(newest, Manifest) or newest.rescued is not None:  # a rescue may end in an uncommitted branch
@@ -97,54 +121,70 @@ def _no_snapshot_is_ahead(chosen: Report | None, record: GenerationRecord, obser
         is_branch = newest.has_only_committed_entries and chosen.position.is_behind(newest.end)
         return newest.cluster_id != chosen.cluster_id or (newest.end <= chosen.position.end and not is_branch)
 
-    return _revision_of_the_lost(record, observed) >= max(revisions, default=0)
+    # A snapshot is compared with all others by revision.
+    return _source_revision(record, observed) >= max(revisions, default=0)
 
 
-def _lost(observed: Observation) -> int:
-    """Return the replaced generation. Its successor's number may be more than one higher."""
+def _skips_a_bad_snapshot(record: GenerationRecord, observed: Observation) -> bool:
+    """Return whether a snapshot that is newer than the source is marked as bad, and not just as undone."""
+    lost = _lost_generation(observed)
+    reached = _source_revision(record, observed)
+    bad = (snapshot.name for snapshot in known_or(observed.snapshots, ()) if snapshot.bad and not snapshot.undone)
+    return any(name.generation == lost and name.revision > reached for name in bad)
+
+
+def _lost_generation(observed: Observation) -> int:
+    """Return the replaced generation. It need not be the new one minus 1, because invalid records use numbers up."""
     assert isinstance(observed.head, GenerationRecord)
     return observed.head.generation
 
 
-def _revision_of_the_lost(record: GenerationRecord, observed: Observation) -> int:
+def _source_revision(record: GenerationRecord, observed: Observation) -> int:
     """Return the source's revision, or 0 if it is no snapshot of the lost generation."""
     source = record.seed
-    is_its = source is not None and source.manifest.startswith(f"snapshots/{_lost(observed):06d}/")
-    return source.revision if source is not None and is_its else 0
+    if source is None:
+        return 0
+    is_of_lost_generation = source.manifest.startswith(f"snapshots/{_lost_generation(observed):06d}/")
+    return source.revision if is_of_lost_generation else 0
 
 
-def _archive_is_used(chosen: Report | None, observed: Observation, memory: Memory, is_whole: bool) -> bool:
+# ---- the log archive -------------------------------------------------------------------------------------------------
+
+
+def _archive_adds_nothing(chosen: Report | None, observed: Observation, memory: Memory, has_every_write: bool) -> bool:
     """Return whether the archive was read, and is behind the source, was replayed, or is proven unusable."""
     archive = observed.log_archive
     manifest = observed.manifest
-    tried = memory.recovery.replay
     if isinstance(archive, Unknown) or isinstance(observed.snapshots, Unknown):
         return False
-    if archive is None or not isinstance(manifest, Manifest) or manifest.name.generation != _lost(observed):
+
+    # 1. There is no archive, or no snapshot of its generation to replay it on.
+    if archive is None or not isinstance(manifest, Manifest) or manifest.name.generation != _lost_generation(observed):
         return True
 
+    # 2. It was replayed to its last chunk: the newest snapshot says so, or this agent's replay has ended for good.
+    #    `archive.last` is the header of the newest readable chunk. Without one, only the highest number is known.
     end = archive.last or UnreadEnd(manifest.name.generation, archive.newest.number)
     is_replayed = manifest.replayed is not None and manifest.replayed.chunk >= end.number
+    tried = memory.recovery.replay
     if tried is not None and isinstance(tried.task, ReplayArchive) and (tried.trouble is None or tried.final):
         is_replayed |= tried.task.end == end
-    if is_replayed or isinstance(end, UnreadEnd):
-        return is_replayed or is_whole
+    if is_replayed:
+        return True
 
+    # 3. Its end is unknown, so it may be ahead of any log that is not known to have every write.
+    if isinstance(end, UnreadEnd):
+        return has_every_write
+
+    # 4. Its end is known, and must be within the chosen log or the newest snapshot.
     is_covered = chosen is not None and chosen.position is not None and not chosen.position.is_behind(end.end)
     return is_covered or not archive.extends(manifest, observed.snapshots)
 
 
-def _lacks_chunks(record: GenerationRecord, observed: Observation) -> bool:
-    """Return whether the archive's newest chunk cannot be read, or has no snapshot of its generation to follow."""
+def _skips_chunks(record: GenerationRecord, observed: Observation) -> bool:
+    """Return whether the archive's newest chunk cannot be read, or the source is no snapshot of its generation."""
     archive = observed.log_archive
     if not isinstance(archive, ArchiveEnd):
         return False
-    is_whole = archive.last is not None and archive.last.number == archive.newest.number
-    return not is_whole or not _revision_of_the_lost(record, observed)
-
-
-def _lacks_a_bad_snapshot(record: GenerationRecord, observed: Observation) -> bool:
-    lost = _lost(observed)
-    reached = _revision_of_the_lost(record, observed)
-    bad = (snapshot.name for snapshot in known_or(observed.snapshots, ()) if snapshot.bad and not snapshot.undone)
-    return any(name.generation == lost and name.revision > reached for name in bad)
+    is_newest_readable = archive.last is not None and archive.last.number == archive.newest.number
+    return not is_newest_readable or not _source_revision(record, observed)

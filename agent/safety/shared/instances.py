@@ -16,6 +16,7 @@ from agent.safety.truth import UNKNOWN, Truth, truth
 
 
 def is_replacing_root(observed: Observation, memory: Memory) -> Truth:
+    """Return whether the group is replacing this instance's root volume. Unknown if EC2 has never answered."""
     fleet = known_or(observed.fleet, memory.ec2.fleet or memory.ec2.described)
     if fleet is None:
         return UNKNOWN
@@ -25,8 +26,10 @@ def is_replacing_root(observed: Observation, memory: Memory) -> Truth:
 def has_ended(name: InstanceId, observed: Observation, memory: Memory, *, silent: bool, aged: bool) -> bool:
     """Return whether EC2 shows that the instance is shutting down, or is terminated while its member is `silent`.
 
-    An instance that EC2 has long not known counts as terminated only if the entry that names it is `aged`.
+    An instance that EC2 has long not known counts as terminated only if it is `aged`, which means over an hour old:
+    EC2 may not know a new one yet.
     """
+    # While a zone is impaired, EC2 describes only some instances. Only a state that it gives counts then.
     if isinstance(observed.fleet, Unlisted) and name:
         reported = [instance.state for instance in observed.fleet.described.instances if instance.id == name]
         return reported == [InstanceState.SHUTTING_DOWN] or (silent and reported == [InstanceState.TERMINATED])
@@ -36,8 +39,11 @@ def has_ended(name: InstanceId, observed: Observation, memory: Memory, *, silent
     states = {instance.id: instance.state for instance in observed.fleet.instances}
     if states.get(name) is InstanceState.SHUTTING_DOWN:
         return True
+
+    # A member that answers may have moved with its volume. A listing without this agent's own instance is of another
+    # account or region, in which every member would look gone.
     if not silent or observed.me.instance not in states:
-        return False  # the member answers, or EC2 describes another account
+        return False
     if name in states:
         return states[name] in (InstanceState.SHUTTING_DOWN, InstanceState.TERMINATED)
 
@@ -47,27 +53,28 @@ def has_ended(name: InstanceId, observed: Observation, memory: Memory, *, silent
 
 def long_unknown(observed: Observation, memory: Memory) -> set[InstanceId]:
     """Return the instances that EC2 has not known for five minutes, with an answer in each of those minutes."""
-    return (
-        _unknown_for_five_minutes(observed.fleet.unheard_of, observed, memory)
-        if isinstance(observed.fleet, Fleet)
-        else set()
-    )
+    fleet = observed.fleet
+    return _unknown_for_five_minutes(fleet.unheard_of, observed, memory) if isinstance(fleet, Fleet) else set()
 
 
 def missing_from_listing(fleet: Fleet, observed: Observation, memory: Memory) -> set[InstanceId]:
-    """Return the expected instances that the listing lacks, until EC2 has not known them for five minutes."""
-    earlier = {name for name, each in memory.recovery.expected.items() if each.standing is not Standing.RULED_OUT}
-    grouped = {name for name, state in fleet.undescribed if not state.startswith("Warmed:")}
-    lacking = (earlier | grouped) - {instance.id for instance in fleet.instances}
+    """Return the instances that the listing omits, although they may exist and have data.
+
+    Each counts until EC2 has not known it for five minutes.
+    """
+    expected = memory.recovery.expected
+    seen_earlier = {name for name, sighting in expected.items() if sighting.standing is not Standing.RULED_OUT}
+    listed_only_by_group = {name for name, state in fleet.undescribed if not state.startswith("Warmed:")}
+    lacking = (seen_earlier | listed_only_by_group) - {instance.id for instance in fleet.instances}
     return lacking - _unknown_for_five_minutes(lacking, observed, memory)
 
 
 def _unknown_for_five_minutes(names: Iterable[InstanceId], observed: Observation, memory: Memory) -> set[InstanceId]:
-    ages = [(observed.now - at) / timedelta(minutes=1) for at in memory.ec2.listed_at]
-    answered = all(any(minute <= age <= minute + 1 for age in ages) for minute in range(5))
-    unknown = names if answered else ()
-    return {
-        name
-        for name in unknown
-        if observed.now - memory.ec2.ended_since.get(name, observed.now) >= timedelta(minutes=5)
-    }
+    """Return those of the instances that EC2 has not known for five minutes, in which it is eventually consistent."""
+    # EC2 must have answered in each of those minutes. Two answers that are minutes apart could both be wrong.
+    ages_in_minutes = [(observed.now - at) / timedelta(minutes=1) for at in memory.ec2.listed_at]
+    answered = all(any(minute <= age <= minute + 1 for age in ages_in_minutes) for minute in range(5))
+    candidates = names if answered else ()
+
+    unknown_since = memory.ec2.ended_since
+    return {name for name in candidates if observed.now - unknown_since.get(name, observed.now) >= timedelta(minutes=5)}

@@ -13,9 +13,9 @@ from agent.safety.truth import Truth, exists, given
 
 
 def disk_fails(observed: Observation) -> Truth:
-    return exists(observed.obstacle, lambda cause: cause.kind is StartFailureKind.DISK) & seen.etcd_has_stopped(
-        observed
-    )
+    """Return whether etcd is stopped, and cannot start because the disk refuses writes."""
+    is_the_cause = exists(observed.obstacle, lambda cause: cause.kind is StartFailureKind.DISK)
+    return is_the_cause & seen.etcd_has_stopped(observed)
 
 
 def is_failed_and_superfluous(observed: Observation, memory: Memory) -> Truth:
@@ -34,22 +34,25 @@ def _was_removed(identity: Identity, observed: Observation) -> Truth:
 def is_saved(observed: Observation) -> bool:
     """Return whether no quorum answers, and a snapshot was made from the local raft log or has all of it.
 
-    The snapshot is the newest in the bucket, or the one that this agent has just uploaded.
+    Beside a quorum the log can grow at any moment, so no snapshot counts. The member then leaves by its removal.
     """
     if not isinstance(observed.survey, DataInspection) or seen.has_quorum(observed).proven:
         return False
     if not observed.survey.position.last_index:
         return True  # a learner that has received nothing yet
 
-    local = Rescued(observed.me.instance, observed.survey.member_id, observed.survey.position)
-    cluster = observed.survey.cluster_id
-    made = [
+    # The snapshot is the newest in the bucket, or the one that this agent has just uploaded.
+    candidates = [
         observed.manifest,
         observed.work.manifest if isinstance(observed.work, TaskEnded) and observed.work.trouble is None else None,
     ]
-    found = [manifest for manifest in made if isinstance(manifest, Manifest)]
-    if any(manifest.rescued == local for manifest in found):
+    manifests = [manifest for manifest in candidates if isinstance(manifest, Manifest)]
+    local = Rescued(observed.me.instance, observed.survey.member_id, observed.survey.position)
+    if any(manifest.rescued == local for manifest in manifests):
         return True
 
-    beyond = [manifest for manifest in found if manifest.cluster_id == cluster and manifest.end >= local.position.end]
+    # Another member's snapshot must end no earlier. A rescue may end in an uncommitted branch, so it must also have
+    # every entry that the local member knows to be committed.
+    of_this_cluster = (manifest for manifest in manifests if manifest.cluster_id == observed.survey.cluster_id)
+    beyond = [manifest for manifest in of_this_cluster if manifest.end >= local.position.end]
     return any(manifest.rescued is None or manifest.rescued.position.covers(local.position) for manifest in beyond)

@@ -1,4 +1,8 @@
-"""What several safety checks ask about members: which work, and whether they are a quorum."""
+"""What several safety checks ask about members: which work, and whether they are a quorum.
+
+There are two questions about a quorum. `others_commit` is for a member that pauses and stays in the list, so the others
+need a majority of all voters. `has_quorum_without` is for a member that is removed, which also shrinks the quorum.
+"""
 
 from __future__ import annotations
 
@@ -14,14 +18,17 @@ from agent.safety.shared import seen
 from agent.safety.truth import Truth, given
 
 _PAST_THE_HOOK = ("Terminating:Proceed", "Terminated", "ReplacingRootVolume:Proceed", "Warmed:Pending:Proceed")
+"""The lifecycle states in which no hook delays the instance's stop any more."""
 
 
 def instance_of_member(entry: Member, memory: Memory) -> InstanceId:
-    """Return the member's name or, before its first start, the initial member that the record has at its peer URL."""
-    initial = {} if memory.bucket.head is None else memory.bucket.head.founders
-    return InstanceId(
-        entry.name or next((instance_id for instance_id in initial if entry.peer_urls == (initial[instance_id],)), "")
-    )
+    """Return the member's name or, before its first start, the initial member that the record has at its peer URL.
+
+    Return "" if there is neither.
+    """
+    initial_urls = {} if memory.bucket.head is None else memory.bucket.head.founders
+    at_its_url = (instance for instance, url in initial_urls.items() if entry.peer_urls == (url,))
+    return InstanceId(entry.name or next(at_its_url, ""))
 
 
 def is_own_voter(entry: Member, observed: Observation, memory: Memory) -> bool:
@@ -30,13 +37,17 @@ def is_own_voter(entry: Member, observed: Observation, memory: Memory) -> bool:
 
 
 def applies_commits(member: MemberId, observed: Observation) -> Truth:
-    """Return whether the member has a leader, and has applied the highest index that is due of any member."""
-    due = max((status.due_index for status in statuses(observed)), default=0)
-    return seen.status(member, observed, lambda status: status.leader is not None and status.applied_index >= due)
+    """Return whether the member works: it has a leader, and has applied what the cluster committed a while ago.
+
+    That is `due_index`, which the round puts into each status: a commit index from seconds ago, or that of its probe.
+    The result is unknown for a member that did not answer.
+    """
+    due_index = max((status.due_index for status in statuses(observed)), default=0)
+    return seen.status(member, observed, lambda status: status.leader is not None and status.applied_index >= due_index)
 
 
 def statuses(observed: Observation) -> list[MemberStatus]:
-    """Return the status of each member that answered."""
+    """Return the status of each listed member that answered. `observed.statuses` always adds the local etcd's."""
     return [status for status in observed.answers.of.values() if isinstance(status, MemberStatus)]
 
 
@@ -63,7 +74,7 @@ def stays_up(entry: Member, observed: Observation) -> bool:
 
 
 def others_commit(observed: Observation, is_left_out: Callable[[MemberId], bool]) -> Truth:
-    """Return whether the voters that work and stay up are a quorum of the whole list, without those left out."""
+    """Return whether the voters that work and stay up, apart from those left out, are a majority of all voters."""
 
     def are_a_quorum(voters: list[Member]) -> bool:
         working = [
@@ -77,7 +88,11 @@ def others_commit(observed: Observation, is_left_out: Callable[[MemberId], bool]
 def has_quorum_without(
     entry: Member, membership: Membership, observed: Observation, committed: int = 0, *, is_dead: bool = False
 ) -> bool:
-    """Count the other voters that work and have `committed`. Beside a dead member, an answer counts as work."""
+    """Return whether the other voters that work are a majority of the voters that remain after this member's removal.
+
+    `entry` must be the very object in `membership.members`. A voter counts only if its commit index has reached
+    `committed`. If the member `is_dead`, its removal takes no vote away, and each voter that answers counts.
+    """
     remaining = [member.id for member in membership.members if not member.is_learner and member is not entry]
     in_sync = [
         member_id

@@ -1,6 +1,8 @@
 """What this round's facts show about the disk, the local etcd, this instance and the members.
 
-Each fact is narrowed here once. A result is unknown if a fact that it needs is unknown.
+Each function deals with the Unknown in one fact, so that the checks need not. It returns a `Truth`, which is unknown if
+that fact is. A function that is named after a fact tests a condition on it, and does not return the fact:
+`seen.voters(observed, lambda voters: len(voters) == 1)` asks whether a quorum lists exactly one voter.
 """
 
 from __future__ import annotations
@@ -34,6 +36,7 @@ def is_on_this_disk(member_id: MemberId, observed: Observation) -> Truth:
 
 
 def etcd_has_stopped(observed: Observation, condition: Condition[EtcdStopped] = lambda _: True) -> Truth:
+    """Return whether etcd is stopped, and its last exit meets the condition."""
     return given(observed.process, lambda process: isinstance(process, EtcdStopped) and condition(process))
 
 
@@ -41,10 +44,8 @@ def restart_is_requested(observed: Observation) -> Truth:
     """Return whether this round has read an operator's request that names the very process that runs."""
 
     def is_named(process: EtcdRunning) -> Truth:
-        return exists(
-            observed.restart,
-            lambda it: it.process.split("/") == [observed.me.instance, observed.me.boot_id, str(process.pid)],
-        )
+        expected = [observed.me.instance, observed.me.boot_id, str(process.pid)]
+        return exists(observed.restart, lambda request: request.process.split("/") == expected)
 
     return given(observed.process, lambda process: isinstance(process, EtcdRunning) and is_named(process))
 
@@ -75,11 +76,13 @@ def has_quorum(observed: Observation) -> Truth:
 
 
 def members(observed: Observation, condition: Condition[tuple[Member, ...]]) -> Truth:
+    """Return whether the member list meets the condition. It is unknown unless a quorum returned one."""
     return given(observed.membership, lambda listed: condition(listed.members))
 
 
 def voters(observed: Observation, condition: Condition[list[Member]]) -> Truth:
-    return members(observed, lambda listed: condition([each for each in listed if not each.is_learner]))
+    """Return whether the list of voters meets the condition."""
+    return members(observed, lambda listed: condition([entry for entry in listed if not entry.is_learner]))
 
 
 def every_member(observed: Observation, condition: Condition[Member]) -> Truth:
@@ -96,10 +99,11 @@ def member(member_id: MemberId | None, observed: Observation, condition: Conditi
 
 
 def entry_of(member_id: MemberId | None, listed: Membership) -> Member | None:
-    return next((each for each in listed.members if each.id == member_id), None)
+    return next((entry for entry in listed.members if entry.id == member_id), None)
 
 
 def status(member_id: MemberId, observed: Observation, condition: Condition[MemberStatus]) -> Truth:
+    """Return whether the member's status meets the condition. It is unknown if the member gave none."""
     return given(observed.answers.of.get(member_id, NOT_ASKED), condition)
 
 

@@ -1,4 +1,8 @@
-"""The safety check for the only deletion of a member's data: a quarantined copy on a kept volume."""
+"""The safety check for the only deletion of a member's data: a quarantined copy on a kept volume.
+
+Each recovery leaves the old data in every volume's quarantine. A recovery may have left some of its writes out, so a
+copy may go only if the serving generation descends from a snapshot that has the copy's whole raft log.
+"""
 
 from __future__ import annotations
 
@@ -29,55 +33,79 @@ def check_expire_copies(names: tuple[str, ...], observed: Observation) -> tuple[
     if isinstance(copies, Unknown) or isinstance(ancestry, Unknown) or isinstance(listed, Unknown):
         return ("the quarantine, the earlier generations or the snapshots are unknown",)
 
+    # `copies` has only the folders whose files are intact and unchanged. So each name must be among them.
     doomed = [copy for copy in copies if copy.name in names]
     staying = [copy for copy in copies if copy.name not in names]
-    here = disk.identity and (disk.identity.generation, disk.identity.cluster_id, disk.data)
+
+    def has_a_later_copy(copy: QuarantinedCopy) -> bool:
+        """A folder's name begins with its time. That is by an instance's clock, so the generation must agree."""
+        return any(other.generation >= copy.generation and other.name > copy.name for other in staying)
+
+    # The local member and the newest snapshot must both be of the newest generation, and of the cluster that answers.
     newest = (head.generation, observed.membership.cluster_id)
-    is_newest = exists(observed.manifest, lambda backup: (backup.name.generation, backup.cluster_id) == newest)
-    is_sound = exists(
+    is_of_newest = disk.identity is not None and (disk.identity.generation, disk.identity.cluster_id) == newest
+    backup_is_of_newest = exists(
+        observed.manifest, lambda backup: (backup.name.generation, backup.cluster_id) == newest
+    )
+    backup_is_sound = exists(
         observed.manifest, lambda backup: any(snapshot.sound and snapshot.name == backup.name for snapshot in listed)
     )
+
+    all_live_on = all(_lives_on(copy, head.generation, ancestry, listed) for copy in doomed)
     return failing(
         the_hold_and_the_tags_were_just_read=~exists(observed.hold) & exists(observed.fleet),
         each_copy_is_intact_and_unchanged=len(doomed) == len(names),
         each_copy_was_written_on_this_kept_volume=all(copy.volume == disk.volume for copy in doomed),
-        a_later_copy_stays=all(
-            any(other.generation >= copy.generation and other.name > copy.name for other in staying) for copy in doomed
-        ),
-        this_disk_has_a_member_of_the_newest_generation=here == (*newest, Data.PRESENT),
-        the_newest_generation_has_a_sound_snapshot=is_newest & is_sound,
-        the_newest_generation_descends_from_the_whole_log_of_each_copy=all(
-            _lives_on(copy, head.generation, ancestry, listed) for copy in doomed
-        ),
+        a_later_copy_stays=all(map(has_a_later_copy, doomed)),
+        this_disk_has_a_member_of_the_newest_generation=is_of_newest and disk.data is Data.PRESENT,
+        the_newest_generation_has_a_sound_snapshot=backup_is_of_newest & backup_is_sound,
+        the_newest_generation_descends_from_the_whole_log_of_each_copy=all_live_on,
     )
 
 
 def _lives_on(
     copy: QuarantinedCopy, generation: int, ancestry: tuple[Ancestor, ...], listed: tuple[ListedSnapshot, ...]
 ) -> bool:
-    """Follow the source snapshots back from `generation`. The first that is not newer than the copy must have it."""
-    began = next((ancestor for ancestor in ancestry if ancestor.generation == generation), None)
-    if began is None or began.source is None or began.cause != "quorum-lost":
+    """Return whether `generation` descends from a snapshot that has the copy's whole raft log.
+
+    For a copy of generation 3: generation 5 began from a snapshot of 4, and 4 from one of 3. That one must have it.
+    """
+    # Only the agents' own recoveries count. After an operator's `recover`, the copy may be what is needed next.
+    ancestor = next((ancestor for ancestor in ancestry if ancestor.generation == generation), None)
+    if ancestor is None or ancestor.source is None or ancestor.cause != "quorum-lost":
         return False
-    parent = int(began.source.manifest.split("/")[1])
+
+    # Follow the sources back, until one is no newer than the copy. A manifest's key is `snapshots/GENERATION/…`.
+    source = ancestor.source
+    parent = int(source.manifest.split("/")[1])
     if copy.generation < parent < generation:
         return _lives_on(copy, parent, ancestry, listed)
-    source = began.manifest
-    if source is None or (source.name.manifest_key, source.sha256) != (began.source.manifest, began.source.sha256):
+
+    # The manifest that was read must be the one that the record names.
+    manifest = ancestor.manifest
+    if manifest is None or (manifest.name.manifest_key, manifest.sha256) != (source.manifest, source.sha256):
         return False
+
+    source_is_valid = any(snapshot.sound and snapshot.name == manifest.name for snapshot in listed)
+    successor_has_backup = any(snapshot.sound and snapshot.name.generation == generation for snapshot in listed)
+    # After a rollback there are two histories, in which a term and an index identify no entry.
+    was_rolled_back = any(snapshot.undone for snapshot in listed if snapshot.name.generation == parent)
     return (
         parent == copy.generation
-        and any(snapshot.sound and snapshot.name == source.name for snapshot in listed)
-        and any(snapshot.sound and snapshot.name.generation == generation for snapshot in listed)
-        and not any(snapshot.undone for snapshot in listed if snapshot.name.generation == parent)
-        and _has_whole_log(source, copy)
+        and source_is_valid
+        and successor_has_backup
+        and not was_rolled_back
+        and _has_whole_log(manifest, copy)
     )
 
 
 def _has_whole_log(source: Manifest, copy: QuarantinedCopy) -> bool:
+    """Return whether this snapshot has every entry of the copy's raft log, committed or not."""
     log = copy.position
     if source.cluster_id != copy.cluster_id or source.name.revision < copy.revision:
         return False
+
+    # A snapshot that is no rescue must equal the copy. If it is ahead of every volume, they may have been rolled back.
     if source.rescued is None:
         saved = (source.raft_term, source.raft_index, source.name.revision)
         return saved == (log.last_term, log.last_index, copy.revision)
@@ -85,9 +113,14 @@ def _has_whole_log(source: Manifest, copy: QuarantinedCopy) -> bool:
 
 
 def _begins_with(whole: LogPosition, part: LogPosition) -> bool:
-    """Raft's log matching: the same term at the same index means the same entries up to there."""
-    reached = {end.term: end.index for end in whole.ends} | {whole.last_term: whole.last_index}
-    if part.last_term in reached:
-        return part.last_index <= reached[part.last_term]
-    is_before_known_terms = part.last_term < min(reached) and part.last_index <= whole.committed_index
-    return is_before_known_terms and part.committed_index >= part.last_index
+    """Return whether the log `part` is the beginning of the log `whole`."""
+    # Raft's log matching: the same term at the same index means the same entries up to there.
+    last_index_of_term = {end.term: end.index for end in whole.ends} | {whole.last_term: whole.last_index}
+    if part.last_term in last_index_of_term:
+        return part.last_index <= last_index_of_term[part.last_term]
+
+    # `whole` lists only the terms since its last raft snapshot. An older entry cannot be matched by its term. But all
+    # members have the same committed entries, so it is enough if both logs are committed up to that index.
+    is_before_known_terms = part.last_term < min(last_index_of_term)
+    is_committed_in_both = part.last_index <= min(whole.committed_index, part.committed_index)
+    return is_before_known_terms and is_committed_in_both

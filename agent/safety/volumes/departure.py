@@ -15,12 +15,20 @@ from agent.safety.shared.members import has_quorum_without, instance_of_member, 
 from agent.safety.truth import Truth, failing, given
 from agent.safety.volumes.ledger import previous_entry
 
+AGED_SECONDS = 3600
+"""EC2 may not know a new instance yet. It would know one whose entry in the ledger is this old."""
+
 
 def check_stop_for_move(observed: Observation, memory: Memory) -> tuple[str, ...]:
-    """The member stays in the list, so the others need a quorum of the whole list, unless none is wanted or there."""
+    """Require that the cluster can do without this member while its volume moves to the next instance.
+
+    The member stays in the list, so the others need a majority of all voters. That does not apply if the fleet scales
+    to zero, or if there is no quorum to lose.
+    """
     fleet = known_or(observed.fleet, memory.ec2.fleet)
     none_wanted = fleet is not None and {group.desired_capacity for group in fleet.agent_groups} == {0}
-    leaderless = not seen.voters(observed, bool).proven and memory.recovery.leaderless_since is not None
+    quorum_lists_voters = seen.voters(observed, lambda voters: len(voters) > 0)
+    leaderless = not quorum_lists_voters.proven and memory.recovery.leaderless_since is not None
     can_spare = others_commit(observed, lambda member: seen.is_on_this_disk(member, observed).proven)
     return failing(
         this_instance_is_terminating=seen.is_terminating(observed),
@@ -30,6 +38,7 @@ def check_stop_for_move(observed: Observation, memory: Memory) -> tuple[str, ...
 
 
 def check_handover(observed: Observation) -> tuple[str, ...]:
+    """Detach the kept volume only from a terminating instance on which etcd has stopped."""
     return failing(
         this_instance_is_terminating=seen.is_terminating(observed),
         etcd_has_stopped=seen.etcd_has_stopped(observed),
@@ -44,10 +53,15 @@ def outlives_instance(observed: Observation) -> Truth:
 
 
 def check_retire(entry: VolumeEntry, observed: Observation, memory: Memory) -> tuple[str, ...]:
-    """Retire only this instance's unneeded volume, or one whose instance has ended and that the quorum can spare."""
+    """Retire only this instance's unneeded volume, or one whose instance has ended and that the quorum can spare.
+
+    A retired volume's data never serves again, and no recovery waits for it.
+    """
     last = previous_entry(entry, observed)
     if last is None or not entry.retired or last.instance != entry.instance:
         return ("the ledger was not read in this round, or this entry does not follow its last one",)
+
+    # 1. This instance's own volume. In a hung sync etcd cannot be stopped, so a fence is enough.
     if last.instance == observed.me.instance:
         is_here = given(observed.disk, lambda disk: disk.volume == entry.volume)
         is_unneeded = ~seen.has_data(observed) | seen.is_fenced(observed) | is_failed_and_superfluous(observed, memory)
@@ -57,25 +71,28 @@ def check_retire(entry: VolumeEntry, observed: Observation, memory: Memory) -> t
             etcd_has_stopped=seen.etcd_has_stopped(observed) | seen.is_fenced(observed),
         )
 
+    # 2. Another instance's volume. Its member is removed afterwards. A volume of an older generation has none.
     membership = observed.membership
     head = memory.bucket.head
     if not isinstance(membership, Membership) or head is None:
         return ("retiring another instance's volume needs a member list from a quorum",)
 
-    held = [
+    matching = [
         member
         for member in membership.members
         if last.member_id == member.id or instance_of_member(member, memory) == last.instance
     ]
-    committed = (
-        observed.local.committed_index if isinstance(observed.local, MemberStatus) else MAX_UINT64
-    )  # no voter has that
-    held = held if last.generation == head.generation else []
+    its_members = matching if last.generation == head.generation else []
+
+    # The remaining voters must have every entry that the local etcd knows to be committed. If that is unknown, no
+    # voter can count as in sync, which the highest possible index ensures.
+    committed = observed.local.committed_index if isinstance(observed.local, MemberStatus) else MAX_UINT64
+    aged = last.age_seconds >= AGED_SECONDS
     return failing(
         the_volume_is_not_of_a_newer_generation=last.generation <= head.generation,
-        its_instance_has_ended=has_ended(last.instance, observed, memory, silent=True, aged=last.age_seconds >= 3600),
-        its_member_does_not_answer=not any(seen.answers(member.id, observed).proven for member in held),
+        its_instance_has_ended=has_ended(last.instance, observed, memory, silent=True, aged=aged),
+        its_member_does_not_answer=not any(seen.answers(member.id, observed).proven for member in its_members),
         a_quorum_of_the_remaining_voters_is_in_sync=all(
-            member.is_learner or has_quorum_without(member, membership, observed, committed) for member in held
+            member.is_learner or has_quorum_without(member, membership, observed, committed) for member in its_members
         ),
     )

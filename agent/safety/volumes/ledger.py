@@ -1,4 +1,8 @@
-"""The safety check for an entry in the ledger of kept volumes, and what other checks ask of the ledger."""
+"""The safety check for an entry in the ledger of kept volumes, and what other checks ask of the ledger.
+
+A volume's entries are numbered, and each is written once. So an instance that takes a volume over and an agent that
+retires it cannot both win. In this module an entry is always one of the ledger.
+"""
 
 from __future__ import annotations
 
@@ -14,14 +18,18 @@ from agent.safety.truth import Condition, Truth, exists, failing, given
 
 
 def check_record_volume(entry: VolumeEntry, observed: Observation) -> tuple[str, ...]:
-    """Never put a retired volume to use again while it has another instance's member on it."""
+    """Require the next entry of this instance's own volume, and that no member returns from a retired one.
+
+    That member's removal may be under way. A retired volume may be used again once it has a new identity file.
+    """
     if not isinstance(observed.disk, Disk) or observed.disk.identity is None or isinstance(observed.volumes, Unknown):
         return ("the disk or the ledger is unknown, or there is no identity file",)
+
     identity = observed.disk.identity
     last = last_entry(entry.volume, observed.volumes)
+    is_own = entry.volume == observed.disk.volume and entry.instance == observed.me.instance
     return failing(
-        the_entry_names_this_volume_and_instance=(entry.volume, entry.instance)
-        == (observed.disk.volume, observed.me.instance),
+        the_entry_names_this_volume_and_instance=is_own,
         the_entry_follows_the_last_one=entry.number == (1 if last is None else last.number + 1),
         the_entry_has_the_generation_of_the_disk=entry.generation == identity.generation and not entry.retired,
         no_retired_data_returns=last is None or not last.retired or identity.instance == observed.me.instance,
@@ -33,7 +41,7 @@ def last_entry(volume: VolumeId | None, ledger: Ledger) -> VolumeEntry | None:
 
 
 def previous_entry(entry: VolumeEntry, observed: Observation) -> VolumeEntry | None:
-    """Return the ledger's last entry, as read in this round, if this one follows it."""
+    """Return the volume's last entry in this round's ledger, if the new `entry` follows that directly. Else None."""
     if isinstance(observed.volumes, Unknown):
         return None
     last = last_entry(entry.volume, observed.volumes)
@@ -42,17 +50,20 @@ def previous_entry(entry: VolumeEntry, observed: Observation) -> VolumeEntry | N
 
 def entry_of_this_volume(observed: Observation, condition: Condition[VolumeEntry]) -> Truth:
     """Return whether this round's ledger has the mounted volume, and its last entry meets the condition."""
-    return given(
-        observed.disk, lambda disk: given(observed.volumes, lambda it: exists(last_entry(disk.volume, it), condition))
-    )
+
+    def has_such_an_entry(disk: Disk) -> Truth:
+        return given(observed.volumes, lambda ledger: exists(last_entry(disk.volume, ledger), condition))
+
+    return given(observed.disk, has_such_an_entry)
 
 
 def is_recorded(observed: Observation) -> Truth:
     """Return whether this round's ledger says that this instance uses its volume, in the disk's generation."""
     is_ours = entry_of_this_volume(observed, lambda last: not last.retired and last.instance == observed.me.instance)
-    return is_ours & seen.identity(
-        observed, lambda own: entry_of_this_volume(observed, lambda it: it.generation == own.generation)
+    is_of_its_generation = seen.identity(
+        observed, lambda own: entry_of_this_volume(observed, lambda last: last.generation == own.generation)
     )
+    return is_ours & is_of_its_generation
 
 
 def is_on_kept_volume(member: Member, instance: InstanceId, observed: Observation, memory: Memory) -> bool:
@@ -60,4 +71,6 @@ def is_on_kept_volume(member: Member, instance: InstanceId, observed: Observatio
     ledger = known_or(observed.volumes, memory.bucket.volumes)
     head = memory.bucket.head
     in_use = [entry for entry in ledger if not entry.retired and (head is None or entry.generation >= head.generation)]
+
+    # A member that has never started has no name, and cannot move to another instance. So only its ID counts then.
     return any(entry.member_id == member.id or (entry.instance == instance and bool(member.name)) for entry in in_use)

@@ -1,4 +1,13 @@
-"""Safety checks for data on a kept volume that may have come from another instance."""
+"""Safety checks for data on a kept volume that may have come from another instance.
+
+The identity file names the instance and the kept volume on which it was written:
+
+    the same volume, another instance   the member has *moved*: its data is complete, but it is parked
+    another volume                      a *copy*, which may lack entries that its member acknowledged; it never starts
+
+A proof of loss counts parked data as having no vote. So that data must not start while no quorum answers. An agent
+*takes over* a moved member by writing its own instance into the identity file, and only then may start it.
+"""
 
 from __future__ import annotations
 
@@ -15,15 +24,21 @@ from agent.safety.volumes.ledger import entry_of_this_volume, is_recorded
 
 
 def check_volume_in_identity(new: Identity, disk: Disk, observed: Observation, memory: Memory) -> tuple[str, ...]:
-    """Data keeps its volume's name. It becomes this instance's only if it cannot start a second history."""
+    """Check what a new identity file for existing data says about its volume and its instance."""
     before = disk.identity
     if disk.data is not Data.PRESENT or before is None:
         return ()
     if (before.volume, disk.volume) == (None, None):
         return ()  # no kept volume is involved
+
+    # This is no takeover. The volume in the file must not change, or a copy could pass for the original. It may be
+    # added once, after the ledger has recorded it.
     if before.instance == observed.me.instance or not seen.etcd_has_stopped(observed).proven:
-        named = (before.volume is None and new.volume == disk.volume) & is_recorded(observed)
-        return failing(the_data_keeps_its_volume=(new.volume == before.volume) | named)
+        adds_this_volume = (before.volume is None and new.volume == disk.volume) & is_recorded(observed)
+        return failing(the_data_keeps_its_volume=(new.volume == before.volume) | adds_this_volume)
+
+    # A takeover ends the parking. Without a quorum, the member could then help to elect a leader of a generation that
+    # other agents have proven lost.
     return failing(
         the_data_was_written_on_this_volume=new.volume == before.volume == disk.volume,
         the_ledger_names_this_instance=is_recorded(observed),
@@ -32,36 +47,46 @@ def check_volume_in_identity(new: Identity, disk: Disk, observed: Observation, m
 
 
 def _is_never_parked(observed: Observation, memory: Memory) -> bool:
-    """Return whether the newest generation is known, and this is its only voter or the fleet has no majority."""
+    """Return whether this moved member may start without a quorum. Its report then does not call it parked."""
     files = observed.survey
     if not isinstance(files, DataInspection) or not isinstance(observed.head, GenerationRecord):
         return False
-    lists = [
-        [member for member in members if not member.is_learner] for members in (files.members, files.restart_members)
-    ]
-    outnumbered = all(
-        2 * sum(has_an_agent(voter, observed, memory) for voter in voters) <= len(voters) for voters in lists
+
+    # The only voter is a quorum by itself.
+    voters = [member for member in files.members if not member.is_learner]
+    if all(voter.id == files.member_id for voter in voters):
+        return True
+
+    # An open handover blocks every recovery, so a parked member would wait for ever. It may start if the members with
+    # an agent are at most half of the voters: they have no quorum alone, so no proof of loss depends on this start.
+    # That must also hold for the list that raft may use after a restart. If there is none, it is empty and passes.
+    restart_voters = [member for member in files.restart_members if not member.is_learner]
+    fleet_has_no_majority = all(
+        2 * sum(has_an_agent(voter, observed, memory) for voter in listed) <= len(listed)
+        for listed in (voters, restart_voters)
     )
-    return all(member.id == files.member_id for member in lists[0]) or (
-        outnumbered and has_open_handover(observed, memory)
-    )
+    return fleet_has_no_majority and has_open_handover(observed, memory)
 
 
 def check_volume_before_start(observed: Observation) -> tuple[str, ...]:
-    """etcd starts only on data that is this instance's own, and creates data only on a volume that the ledger has."""
-    if (
-        not isinstance(observed.disk, Disk)
-        or observed.disk.identity is None
-        or not (observed.disk.volume or observed.disk.identity.volume)
-    ):
+    """Start etcd only on data that is this instance's own, and create data only on a volume that the ledger has."""
+    if not isinstance(observed.disk, Disk) or observed.disk.identity is None:
         return ()  # the check of the start itself has rejected an unknown disk
     identity = observed.disk.identity
-    here = observed.disk.volume
-    is_first_start = observed.disk.data is not Data.PRESENT and here is not None
+    mounted = observed.disk.volume
+    if not (mounted or identity.volume):
+        return ()  # no kept volume is involved
+
+    # One side may name no volume: the file before the ledger has recorded it, or an instance without `volumes.kept`.
+    # That shows no copy, as long as this instance wrote the data.
+    is_same_volume = identity.volume == mounted or None in (identity.volume, mounted)
+
+    # A recovery must know every volume that may have data. A restart on existing data needs no ledger.
+    is_first_start = observed.disk.data is not Data.PRESENT and mounted is not None
     return failing(
         the_data_is_not_parked=identity.instance == observed.me.instance,
-        the_data_was_written_on_this_volume=identity.volume == here or None in (identity.volume, here),
-        the_ledger_names_this_instance=not is_first_start or (identity.volume == here and is_recorded(observed)),
+        the_data_was_written_on_this_volume=is_same_volume,
+        the_ledger_names_this_instance=not is_first_start or (identity.volume == mounted and is_recorded(observed)),
     )
 
 
@@ -69,23 +94,27 @@ def is_parked_here(member: Member, observed: Observation) -> Truth:
     """Return whether this member's only disk is here, has come from another instance, and has not been started."""
     is_original = given(observed.disk, lambda disk: disk.identity is not None and disk.identity.volume == disk.volume)
     has_moved = is_original & seen.identity(observed, lambda own: own.instance != observed.me.instance)
-    return (
-        is_recorded(observed) & has_moved & seen.is_on_this_disk(member.id, observed) & seen.etcd_has_stopped(observed)
-    )
+    is_stopped_here = seen.is_on_this_disk(member.id, observed) & seen.etcd_has_stopped(observed)
+    return is_recorded(observed) & has_moved & is_stopped_here
 
 
 def is_retired_or_unneeded_copy(disk: Disk, observed: Observation) -> Truth:
     """Return whether the data may be fenced for its origin: a retired volume, or a copy that no recovery needs."""
     identity = disk.identity
-    here = disk.volume
+    mounted = disk.volume
     if identity is None:
         return truth(False)
-    is_foreign = identity.instance != observed.me.instance
-    if identity.volume == here:
-        return (
-            seen.etcd_has_stopped(observed)
-            & is_foreign
-            & entry_of_this_volume(observed, lambda last: bool(last.retired))
-        )
+    from_another_instance = identity.instance != observed.me.instance
+
+    # The original volume has come here after its retirement.
+    if identity.volume == mounted:
+        is_retired = entry_of_this_volume(observed, lambda last: bool(last.retired))
+        return seen.etcd_has_stopped(observed) & from_another_instance & is_retired
+
+    # The volumes differ, or only one side names a volume. In the latter case, this instance's own data is no copy.
+    both_volumes_are_known = None not in (identity.volume, mounted)
+    is_copy = from_another_instance or both_volumes_are_known
+
+    # Without a quorum, a recovery may use a copy's raft log.
     is_unneeded = ~seen.has_data(observed) | seen.has_quorum(observed)
-    return seen.etcd_has_stopped(observed) & is_unneeded & (is_foreign or None not in (identity.volume, here))
+    return seen.etcd_has_stopped(observed) & is_unneeded & is_copy

@@ -44,19 +44,19 @@ MUTANTS = (
         "the-archive-is-not-checked",
         "No safety check rejects a record that passes over the log archive.",
         REPLAYING,
-        returns("_archive_is_used", "True"),
+        returns("_archive_adds_nothing", "True"),
     ),
     Mutant(
         "a-failed-replay-is-repeated",
         "A damaged archive blocks the recovery for good.",
         "test_an_archive_that_is_all_damaged_does_not_block_the_recovery",
-        always("_to_replay", "own is None"),
+        always("_is_still_to_replay", "own is None"),
     ),
     Mutant(
         "a-corrupt-replay-counts",
         "The replayed snapshot is corrupt, and the recovery falls back to the one before the archive.",
         "test_a_corrupt_replay_is_made_again",
-        replaces("_to_replay", "all(...)", "False"),
+        replaces("_is_still_to_replay", "all(...)", "False"),
     ),
     Mutant(
         "any-data-is-shipped",

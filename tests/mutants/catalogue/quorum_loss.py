@@ -92,7 +92,7 @@ MUTANTS = (
         "One listing lacks a stopped member, and an older snapshot replaces its writes.",
         "test_a_recovery_waits_for_an_instance_that_drops_out_of_the_listing",
         returns("ids_to_look_up", "set()"),
-        replaces("missing_from_listing", "earlier | ...", "..."),
+        replaces("missing_from_listing", "seen_earlier | ...", "..."),
     ),
     Mutant(
         "a-missing-instance-is-not-passed-on",
