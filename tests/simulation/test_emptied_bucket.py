@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from itertools import count
 from types import SimpleNamespace
 
 import pytest
 
+from agent.bucket.client import record_key
 from agent.cli.recover.records import read_plan
 from agent.cli.recover.request import Operator, Request
 from agent.model.bucket.handover import Phase
@@ -359,3 +361,20 @@ def test_only_a_fleet_without_kept_volumes_does_without_their_listing(begin: Beg
             read_plan(here, request)
     else:
         assert read_plan(here, request).volumes == ()
+
+
+def test_a_record_that_the_ledger_reveals_does_not_inherit_the_old_ones_documents() -> None:
+    """With the old `formed.json`, the other cluster's record would pass for that of this data."""
+    sim = backed_up(KeptSim, 0)
+    follower = sim.agents[a_follower(sim)]
+    leader = sim.leader_agent().name
+    other = replace(follower.memory.bucket.head, nonce="0" * 32)
+    sim.empty_bucket()
+    sim.store(record_key(1), other.to_json())
+    for name in set(sim.agents) - {follower.name}:
+        sim.stop_agent(name)
+
+    lose(sim, *set(sim.live()) - {follower.name, leader})  # before a removal, an agent reads the ledger
+    sim.run_until(lambda: follower.memory.bucket.head.nonce == other.nonce, 600)
+
+    assert follower.memory.bucket.formed is None
