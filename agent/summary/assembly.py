@@ -28,7 +28,7 @@ from agent.summary.views import AgentAnswer, Facts
 from agent.summary.volumes import volumes, with_volume
 
 NEWER_BY = timedelta(seconds=2)
-"""By how much a round with a quorum must follow this instance's first doubt, to outweigh it. This covers clock skew."""
+"""The margin for clock skew: another agent's round counts as later than the loss of the leader only after this time."""
 
 CANNOT_ASK = frozenset({UnknownReason.NOT_ASKED, UnknownReason.OURS, UnknownReason.DENIED, UnknownReason.MALFORMED})
 """The failures of a Status call that say nothing about the member. Its etcd is then unknown, and not silent."""
@@ -97,18 +97,19 @@ def _elected(evidence: Evidence, statuses: Sequence[MemberStatus]) -> KnownMembe
 
 
 def _health_in_doubt(evidence: Evidence, voters: Sequence[Row], since: datetime) -> Health:
-    """Return the health while too few voters name a leader to this instance. `since` is when that doubt began.
+    """Return the health while too few voters name a leader to this instance. That has been so since `since`.
 
-    The cause may be on this instance, so the quorum is not always lost.
+    This instance may be cut off or misconfigured, so the members may still have a quorum.
     """
-    # An agent has reached a quorum in a round that began after the doubt. A round from before it proves nothing.
+    # An agent has reached a quorum in a round that began after `since`. An earlier round proves nothing.
     if any(view.quorum and view.at >= since + NEWER_BY for view in evidence.views):
         return Health.DEGRADED
     # An expired certificate keeps an agent from asking its etcd, but that etcd may still have a leader.
     if any(tls.has_leader for tls in evidence.tls.values()):
         return Health.DEGRADED
 
-    # Without a member list, no member was asked. Only the bucket and the agents' views can then show the lack.
+    # Without a member list, no member was asked. The quorum then counts as lost if the bucket has been read, and no
+    # agent reports a quorum.
     if not voters:
         lacks_quorum = evidence.facts.generation is not None and not any(view.quorum for view in evidence.views)
         return Health.NO_QUORUM if lacks_quorum else Health.UNKNOWN
@@ -150,7 +151,7 @@ def _row(evidence: Evidence, target: Target, leader: KnownMember | None, before:
         return _with_status(row, status, _status(evidence, leader) if leader else NOT_ASKED)
     if status.why in CANNOT_ASK:
         return row
-    # etcd has answered, but with an error. It does so if the call needs a login, because a login needs a leader.
+    # etcd has answered with an error. It does so without a leader if the call needs a login: a login needs a leader.
     if status.why is UnknownReason.FAILED:
         return replace(row, etcd=EtcdState.LEADERLESS)
 

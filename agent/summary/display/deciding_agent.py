@@ -17,12 +17,15 @@ Status = Mapping[str, Any]
 
 
 def deciding(statuses: Iterable[Status]) -> Status | None:
-    """Return the best informed status, the first of equals, or None if there is none."""
+    """Return the status of the best informed agent, or None if there is no status. In a tie, the first one wins."""
     return max(statuses, key=_rank, default=None)
 
 
 def is_final(status: Status) -> bool:
-    """Return whether no other agent can know better: this is the leader's agent, it runs, and a quorum answers it."""
+    """Return whether no other agent can know better: this is the leader's agent, it runs, and a quorum answers it.
+
+    The leader of a generation that a later one has replaced does not count.
+    """
     summary = summary_in(status)
     return summary is not None and _has_quorum(summary) and not summary.replaced and _runs(summary) and _leads(summary)
 

@@ -38,7 +38,10 @@ def shown_summary(status: Mapping[str, Any]) -> Summary | None:
 
 
 def beside_hazards(summary: Summary | None, hazards: Mapping[str, Any]) -> Summary | None:
-    """Return the summary with a `todo` that does not say "Nothing to do" while a hazard needs its fix."""
+    """Return the summary with a `todo` that does not say "Nothing to do" while a hazard needs its fix.
+
+    A hazard is a setting in AWS that endangers the quorum. `/status` has the hazards outside the summary.
+    """
     if summary is None or summary.problems or not hazards.get("found"):
         return summary
     return replace(summary, todo="Nothing is urgent. To prevent an outage, apply the fix of each hazard.")
@@ -104,6 +107,7 @@ def _agent_facts(status: Mapping[str, Any]) -> Iterator[tuple[str, list[str]]]:
     yield "work", _running_task(observation)
 
     yield "etcd version", list(status.get("version_notes") or ())
+    # A fleet that has handed its cluster over has no quorum that a hazard could endanger.
     if summary is None or summary.phase is not HandoverPhase.HANDED_OVER:
         yield from _hazards(status.get("hazards") or {})
 
@@ -116,8 +120,8 @@ def _decision(
     """Yield the last decision, its reasons, and any advice for an operator that the problems do not give already."""
     decision = status.get("decision") or {}
     has_no_quorum = summary is not None and summary.health is Health.NO_QUORUM
-    # The round that notices a lost quorum first waits for its timeouts. Until it ends, the last decision still has
-    # the reason of `decide/no_action.py`, which would contradict the verdict.
+    # The round that notices a lost quorum is slow, because its calls time out. Until it ends, the last decision still
+    # says "a quorum answers" (`decide/no_action.py`), which would contradict the verdict.
     if has_no_quorum and decision.get("because", "").startswith("a quorum answers"):
         yield "decision", ["none since the quorum was lost"]
         return
