@@ -2,7 +2,10 @@
 
 An agent finds changes by comparing two consecutive summaries (`between`), and in its own actions (`made_by`,
 `reasons_in`). The agents share their changes in their views, so several may record the same event. `merged` keeps one
-record of each. A *setback* is a change that `problems/recurring.py` counts, such as an exit of etcd.
+record of each.
+
+A change's *subject* says what has changed, such as `leader` or `i-0abc etcd`. The word after an instance's ID is the
+*aspect*. A *setback* is a change that `problems/recurring.py` counts, such as an exit of etcd.
 """
 
 from __future__ import annotations
@@ -36,7 +39,7 @@ _ACTIONS: Mapping[type, str] = {
 }
 """The actions whose effect a summary does not show."""
 
-# The endings of texts that other functions look for. Each follows an instance's ID.
+# `merged`, `shows_a_quorum` and `shows_no_quorum` recognise a change by these endings. Each follows an instance's ID.
 _SILENT = " fell silent"
 _ANSWERS = " answers again"
 _NO_QUORUM = " sees no quorum"
@@ -66,10 +69,10 @@ def merged(changes: Iterable[Change]) -> tuple[Change, ...]:
 
 
 def _without_repeated_errors(changes: Sequence[Change]) -> Iterator[Change]:
-    """Yield the changes, without the last errors of etcd whose request has been merged into an earlier one.
+    """Yield the changes, without the copies of etcd's last error that a repeated request has left.
 
     An agent records etcd's last error with each request to remove its member or replace its instance (`reasons_in`).
-    A repeated request has become one change, but each repetition has left its copy of the error.
+    If it asks three times, `merged` keeps only the first request. The other two errors would then stand alone.
     """
     # An error has the same time as its request. If that request is still here, its error stays with it.
     requests = {(change.instance, change.at) for change in changes if change.aspect in (REMOVAL, REPLACEMENT)}
@@ -111,14 +114,15 @@ def made_by(round_: Round) -> Change | None:
     if text is None or round_.result.outcome is not actions.Outcome.DONE:
         return None
 
-    # A member's silence has the same subject. So `merged` keeps two starts of etcd apart if a silence is between them.
+    # The member's silences have this subject too. So in "started etcd, fell silent, started etcd", `merged` compares
+    # the second start with the silence, and keeps both starts.
     return Change(observed.wall, f"{observed.me.instance} etcd", f"{observed.me.instance} {text}")
 
 
 def reasons_in(round_: Round) -> Iterator[Change]:
     """Yield why this round has asked to replace an instance, or has removed its own failed member.
 
-    If the agent's own etcd has failed, also yield its last error. The instance's log would be deleted with it.
+    If the agent's own etcd has failed, also yield its last error, because a replacement deletes the instance's log.
     """
     observed = round_.observation
     decision = round_.decision
@@ -260,8 +264,8 @@ def _of_members(before: Summary, after: Summary) -> Iterator[tuple[str, str]]:
     # they still exist.
     if before.members_confirmed_at is not None and not after.stands_aside:
         for member in sorted(was.keys() - now.keys()):
-            has_new_member_id = any(row.instance == was[member].instance for row in now.values())
-            if not has_new_member_id:
+            instance_has_rejoined = any(row.instance == was[member].instance for row in now.values())
+            if not instance_has_rejoined:  # otherwise the next loop reports its new member
                 yield f"{member} role", f"{was[member].instance} is no longer a member"
         for member, row in now.items():
             if member not in was or _is_learner(was[member]) != _is_learner(row):
@@ -296,9 +300,9 @@ def _of_instance(was: Row, row: Row, *, both_served: bool) -> Iterator[tuple[str
     """Yield the aspect and text of each change on one instance. `both_served`: both summaries have a quorum."""
     name = row.instance
 
+    are_both_known = EtcdState.UNKNOWN not in (was.etcd, row.etcd)
+    silence_changed = are_both_known and (was.etcd is EtcdState.SILENT) != (row.etcd is EtcdState.SILENT)
     # A silence counts only while a quorum answers. Otherwise a cut-off agent would report it of all the others.
-    known_states = {was.etcd, row.etcd} - {EtcdState.UNKNOWN}
-    silence_changed = EtcdState.SILENT in known_states and len(known_states) == 2
     if both_served and was.started and silence_changed:
         yield "etcd", f"{name}{_SILENT}" if row.etcd is EtcdState.SILENT else f"{name}{_ANSWERS}"
 

@@ -81,14 +81,17 @@ class _Writer:
         self._shown: list[Step] = []
 
     def instructions(self, source: Summary | Problem, most_alternatives: int) -> tuple[Instructions, Instructions]:
-        """Return the usual steps, and the alternatives. Without a usual step, the first alternative stands in."""
+        """Return the usual steps and the alternatives. If there is no usual step, the first alternative is one."""
         if not source.advice:
             return (Instruction(source.todo),), ()  # there are only words, such as "Nothing to do."
 
         # A step for the case that a wait fails (`LATE`) does not show yet. Once the wait's time has passed,
         # `problems/waits.py` removes that condition, and the step is a usual one.
         new = [step for step in source.advice if not self._has_shown(step) and step.only_if != LATE]
-        left_out = [step for step in new if step.only_if and not _has_deadline(step)][most_alternatives:]
+
+        # Only the first few alternatives show. Those with a disk's deadline always show, and are not counted.
+        dispensable = [step for step in new if step.only_if and not _has_deadline(step)]
+        left_out = dispensable[most_alternatives:]
         usual = tuple(step for step in new if not step.only_if)
         conditional = tuple(step for step in new if step.only_if and step not in left_out)
         self._shown += (*usual, *conditional)

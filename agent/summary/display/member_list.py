@@ -44,7 +44,7 @@ def member_rows(status: Status) -> list[dict[str, Any]]:
 
 
 def _entries(status: Status) -> Iterator[Mapping[str, Any]]:
-    """Yield the entries of every member list in the round, those of the most direct source last."""
+    """Yield the members in each list that the round has read: the reports', the local etcd's, and last a quorum's."""
     observation = status.get("observation") or {}
     reports = observation.get("reports")
     own_list = observation.get("own_list")
@@ -61,8 +61,9 @@ def _of_summary(row: Row, entry: Mapping[str, Any], answer: Mapping[str, Any]) -
     columns = silent_row(name, row.member, peers, is_learner=row.role is Role.LEARNER) | {"unmanaged": row.unmanaged}
     if row.db_bytes is None:  # only an answer to Status fills this field
         return columns
-    progress = answer.get("raft_term"), answer.get("applied_index")
-    return columns | answering(row.etcd_version, row.db_bytes, *progress, leads=row.role is Role.LEADER)
+    term = answer.get("raft_term")
+    applied = answer.get("applied_index")
+    return columns | answering(row.etcd_version, row.db_bytes, term, applied, leads=row.role is Role.LEADER)
 
 
 def _of_round(entry: Mapping[str, Any], answer: Mapping[str, Any] | None) -> dict[str, Any]:
