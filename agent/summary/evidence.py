@@ -20,7 +20,7 @@ from agent.summary.values import ClientCertificates, Vanished
 from agent.summary.views import AgentAnswer, AgentView, Facts, Machine, Recovery, TlsView
 
 RECENT = timedelta(seconds=30)
-"""How long a view says something about the members. The agent of an older view may hang on a member's disk."""
+"""For how long a view counts as current. An older view's agent may be stuck in a round, as on a member's hung disk."""
 
 MAX_ROWS = 12
 """The most instances that the summary shows and asks. The largest cluster has seven voters and one learner."""
@@ -28,7 +28,7 @@ MAX_ROWS = 12
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """An instance, or an unmanaged member, that a refresh asks and that gets a row in the summary."""
+    """An instance, or an unmanaged member, that is asked for each new summary, and gets a row in it."""
 
     instance: str
     address: str | None  # of its agent; None: unknown, or it has none
@@ -79,7 +79,7 @@ class Evidence:
         return next((machine for machine in self.machines if machine.instance == instance), None)
 
     def may_be_retained(self, instance: str) -> bool:
-        """Return whether the instance's group has retained it, or may do so. It may then never be terminated."""
+        """Return whether the instance may outlive its termination, because its group has a policy to retain it."""
         machine = self.machine(instance)
         return machine is not None and (machine.retained_at_timeout or machine.lifecycle == RETAINED)
 
@@ -89,8 +89,8 @@ class Evidence:
         fact = self.facts.notices
         posted = fact.listed if fact is not None and self.now - fact.read_at <= LAPSES_AFTER else ()
 
-        # The summary may be made by a command on the instance, from a round of its own. So the own notice does not
-        # count if it blames a file (`fault`): a file that the command's user cannot read may work for the agent.
+        # A notice with a `fault` blames a file of this instance, and is believed only if the agent has posted it. This
+        # summary may be made by a command, whose user may be unable to read a file that works for the agent.
         own = self.own_notice
         if own is None or own.fault or any(notice.instance == own.instance for notice in posted):
             return posted
@@ -132,7 +132,10 @@ class Evidence:
 
 
 def targets(roster: Roster, facts: Facts, also: str | None = None) -> list[Target]:
-    """Return the members, then the other instances whose agents should run, and in any case the instance `also`."""
+    """Return the members, then the other instances whose agents should run.
+
+    The instance `also` is always included, so that the agent that makes the summary has its own row.
+    """
     machines = {machine.instance: machine for machine in facts.machines.listed} if facts.machines else {}
     by_address = {machine.address: machine for machine in machines.values() if machine.expected}
 

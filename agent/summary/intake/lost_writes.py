@@ -43,8 +43,8 @@ def wholly_lost(record: GenerationRecord) -> int:
     """
     source = source_snapshot_of(record)
 
-    # Numbers are skipped after an invalid record, so the lost generation need not be the number before. Agents of
-    # earlier releases do not name it in the record, but they skip no number either.
+    # After an invalid record, generation 7 may follow 5. So the record names the lost generation. An earlier release's
+    # record does not, but such a release skips no number either.
     named = record.provenance.lost_generation
     lost = named if named is not None and named < record.generation else record.generation - 1
 
@@ -53,7 +53,7 @@ def wholly_lost(record: GenerationRecord) -> int:
 
 
 def backup_at(record: GenerationRecord) -> datetime | None:
-    """Return up to when the restored backup has the writes, or None if that is unknown.
+    """Return the time up to which the restored backup has the writes, or None if that is unknown.
 
     That is the end of the replay, or else the time of the stored snapshot that the agents chose. The time of any other
     source says nothing: it may have been made for the recovery, long after its last write.
@@ -63,7 +63,7 @@ def backup_at(record: GenerationRecord) -> datetime | None:
 
 
 def outage_at(record: GenerationRecord) -> datetime | None:
-    """Return when the last of the surviving members lost its leader, if any survived."""
+    """Return the time at which the last of the surviving members lost its leader, or None if no report says."""
     reports = (record.provenance.reports or {}).values()
     return max(
         (report.leaderless_since for report in reports if report.member_id and report.leaderless_since), default=None

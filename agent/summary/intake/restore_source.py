@@ -37,7 +37,8 @@ def restorable_in(observed: Observation, head: GenerationRecord | None) -> Resto
     stated_at = manifest.name.taken_at if manifest.replayed is None else manifest.replayed.at
     snapshot_until = None if manifest.rescued else min(stated_at, observed.wall - timedelta(seconds=age))
 
-    # 2. The log archive, if a replay would lead beyond that snapshot. S3's time limits the chunk's time too.
+    # 2. The log archive, if a replay is expected to lead beyond that snapshot. Like the snapshot, its last chunk counts
+    # only up to the time at which S3 stored it.
     last_chunk = choice.replay.expected if isinstance(choice.replay, Reach) else None
     if archive is None or last_chunk is None:
         return Restorable(observed.wall, head.generation, snapshot_until)
@@ -48,9 +49,10 @@ def restorable_in(observed: Observation, head: GenerationRecord | None) -> Resto
 
 
 def lacks_start(head: GenerationRecord, listed: Collection[ListedSnapshot]) -> bool:
-    """Return whether the generation had data when its record was written, and no snapshot is known to have that data.
+    """Return whether the generation began with data that no snapshot is known to have.
 
-    More than the writes since the record would then be lost with the disks.
+    An adopted cluster before its first snapshot is an example. A loss of all disks would then take that data too, and
+    not only the writes since the record.
     """
     best = best_snapshot(head, listed)
     if best is not None and best.generation == head.generation:
