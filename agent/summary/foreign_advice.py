@@ -37,7 +37,7 @@ def with_known_commands(view: AgentView) -> AgentView:
 
 def _checked(advice: Advice) -> Advice:
     return tuple(
-        _with_its_risk(step) if step.do is not Do.RUN or is_known(step) else _only_shown(step) for step in advice
+        _only_shown(step) if step.do is Do.RUN and not is_known(step) else _with_its_risk(step) for step in advice
     )
 
 

@@ -38,7 +38,7 @@ class Overview:
 
 
 def of_failure(cluster: str, url: str | None, why: str) -> Overview:
-    """Return the line of a cluster of which only the reason for the lack of a summary is known."""
+    """Return the line of a cluster that has no summary. `why` is the reason."""
     return Overview(cluster, url, Health.UNKNOWN, wording.LABELS[Health.UNKNOWN], why)
 
 
@@ -54,10 +54,11 @@ def of_aws(cluster: str, url: str, summary: Summary, state: AwsState, why_no_age
     overview = _of(cluster, url, summary)
     snapshots = summary.backups.snapshots
     if summary.moved_to is not None:
-        return overview
+        return overview  # the cluster runs at another site, so the age of the backups here does not matter
 
-    # If AWS proves nothing, the first problem only says that no agent answers. Say why instead.
-    notes = [why_no_agent.detail if summary.health is Health.UNKNOWN and not summary.stands_aside else overview.detail]
+    # If AWS proves nothing, the first problem only says that no agent answers. Say why none does instead.
+    aws_proves_nothing = summary.health is Health.UNKNOWN and not summary.stands_aside
+    notes = [why_no_agent.detail if aws_proves_nothing else overview.detail]
     notes += [problem.what for problem in summary.problems[1:]]
 
     if isinstance(state.observed.head, Unknown):

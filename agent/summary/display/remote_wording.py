@@ -8,14 +8,14 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from itertools import takewhile
 from typing import Any
 
 PROGRAM = "etcd-asg-agent"
 
-_DISTANT = {
+_REPLACEMENTS = {
     "this instance": "that instance",
     "This instance": "That instance",
     "this agent": "that agent",
@@ -25,8 +25,11 @@ _DISTANT = {
     "the local": "its",
     "here": "there",
 }
-"""The phrases that are true only on the agent's instance, each with its replacement."""
-_NEAR = re.compile(rf"(?<!\S)(?:{'|'.join(_DISTANT)})(?![\w/-])")
+"""The phrases that are true only on the agent's instance, each with its replacement.
+
+The first match wins, so "the local one" must come before "the local".
+"""
+_LOCAL_PHRASE = re.compile(rf"(?<!\S)(?:{'|'.join(_REPLACEMENTS)})(?![\w/-])")
 """Matches one of those phrases as whole words, and not as a part of a path or a name."""
 
 _OWN_COMMAND = re.compile(rf"`({PROGRAM} (?!runbook)[^`]+)`(?! on | there)")
@@ -48,18 +51,17 @@ class Reader:
     own_options: tuple[str, ...] = ()  # for this program
     aws_options: tuple[str, ...] = ()  # for the AWS CLI
 
-    def text(self, text: str, quoted: Iterable[str] = ()) -> str:
+    def text(self, text: str, quoted: Collection[str] = ()) -> str:
         """Return the text for this reader.
 
-        The parts in `quoted` stay unchanged: a person wrote them, such as the reason of a hold. Pass a collection,
-        because it is iterated more than once.
+        The parts in `quoted` stay unchanged: a person wrote them, such as the reason of a hold.
         """
         # If rewording would change a quote, reword only the pieces around it.
         for quote in quoted:
             if quote and quote in text and self.text(quote) != quote:
                 return quote.join(self.text(part, quoted) for part in text.split(quote))
 
-        text = _NEAR.sub(lambda match: _DISTANT[match[0]], text)
+        text = _LOCAL_PHRASE.sub(lambda match: _REPLACEMENTS[match[0]], text)
         text = _OWN_COMMAND.sub(lambda match: f"`{_with(match[1], self.own_options)}`", text)
         return _AWS_COMMAND.sub(lambda _: f"{_with('aws', self.aws_options)} ", text)
 

@@ -35,11 +35,16 @@ STAYS_UP_AFTER = timedelta(seconds=5)
 """An etcd that has run for this long has got past its start. Only after `STABLE_AFTER` does it count as stable."""
 
 EXITS_FOR_A_CAUSE = 3
-"""How many exits of etcd in a row are a cause. A join may fail once or twice: on a downgrade, or a lagging list."""
+"""How many exits of etcd in a row are a cause.
 
-# The fields of the Observation whose failed reads can be a cause. `outages.py` judges `head` and `fleet`. Other reads
-# of AWS are left out, because the IAM policy of an earlier release may deny them.
+A healthy join may fail once or twice, as during a downgrade, or while a peer's member list lags behind.
+"""
+
+# The three tuples below name the fields of the Observation whose failed reads can be a cause. Two kinds are left out:
+# - `head` and `fleet`, which `outages.py` judges;
+# - the other reads of AWS, because a role that still has an earlier release's IAM policy may be denied them.
 LOCAL_READS = ("disk", "process", "etcd_version", "issued")
+"""The reads of this instance's disk, etcd and certificates."""
 NEEDED_READS = (
     "bucket",
     "formed",
@@ -126,7 +131,7 @@ def _checks(round_: Round) -> Iterator[tuple[object, Cause | None]]:
     observed = round_.observation
     memory = round_.memory
 
-    # 1. The reads of this instance. Only an unreadable disk blocks a repair while etcd runs.
+    # 1. The reads of this instance. While etcd runs, a failed read blocks a repair only if it is that of the disk.
     for name in LOCAL_READS:
         blocks = name == "disk" or not isinstance(observed.process, EtcdRunning)
         yield name, _of_failure(getattr(observed, name), UnknownReason.MALFORMED, blocks=blocks)
@@ -157,8 +162,9 @@ def _checks(round_: Round) -> Iterator[tuple[object, Cause | None]]:
 
     # 6. Has AWS denied the last snapshot? The last task stays in the observation long after it has ended.
     if isinstance(observed.work, TaskEnded) and isinstance(observed.work.task, TakeSnapshot):
-        is_current = observed.now - observed.work.at <= LONGEST_GAP and _is_denied_by_aws(observed.work.trouble)
-        yield TakeSnapshot, _of_failure(observed.work.trouble, blocks=False) if is_current else None
+        is_recent = observed.now - observed.work.at <= LONGEST_GAP
+        was_denied = _is_denied_by_aws(observed.work.trouble)
+        yield TakeSnapshot, _of_failure(observed.work.trouble, blocks=False) if is_recent and was_denied else None
 
     # 7. This round's action.
     yield type(round_.decision.action), _of_action(round_.decision.action, round_.result.trouble)
@@ -230,9 +236,11 @@ def _keeps_exiting(observed: Observation, memory: Memory) -> bool:
 
     # A damaged member joins again with new data, and a terminating instance is replaced.
     will_be_healed = bool(etcd.damage) or memory.lifecycle.terminating_since is not None
-    # A long run ends the series, except for a join: a try may run for long, and still fail.
-    has_lasted = observed.now - (etcd.running_since or observed.now) >= STABLE_AFTER and not etcd.exited_without_data
-    return not will_be_healed and not has_lasted and not isinstance(observed.local, MemberStatus)
+
+    # An etcd that has run for long has stopped exiting. That is not so for one that has yet to join: a join may run
+    # for long, and still fail.
+    is_stable = observed.now - (etcd.running_since or observed.now) >= STABLE_AFTER and not etcd.exited_without_data
+    return not will_be_healed and not is_stable and not isinstance(observed.local, MemberStatus)
 
 
 def _of_exits(observed: Observation, process: EtcdStopped, memory: Memory) -> Cause | None:
@@ -272,8 +280,11 @@ def _is_denied_by_aws(trouble: Unknown | None) -> bool:
     return trouble is not None and trouble.denial is not None
 
 
-def _of_failure(fact: object, *also: UnknownReason, blocks: bool = True) -> Cause | None:
-    """Return the cause if `fact` is unknown by a denial, a fault of this instance, or one of the reasons in `also`."""
-    if not isinstance(fact, Unknown) or fact.why not in (UnknownReason.DENIED, UnknownReason.OURS, *also):
+def _of_failure(fact: object, *further_reasons: UnknownReason, blocks: bool = True) -> Cause | None:
+    """Return the cause if `fact` is an Unknown that no retry ends, and else None.
+
+    That is a denial, a fault of this instance (`OURS`), or one of the `further_reasons`.
+    """
+    if not isinstance(fact, Unknown) or fact.why not in (UnknownReason.DENIED, UnknownReason.OURS, *further_reasons):
         return None
     return Cause(fact.detail, ALLOW if _is_denied_by_aws(fact) else CORRECT, f"unknown-{fact.why}", blocks)

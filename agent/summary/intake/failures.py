@@ -1,6 +1,7 @@
 """Finds the step of a repair at which an agent keeps failing, so that `status` stops advising to wait for it.
 
-A single failure does not count, because the agent tries again. Only a series of failures of the same step does.
+A *repair* is whatever gives the cluster its quorum or a missing member back. A single failure does not count, because
+the agent tries again. Only a series of failures of the same step does.
 """
 
 from __future__ import annotations
@@ -80,7 +81,7 @@ def _attempts(round_: Round) -> Iterator[tuple[type, datetime, Failure | None]]:
         trouble = None if work.final else work.trouble
         failure = None
         if trouble is not None:
-            failure = Failure(trouble.detail or str(trouble), "it prepares data for a recovery")
+            failure = Failure(error=trouble.detail or str(trouble), because="it prepares data for a recovery")
         yield type(work.task), work.at, failure
 
     if isinstance(action, NO_REPAIR):
