@@ -1,8 +1,8 @@
 """The table of problems: the label of each, its entry in the runbook, and the alerts that report the same condition.
 
 The *label* identifies a kind of problem, in the metric `problem` and in this code. The *entry* is the section of the
-runbook that explains it. Usually the label is the entry too, and `Problem.kind` is then None. Otherwise that field has
-the label.
+runbook that explains it. Usually both are the same text, and a `Problem` has it only in its field `entry`. If they
+differ, its field `kind` has the label.
 
 A problem also raises the CloudWatch alarm `needs-operator`, unless its row says otherwise.
 
@@ -20,7 +20,7 @@ from agent.summary.values import Problem
 
 
 class Entry(Enum):
-    """Stands in a row for a runbook entry that the row does not spell."""
+    """Where a row gets its runbook entry from, if the row does not give the entry's name."""
 
     AS_LABEL = auto()
     OF_CAUSE = auto()  # the caller passes it as `cause_entry`, often from another agent's view
@@ -242,7 +242,10 @@ class Kind(Enum):
         return Problem(what, entry=self.entry or cause_entry, since=since, degrades=degrades, kind=kind)
 
     def explaining(self, problem: Problem) -> Problem:
-        """Return a problem of another kind with this kind's entry in the runbook. The problem keeps its own label."""
+        """Return `problem` with this kind's entry in the runbook, for a problem that this kind explains better.
+
+        The problem keeps its own label. For example, a lack of voters points to `CANNOT_HEAL` if no instance launches.
+        """
         return replace(problem, entry=self.entry, kind=problem.label)
 
     def matches(self, problem: Problem) -> bool:
