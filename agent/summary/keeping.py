@@ -29,6 +29,7 @@ LONGEST_PAUSE = timedelta(minutes=10)
 PAUSES = ((30, SHORTEST_PAUSE), (60, timedelta(minutes=1)))
 """The table above: each pause applies while there were fewer than so many uploads within `WINDOW`."""
 MOST_IN_A_HURRY = 100
+"""From this many uploads within `WINDOW`, even an agent that is about to end keeps the pause."""
 LONGEST_RETRY = timedelta(minutes=5)
 """The pause after a failed upload doubles with each failure, up to this."""
 
@@ -64,7 +65,8 @@ class Pace:
             return True
 
         pause = next((pause for below, pause in PAUSES if len(recent) < below), LONGEST_PAUSE)
-        retry = min(SHORTEST_PAUSE * (1 << min(self.failures, 10)), LONGEST_RETRY)
+        doublings = min(self.failures, 10)  # ten exceed `LONGEST_RETRY` already, and many more would overflow
+        retry = min(SHORTEST_PAUSE * (1 << doublings), LONGEST_RETRY)
         return now - max(attempts) >= max(pause, retry)
 
     def after_upload(self, now: datetime) -> Pace:

@@ -2,9 +2,10 @@
 
 The result is the line `at risk` of `status`: the cluster's recovery point.
 
-No single agent knows that figure. A standby knows only which entries it has found missing. An agent whose member is
-cut off may still call itself the shipper, and an agent whose member is frozen or stalled finds nothing to ship. So only
-the agents of working voters that reach the quorum count, and of these only the ones that know the highest chunk.
+No single agent knows that figure. One agent ships the log. The others *stand by*, and know only which entries they
+have found missing. An agent whose member is cut off may still call itself the shipper, and an agent whose member is
+frozen or stalled finds nothing to ship. So only the agents of working voters that reach the quorum count, and of these
+only the ones that know the highest chunk.
 """
 
 from __future__ import annotations
@@ -125,12 +126,13 @@ def _with_backlog(lost: timedelta, archive: LogArchive, evidence: Evidence, befo
     is_shipping = archive.state is State.SHIPPING
     is_behind = lost > (evidence.policy.archive_overdue_after if is_shipping else timedelta(0))
     if is_behind:
-        archive = replace(archive, behind_since=(before and before.behind_since) or evidence.now)
+        behind_since = None if before is None else before.behind_since
+        archive = replace(archive, behind_since=behind_since or evidence.now)
     return Loss(_seconds(lost), archive, is_protected=is_shipping and not is_behind)
 
 
 def _on_own_clock(evidence: Evidence) -> Iterator[AgentView]:
-    """Yield the views that have a shipper, with its times and the round's by this instance's clock."""
+    """Yield the views that have a shipper. The round's and the shipper's times are converted to this agent's clock."""
     for view in evidence.views:
         if (shipper := view.shipper) is not None:
             ahead = evidence.agents[view.instance].clock_ahead
@@ -251,7 +253,8 @@ def _unsaved_since(informed: _Informed, now: datetime, before: LogArchive | None
     """Return since when writes may be in no chunk: the earliest time that an agent names."""
     times = [shipper.unsaved_since for _, shipper in informed]
 
-    # A standby names no time until it misses an entry. Then count from when the archive was last seen complete.
+    # An agent that stands by names no time until it misses an entry. Then count from when the archive was last seen
+    # complete.
     if not any(times):
         times.append(max((shipper.saved_at for _, shipper in informed if shipper.saved_at), default=None))
 

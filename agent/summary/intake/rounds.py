@@ -1,6 +1,6 @@
 """Extracts from an agent's rounds what the summary needs. A round gives three things:
 
-- the `Roster`: the members that the next refresh asks;
+- the `Roster`: the members that are asked for the next summary;
 - the agent's view (`view_of`), which it shares with the other agents;
 - the facts that the round has read from AWS (`facts_of`). They travel in the view too.
 """
@@ -38,7 +38,7 @@ from agent.model.etcd.risky_flags import ISSUED_KEYS, risky_flags
 from agent.model.etcd.versions import minor_of
 from agent.model.hold import Hold
 from agent.model.host.disk import Data, Disk, EtcdStopped, Stage
-from agent.model.host.tls import Port
+from agent.model.host.tls import CertificateInUse, Port
 from agent.model.ids import ClientUrl, ClusterId, MemberId
 from agent.model.known import Unknown, known_or
 from agent.model.memory import Memory
@@ -195,7 +195,7 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> vi
         risky_flags=_risky_flags(observed, memory, policy),
         outages=outages_in(observed, memory),
         tls=_tls(observed, memory),
-        always_fences=True,  # an ability of this release; an older agent's view lacks the field
+        always_fences=True,  # tells `recover` that this release does so; an older agent's view has the default, False
         cannot_run=is_damaged or memory.etcd.unexplained_exits >= CRASH_LOOP_EXITS,
         etcd_is_up=observed.now - (memory.etcd.running_since or observed.now) > policy.leaderless_grace,
         damage=memory.etcd.damage,
@@ -264,8 +264,8 @@ def _tls(observed: Observation, memory: Memory) -> views.TlsView | None:
     if isinstance(tls, Unknown):
         return None
 
-    due = (tls.expiring_soon(observed.wall, is_authority=is_authority) for is_authority in (False, True))
-    certificate, authority = (None if soon is None else views.Expiry(soon.name, soon.expires_at) for soon in due)
+    certificate = _expiry(tls.expiring_soon(observed.wall, is_authority=False))
+    authority = _expiry(tls.expiring_soon(observed.wall, is_authority=True))
 
     # If etcd rejects a certificate that the files accept on every port, it still trusts the CAs that it started with.
     etcd_rejects = any(refusal is not None and refusal.by_etcd for refusal in (tls.client_refusal, tls.peer_refusal))
@@ -289,6 +289,10 @@ def _tls(observed: Observation, memory: Memory) -> views.TlsView | None:
         is_agents_fault=refusal is not None and refusal.is_of_agent,
         is_unanswered=refusal is not None and refusal.unanswered,
     )
+
+
+def _expiry(certificate: CertificateInUse | None) -> views.Expiry | None:
+    return None if certificate is None else views.Expiry(certificate.name, certificate.expires_at)
 
 
 def _shipper(observed: Observation, memory: Memory) -> views.Shipper:
@@ -358,8 +362,12 @@ def _recovery(proof: Lost | NotProven, round_: Round, policy: Policy) -> views.R
 def _forgotten(proof: NotProven, round_: Round) -> tuple[str, ...]:
     """Return the instances that EC2 does not know, so that no operator is told to bring them back.
 
-    Those that still block the proof come first, because the caller cuts the list. They are followed by those that
-    count as terminated (`ended`), and by those that had left the cluster earlier (`former`).
+    The caller cuts the list, so the instances that still block the proof come first:
+
+    1. those that count as terminated only after a wait (`timers`);
+    2. those that this agent has not asked EC2 for yet;
+    3. those that are proven terminated (`ended`);
+    4. those that had left the cluster earlier (`former`).
     """
     # A new agent lists the fleet before it knows which instances to ask for by ID. Until it has asked, EC2 may have
     # forgotten any instance that the listing lacks.
@@ -388,6 +396,7 @@ def facts_of(round_: Round, roster: Roster) -> views.Facts:
     # The fleet counts only if EC2 has answered in this round. That answer may be partial, so the memory gives the
     # instances: it has the last complete listing, with later updates.
     fleet = None if described(observed.fleet) is None else memory.ec2.known_fleet
+    # A listing may carry the groups of an earlier read, which must not pass for new.
     groups = fleet if memory.ec2.groups_read_at == observed.now else None
     listed = observed.snapshots
     return views.Facts(
