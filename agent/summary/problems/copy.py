@@ -39,6 +39,7 @@ def copy_in(evidence: Evidence, unsaved_seconds: int | None) -> Copy | None:
     if unsaved_seconds is None:
         return replace(measured, lag_seconds=None, is_whole=False, why_unknown="what the bucket lacks is unknown")
 
+    # The copy has every write only if the bucket lacks none either.
     lag_seconds = max(measured.lag_seconds, unsaved_seconds)
     return replace(measured, lag_seconds=lag_seconds, is_whole=measured.is_whole and not lag_seconds)
 
@@ -54,6 +55,8 @@ def of_copy(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     is_new_generation = head is not None and head.created_at is not None and summary.at - head.created_at < LATE_AFTER
     # The lag includes the writes that the bucket lacks. Those are a problem of their own, and no fault of the copy.
     delay = (copy.lag_seconds or 0) - (summary.backups.unsaved_seconds or 0)
+
+    # The first case that applies gives the problem. Some replace this usual advice.
     step = repair("check the replication rule's role and keys, the copy's bucket policy, and the copy's region")
     if copy.gap is not None and copy.gap.has_failed:
         what = f"S3 has failed to copy needed objects, such as {copy.gap.key}, and bills them until they are copied"

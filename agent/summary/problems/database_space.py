@@ -5,7 +5,7 @@ The step follows from the sizes:
 1. While the data is too large, delete keys and compact. No size shows that keys were deleted until they are compacted,
    so one advice has both.
 2. While only a member's file is too large, defragment that member.
-3. Once every file is below `ROOM` of its quota, disarm the alarm NOSPACE. The agents use the same limit.
+3. Once every file is below 90% of its quota, disarm the alarm NOSPACE. The agents use the same limit (`ROOM`).
 """
 
 from __future__ import annotations
@@ -143,7 +143,7 @@ def _wait_for_agents(summary: Summary, evidence: Evidence) -> Advice:
 
 def _to_shrink(too_large: Sequence[Row], summary: Summary, evidence: Evidence) -> Advice:
     """Return the next steps that shrink these members' files until they are no problem any more."""
-    # If the quota has been raised already, a restart is enough.
+    # If the agent's settings have a higher quota than etcd runs with, a restart of etcd is enough.
     if restart := settings.step_to_raised_quota(too_large[0].instance, summary, evidence):
         return (restart,)
 

@@ -19,8 +19,9 @@ from agent.summary.values import Problem, Role, Row, Summary
 
 def with_difference(row: Row, evidence: Evidence) -> Row:
     """Return the row with the finding that its member differs, if there is one."""
-    # One agent's finding is enough, because that agent has asked a majority. But only the agent with the oldest
-    # finding counts: if wrong data has gained the majority since, a restarted agent blames the member that is right.
+    # One agent's finding is enough, because that agent has asked a majority. But the agents may disagree: if the wrong
+    # data has gained the majority since, a restarted agent blames the member that is right. So only the agent with
+    # the oldest finding counts.
     by_agent = (view.differing for view in evidence.recent_views if view.differing)
     oldest = min(by_agent, key=lambda findings: min(finding.since for finding in findings), default=())
     finding = next((finding for finding in oldest if finding.member == row.member), None)
@@ -47,6 +48,7 @@ def _replace(row: Row, summary: Summary) -> Advice:
 
     advice = [run(remove, effect=f"the agent on {name} then quarantines the data, and joins again with a new copy")]
     successor = next(iter(steps.a_working_voter(summary)), None)
+    # A leader gives up its leadership first, so that it passes its wrong data to no member that joins.
     if row.role is Role.LEADER and successor is not None:
         effect = "a leader copies its data to each member that joins"
         advice.insert(0, run(f"etcd-asg-agent switchover --to {successor}", effect=effect))

@@ -7,7 +7,12 @@ volume outlives its instance, and gets no deadline.
 A deadline counts from the start of the group's scaling activity. AWS does not show an operator's heartbeats, so an
 instance may last longer than stated, but hardly less.
 
-`with_ends_of_disks` is for a cluster without a quorum, and `with_end_of_disk` for one silent member while there is one.
+The entry points are:
+
+- `with_ends_of_disks`, for a cluster without a quorum, whose last writes may be on those disks;
+- `with_end_of_disk`, for one silent member of a cluster that has a quorum;
+- `with_deadline`, which both use, and so does the summary that is made without agents;
+- `when_it_ends` and `longest_hook`, for advice to wait until an instance is terminated.
 """
 
 from __future__ import annotations
@@ -27,11 +32,11 @@ from agent.summary.values import AgentState, Problem, Row, Summary
 from agent.summary.views import Hook, Machine
 
 HOOK_TIMEOUT = timedelta(minutes=10)
-"""Of the terminating hook: the Terraform module's default. It stands in where the real one has not been read."""
+"""The Terraform module's default timeout of the terminating hook. It is assumed if the real one has not been read."""
 
-# When AWS deletes a disk, if that is before the hook's timeout.
+# These three phrases complete "AWS deletes its disk …" where no hook's timeout gives the time.
 EARLY_END = "as soon as a replacement runs"
-"""With `autoscaling.replace_unhealthy`, the other agents then complete the hook.
+"""With `autoscaling.replace_unhealthy`, the other agents complete the hook once a replacement runs.
 
 That takes 1 to 3 min: a group notices a stop within two minutes, and a launch takes about one.
 """
@@ -158,10 +163,13 @@ def with_deadline(
     return tuple(map(dated, ordered))
 
 
-def _deletion(machines: Sequence[Machine], among: int, now: datetime, prerequisites: Prerequisites) -> str:
-    """Say when the first of these disks is deleted, in a sentence about `among` instances."""
-    disks = "its disk" if among == 1 else "their disks"
-    if len(machines) < among:
+def _deletion(machines: Sequence[Machine], instance_count: int, now: datetime, prerequisites: Prerequisites) -> str:
+    """Say when the first of these machines' disks is deleted, as in "AWS deletes its disk at about 10:15 UTC".
+
+    The phrase goes into a step about `instance_count` instances. If only some of them are ending, it names those.
+    """
+    disks = "its disk" if instance_count == 1 else "their disks"
+    if len(machines) < instance_count:
         disks = f"the disk of {' and of '.join(machine.instance for machine in machines)}"
     return f"AWS deletes {disks} {_first_end(machines, now, prerequisites)}"
 

@@ -1,4 +1,8 @@
-"""Works out the phase of a handover, and what the operator does next."""
+"""Works out the phase of a handover, and what the operator does next.
+
+A phase says which side gets the cluster, whichever command runs. So `TAKING_OVER` finishes an adoption, but rolls a
+release back. `HANDING_OVER` does the reverse.
+"""
 
 from __future__ import annotations
 
