@@ -1,7 +1,7 @@
 """Finds what will stop an instance unless an operator acts: too little disk space or memory, and a drifting clock.
 
-These are early warnings, and nearly none degrades the cluster. A script may wait until `status --check` passes, and
-would otherwise wait for as long as the warning lasts.
+These are early warnings, and nearly none degrades the cluster. A degraded cluster fails `status --check`, so a script
+that waits for that check would wait for as long as the warning lasts.
 """
 
 from __future__ import annotations
@@ -81,7 +81,10 @@ def lacks_at_quota(summary: Summary, evidence: Evidence) -> tuple[str, ...]:
 
 
 def _unmet_needs(summary: Summary, evidence: Evidence, *, at_quota: bool) -> Iterator[tuple[str, Need, list[str]]]:
-    """Yield the largest lack of disk space, then that of memory: its words, the need, and all instances with a lack."""
+    """Yield the largest lack of disk space, then that of memory, if there is any.
+
+    Each is a triple: the lack in words, the need that is not met, and all instances that lack that resource.
+    """
     installations = _installations(evidence)
     tests = bool(evidence.policy.drill_interval)
     lack_disk: dict[str, Need] = {}  # by instance
@@ -91,7 +94,8 @@ def _unmet_needs(summary: Summary, evidence: Evidence, *, at_quota: bool) -> Ite
         if installation is not None and row.db_bytes is not None and not row.terminating:
             for need in filter(None, needs_of(installation, row.db_bytes, at_quota=at_quota, tests=tests)):
                 if not need.is_met:
-                    (lack_disk if need.is_disk else lack_memory)[row.instance] = need
+                    lacks_of_its_kind = lack_disk if need.is_disk else lack_memory
+                    lacks_of_its_kind[row.instance] = need
 
     for lacking in filter(None, (lack_disk, lack_memory)):
         worst, need = min(lacking.items(), key=lambda pair: pair[1].has_bytes - pair[1].needed_bytes)
