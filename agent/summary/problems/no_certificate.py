@@ -54,8 +54,8 @@ _LOST = _Obstacle("there is no certificate authority in Parameter Store", Remedy
 class Issuing:
     """What keeps the agent from issuing certificates. Each obstacle stays until the same step succeeds."""
 
-    reading: _Obstacle | None = None  # to reading the list of CAs from Parameter Store
-    signing: _Obstacle | None = None  # to signing this instance's certificates, or to creating the first CA
+    reading: _Obstacle | None = None  # why the list of CAs cannot be read from Parameter Store
+    signing: _Obstacle | None = None  # why this instance's certificates cannot be signed, or the first CA created
 
     def after(self, round_: Round, policy: Policy) -> Issuing:
         """Return the obstacles after this round."""
@@ -67,7 +67,8 @@ class Issuing:
         if isinstance(observed.authorities, Authorities):
             reading = None
         elif observed.authorities is None:
-            # Parameter Store has no CA. The finding stays, because not every round raises the alert that shows it.
+            # Parameter Store has no CA. Once that is known to be a loss, it stays one until a CA is read: not every
+            # round raises the alert by which `_is_lost` recognises it.
             reading = _LOST if reading == _LOST or _is_lost(round_, policy) else None
         elif observed.authorities != NOT_ASKED:
             reading = _obstacle(observed.authorities)
@@ -81,12 +82,12 @@ class Issuing:
 
 
 def _is_lost(round_: Round, policy: Policy) -> bool:
-    """Return whether a CA that Parameter Store lacks should be there."""
+    """Return whether the missing CA has been lost. In a new cluster, it has only not been created yet."""
     action = round_.decision.action
     if isinstance(action, AlertOperator) and action.reason is Reason.NO_AUTHORITY:
         return True
 
-    # A cluster that exists has had a CA, unless it is just changing its `tls.mode` (`tls_also`).
+    # A cluster that exists has had a CA, unless it is just changing its `tls.mode`. `tls_also` is set during a change.
     has_had_one = round_.memory.bucket.head is not None or isinstance(round_.observation.issued, IssuedCertificates)
     return has_had_one and not policy.tls_also
 

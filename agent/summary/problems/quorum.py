@@ -139,10 +139,10 @@ def _without_quorum(summary: Summary, evidence: Evidence, lost_at: datetime) -> 
 
 def _of_countdown(counting_down: AgentView, summary: Summary, evidence: Evidence, lost_at: datetime) -> Problem:
     """Return the problem while an agent counts down to letting the group terminate the hung instances."""
-    # The wait needs only an upper limit: the grace, and the longest time until a backup is overdue. The agent's own
-    # reason, which the problem quotes, has the exact time. Without the setting, only kept volumes have a grace.
+    # The wait's deadline needs only an upper limit: the grace, plus the longest time until a backup is overdue. The
+    # exact time is in the agent's own reason, which the problem quotes.
     policy = evidence.policy
-    grace = policy.hung_grace or GRACE_WITH_KEPT_VOLUMES
+    grace = policy.hung_grace or GRACE_WITH_KEPT_VOLUMES  # if it is not set, the agents count down only with volumes
     gaps = (longest_backup_gap(policy, policy.quota_bytes, archives=archives) for archives in (False, True))
     ends = wait(AGENTS, "have the hung instances terminated, and recover", policy, plus=grace + max(gaps))
     ends = replace(ends, may_lose_writes=not keeps_all_voters(summary))
@@ -213,10 +213,10 @@ def _for_older_agents(evidence: Evidence) -> Advice:
     The surviving member's agent must prove the loss itself. If it is of an older release, its proof waits for former
     members: for an hour, or for ever.
     """
-    # The instances that a finished proof has dropped, and that another agent's proof still waits for.
-    dropped = {name for proof in evidence.proofs if proof.proven_lost for name in proof.forgotten}
+    # One agent's finished proof knows that AWS has forgotten these instances, but another's still waits for them.
+    known_forgotten = {name for proof in evidence.proofs if proof.proven_lost for name in proof.forgotten}
     still_awaited = {name for proof in evidence.proofs for name in proof.waits_for if name not in proof.forgotten}
-    if names := sorted(dropped & still_awaited):
+    if names := sorted(known_forgotten & still_awaited):
         effect = "an older agent waits up to an hour for instances that AWS has forgotten"
         return (steps.if_late(exclusion(names, effect)),)
 
@@ -331,9 +331,9 @@ def _may_be_needed(row: Row, evidence: Evidence) -> bool:
 
 def _given_up(evidence: Evidence) -> frozenset[str]:
     """Return the excluded instances that the advice leaves out, even if a proof of loss waits for them."""
-    # An exclusion holds for one loss. So an instance that was excluded from the replaced generation blocks the proof
-    # about the new one. But while the new one has not formed, and other instances are missing too, these may return
-    # and form it. No proof is needed then, so the earlier exclusion still counts.
+    # An exclusion holds for one loss. Suppose that C was excluded from generation 1, and 2 has not formed yet:
+    # - If B is missing too, its return may form generation 2. Nothing needs C then, so the advice leaves it out.
+    # - If only C is missing, it blocks the proof about generation 2, and the advice must name it.
     head = evidence.facts.generation
     excluded_earlier = unfenced(evidence)
     is_forming = head is not None and not head.formed
@@ -353,7 +353,10 @@ def _needs_an_operator(row: Row, summary: Summary, evidence: Evidence) -> bool:
 
 
 def _in_handover(summary: Summary, evidence: Evidence) -> bool:
-    """Return whether a handover keeps the agents from recovering: no proof shows the unmanaged members as excluded."""
+    """Return whether a handover keeps the agents from recovering.
+
+    It does so until an operator excludes the unmanaged members, which an agent's proof then shows.
+    """
     return summary.handover is not None and all(proof.awaits_unmanaged for proof in evidence.proofs)
 
 
@@ -411,9 +414,10 @@ def _steps_in_handover(ways_back: Advice, summary: Summary, evidence: Evidence) 
     """Return the advice during a handover, in which no termination leads to a recovery."""
     members = [row.instance for row in summary.members if row.member and not row.is_gone]
     check = repair("check that the members' etcds run, and reach each other", *members)
-    # Of an agent's way out, take only the repairs, such as that of an etcd that runs and answers nothing. They add to
-    # the ways back and replace none, because a sound member that was restarted is silent too without a quorum.
-    # A handover has its own commands to recover.
+
+    # Take only the repairs from an agent's way out, because a handover has its own commands to recover. One is the
+    # repair of an etcd that runs and answers nothing. It adds to the ways back, and replaces none: without a quorum,
+    # an intact member answers nothing after a restart either.
     repairs = (step for step in _way_out(evidence) if step.do is Do.REPAIR)
     return *(ways_back or [check]), *repairs, *_recovery_in_handover(evidence)
 
@@ -445,7 +449,10 @@ def _steps_to_revive(missing: Sequence[Row], excluded: set[str]) -> Advice:
 
 
 def _way_out(evidence: Evidence) -> Advice:
-    """Return an agent's steps for a blocked proof, unless an etcd that they concern is about to start."""
+    """Return the first way out that an agent advises, or no step.
+
+    A way out is skipped if its first step is about an instance whose etcd is only starting.
+    """
     starting = {view.instance for view in evidence.views if not view.etcd_is_up and not view.cannot_run}
     ways_out = (proof.way_out for proof in evidence.proofs if proof.way_out)
     return next((advice for advice in ways_out if starting.isdisjoint(advice[0].instances)), ())
