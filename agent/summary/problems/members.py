@@ -2,6 +2,9 @@
 
 Nearly all of these are for a cluster that has a quorum. Without one, `quorum.py` names the missing members in one
 problem. Each `of_…` function yields problems, and `verdict.py` puts them in order.
+
+The verdict appends a problem's time to its text. That is why a silent member's text ends as it does: "i-0abc is
+stopped, silent" becomes "i-0abc is stopped, silent since 10:00 UTC".
 """
 
 from __future__ import annotations
@@ -43,8 +46,9 @@ def of_members(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
 
     for row in sorted(summary.members, key=lambda row: row.role is Role.LEARNER):
         name = row.instance
-        if volume := next((volume for volume in summary.moving if row.moving and volume.volume == row.volume), None):
-            yield of_move(row, volume, summary, evidence)
+        moving_volume = next((volume for volume in summary.moving if volume.volume == row.volume), None)
+        if row.moving and moving_volume is not None:
+            yield of_move(row, moving_volume, summary, evidence)
         elif row.stalled_since is not None and row.role is not Role.LEARNER and not row.is_gone:
             what = f"{name} is stalled: its etcd runs, but applies no write"
             advice = _if_stalled(row, summary, evidence)
@@ -58,6 +62,7 @@ def of_members(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
         elif row.role is Role.VOTER and (row.behind or 0) >= TOO_FAR_BEHIND:
             catches_up = wait("the leader", f"bring {name} up to date", evidence.policy, name)
             yield Kind.MEMBER_MISSING.problem(f"{name} is far behind the leader").advising(catches_up)
+        # A refused login also keeps this agent from asking, but `of_lockout` reports that.
         elif row.etcd is EtcdState.UNKNOWN and row.member is not None and not lockouts(evidence):
             what = f"{summary.instance} cannot ask the etcd on {name}"
             yield Kind.READ_OURS.problem(what).advising(*_look_at(row, "compare its TLS settings"))
@@ -171,7 +176,8 @@ def _silent(row: Row, summary: Summary, evidence: Evidence) -> tuple[str, Advice
     # The state of the agent may explain it.
     if row.agent is AgentState.DOWN and row.ec2 == InstanceState.RUNNING:
         return "has no agent running, and is silent", bring_back_or_give_up
-    if row.agent is AgentState.OLDER:  # it does not say whether only a hold keeps it from repairing its member
+    # An older agent does not say what it waits for. A hold may be all that keeps it from repairing its member.
+    if row.agent is AgentState.OLDER:
         holds = (hold for hold in summary.holds or () if hold.instance in (None, name))
         return "is silent", (*bring_back_or_give_up, *map(steps.release, holds))
     if row.agent not in (AgentState.STARTING, AgentState.RUNNING):
@@ -183,7 +189,7 @@ def _silent(row: Row, summary: Summary, evidence: Evidence) -> tuple[str, Advice
 def _joining(row: Row, evidence: Evidence) -> tuple[str, Advice]:
     """Return the state of a member that has never started, and the advice."""
     name = row.instance
-    # A current agent also reports a `Cause` for such exits. An older one does not, so they are named here.
+    # A current agent reports these exits as a `Cause` too. An older agent does not, so this text has to name them.
     if _keeps_exiting(row, evidence):
         return "cannot join: its etcd keeps exiting, silent", (doctor(name, and_then="read etcd's log there"),)
     return "is joining", (wait(AGENTS, f"start or remove the learner on {name}", evidence.policy, name),)
@@ -191,7 +197,8 @@ def _joining(row: Row, evidence: Evidence) -> tuple[str, Advice]:
 
 def _keeps_exiting(row: Row, evidence: Evidence) -> bool:
     """Return whether the member's agent says that its etcd cannot run, and that etcd has had time to come up."""
-    # An older agent also says `cannot_run` of data that it has set aside since. So its new etcd gets time to come up.
+    # An older agent's `cannot_run` may still be about data that it has quarantined since. So the etcd that it has
+    # started afterwards gets time to come up.
     has_had_time = row.silent_since is None or evidence.now - row.silent_since > 2 * evidence.policy.leaderless_grace
     is_down = any(view.instance == row.instance and view.cannot_run and not view.etcd_is_up for view in evidence.views)
     return has_had_time and is_down
@@ -224,7 +231,7 @@ def _silent_beside_its_agent(
 
 
 def _end_of_handover(handover: OpenHandover, summary: Summary) -> Advice:
-    """Return the command that removes the group's members, after the end of any hold, which would stop that command."""
+    """Return the steps that end any hold, then the command that removes the group's members. A hold would stop it."""
     return *map(steps.release, steps.cluster_holds(summary)), *next_step(handover, summary.backups.snapshots).advice
 
 
@@ -242,7 +249,7 @@ def of_size(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     non_voters = [row for row in staying if row.role in (Role.LEARNER, Role.NONE) and row.instance not in excluded]
     joining = [row for row in non_voters if row.agent is not AgentState.DOWN]
 
-    # The advice stays empty if there is no such instance: the group must then launch one.
+    # If there is no such instance, the advice stays empty here, and the last line advises to wait for a launch.
     advice: Advice = ()
     if joining:
         advice = (wait(AGENTS, "add the missing voters", evidence.policy),)

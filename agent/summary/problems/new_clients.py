@@ -42,11 +42,12 @@ READ_LOG = "read `journalctl -u etcd`, and check etcd's load and the number of i
 class NewClients:
     """The requests on new connections to the local etcd, and what the rounds say about that etcd."""
 
-    pid: int | None = None  # of the etcd to try; None: it is not meant to serve, or its TLS has a fault of its own
+    # The local etcd's process. None: no request is made, because it is no running voter, or refuses a certificate.
+    pid: int | None = None
     answers: bool = False  # that etcd has answered the last round, on the agent's open connection
     has_leader: bool = False
     failing_since: datetime | None = None  # the first of the failures in a row
-    last: tuple[datetime, NewClientFault] | None = None  # the latest of them; None: the last request has not failed
+    last: tuple[datetime, NewClientFault] | None = None  # the latest one's time and fault; None: no request is failing
 
     def after_round(self, observed: Observation) -> NewClients:
         """Return the state after a round of the loop."""
@@ -55,7 +56,8 @@ class NewClients:
 
         # Forget the failures of an earlier process, and those from a time in which etcd answered no connection at all.
         answers_again = answers and not self.answers
-        kept = self if pid == self.pid and not answers_again else NewClients(pid)
+        starts_afresh = pid != self.pid or answers_again
+        kept = NewClients(pid) if starts_afresh else self
         return replace(kept, answers=answers, has_leader=observed.leader_seen is True)
 
     def after_request(self, pid: int, failed: FailedRequest | None, now: datetime) -> NewClients:
