@@ -23,8 +23,8 @@ from agent.summary.problem_kinds import Kind
 from agent.summary.values import Problem, Summary
 from agent.summary.views import CLOCK_SKEW
 
+# `TIMES` exits within `EXITS_WITHIN` are a problem, and so are as many losses of the leadership within `LOSSES_WITHIN`.
 TIMES = 3
-"""So many setbacks are a problem, if they are within the time below for their kind."""
 EXITS_WITHIN = timedelta(hours=1)
 LOSSES_WITHIN = timedelta(minutes=15)
 TOGETHER = timedelta(seconds=10)
@@ -56,7 +56,8 @@ def _exit_before(start: Round, *, had_answered: bool) -> Change | None:
     if not isinstance(process, EtcdStopped) or not process.is_unplanned:
         return None
 
-    # The agent's own stop may have ended with SIGKILL, and then looks unplanned.
+    # The agent's own stop may have ended with SIGKILL, and then looks unplanned. An exit counts as such a stop unless
+    # it is known to be later than the last one.
     stop = memory.attempts.last(StopEtcd | ReloadEtcd)
     was_stopped = stop is not None and (exited_at is None or exited_at <= stop.at)
     # An etcd that exits before it has ever answered has failed to start, which has alerts of its own.
@@ -108,6 +109,7 @@ def _recent(summary: Summary, evidence: Evidence, within: timedelta, *kinds: Set
     # An instance that is gone does not count, so that a replacement ends the problem.
     present = {row.instance for row in summary.members if not row.is_gone}
     setbacks = (change for change in evidence.setbacks if change.setback in kinds and change.instance in present)
+    # Another agent's clock may be ahead, so a setback may be dated slightly in the future.
     return [change for change in setbacks if -CLOCK_SKEW <= summary.at - change.at <= within]
 
 

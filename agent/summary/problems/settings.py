@@ -2,7 +2,8 @@
 
 A setting passes from the file to the agent when the agent restarts, and on to etcd when etcd restarts.
 
-None of these problems degrades the cluster: a script that restarts one member at a time waits for `status --check`.
+None of these problems degrades the cluster. A script that restarts one member at a time waits in between for
+`status --check` to pass, which it never would while the other members' restarts are due.
 """
 
 from __future__ import annotations
@@ -49,6 +50,7 @@ def of_pending_restarts(summary: Summary, evidence: Evidence) -> Iterator[Proble
 
 def step_to_raised_quota(instance: str, summary: Summary, evidence: Evidence) -> Step | None:
     """Return the restart, if this instance's agent has loaded a higher quota than its etcd runs with."""
+    # `installation` has the quota of the agent's settings, and the view itself that of the running etcd.
     is_raised = any(
         view.instance == instance and view.installation is not None and view.installation.quota_bytes > view.quota_bytes
         for view in evidence.views

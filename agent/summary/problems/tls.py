@@ -54,6 +54,7 @@ def failing_connections(evidence: Evidence) -> Iterator[Problem]:
 
     if agents := _affected(evidence, lambda tls: tls.client_fault if tls.is_agents_fault else ""):
         what = f"on {agents.listed}, the agent cannot connect to its etcd: {agents.why}"
+        # If etcd rejects a certificate that is valid by the files, it still trusts the CAs that it started with.
         has_outdated_cas = evidence.tls[agents.names[0]].rejects_valid
         todo = PUT_OLD_ONES_BACK if has_outdated_cas else f"{_renew(evidence, INSTALL_FOR_AGENT)} {RESTART_NONE}"
         yield Kind.AGENT_TLS_FAILS.problem(what).advising(repair(todo, *agents.names))
@@ -123,11 +124,11 @@ def _affected(evidence: Evidence, text: Callable[[TlsView], str]) -> _Affected |
     return _Affected(list(texts), texts[first] + ("" if are_alike else f" (on {first})"))
 
 
-def _renew(evidence: Evidence, with_files: str = "Install valid certificates; they need no restart.") -> str:
-    """Return how a certificate is renewed: by the agent in the mode `ca`, and else as `with_files` says."""
+def _renew(evidence: Evidence, for_mode_files: str = "Install valid certificates; they need no restart.") -> str:
+    """Return the advice for renewing a certificate. In the mode `ca` the agent renews it, and else the operator."""
     if evidence.policy.tls_mode == "ca":
         return "The agent renews it once it can read Parameter Store: run `etcd-asg-agent doctor` there."
-    return with_files
+    return for_mode_files
 
 
 def _shared_expiry(evidence: Evidence, view: TlsView) -> datetime | None:
