@@ -34,7 +34,8 @@ AGE_TOLERANCE = timedelta(minutes=1)
 DELETION_TAKES = timedelta(minutes=5)
 """How long before a snapshot's loss the chunks may have been deleted. The time for `--as-of` is this much earlier.
 
-A recursive deletion reaches `snapshots/` only after `log/`. If it takes longer, the shipper misses the chunks first.
+A recursive deletion empties `log/` before it reaches `snapshots/`. If that takes longer than this, the shipper notices
+the missing chunks first, and its finding gives the time.
 """
 
 LEAST_POSSIBLE = Retention(newest=1, hourly=0, daily=0)
@@ -54,7 +55,7 @@ class Listing:
     began: datetime  # the start of that round, by the monotonic clock
     ended: datetime  # its end; S3 answered somewhere in between
     wall: datetime  # `began` by the wall clock
-    generation: int  # the highest that the agent has known by then, because a deletion may take the records first
+    generation: int  # the highest that the agent has ever seen, because the records may have been deleted too
 
     @property
     def backups(self) -> list[ListedSnapshot]:
@@ -67,7 +68,8 @@ class Listing:
 
 def lost_snapshots(before: Listing, after: Listing, policy: Policy) -> list[SnapshotName]:
     """Return the kept snapshots that were deleted, overwritten or marked as bad between the listings, oldest first."""
-    # Between listings that are this far apart, a rollback may have marked a snapshot, and retention deleted it.
+    # In this much time, a rollback may mark a snapshot as undone, and retention then delete it. Neither listing would
+    # show the mark, so the deletion would look like a loss.
     if after.ended - before.began >= KEEP_UNUSABLE_FOR:
         return []
 
@@ -141,12 +143,12 @@ def _stored(listed: Iterable[ListedSnapshot]) -> set[SnapshotName]:
 class SeenChunks:
     """What an agent knows of the chunks in the bucket. Times are wall times.
 
-    Two things look at the chunks:
+    A missing chunk is noticed in two ways:
 
-    - The *check* of `backup_check`, at most every few minutes, asks for the oldest chunk that is `needed`. If one is
-      missing, `lost` says whether it has only expired. `after_loss` follows a finding, and `after_check` any other end.
-    - The *shipper* tests by itself that the chunks after the newest snapshot exist (`Continuation`). `after` notes its
-      results. A failed test is a *doubt*. The next check then skips that pause, and lists the newest chunks too.
+    - The *check* in `backup_check` asks for the oldest chunk that is `needed`, at most every few minutes. If that is
+      missing, `lost` tells a loss from an expiry. The check ends with `after_loss`, or else with `after_check`.
+    - The shipper *tests* that the chunks after the newest snapshot exist (`Continuation`), and `after` notes each
+      result. A failed test is a *doubt*. The next check then does not wait, and lists the newest chunks too.
     """
 
     following: Mapping[SnapshotName, Place] = field(default_factory=dict)
@@ -154,15 +156,15 @@ class SeenChunks:
 
     While retention keeps the chunks for a replay on that snapshot, this chunk and all later ones must exist.
     """
-    newest: Place = NO_CHUNK  # that the shipper knows
-    newest_at_loss: Place = NO_CHUNK  # `newest` at the last finding
-    whole_at: datetime | None = None  # the last check that passed, or else when the first of `following` was seen
-    round_at: datetime | None = None  # the last round
+    newest: Place = NO_CHUNK  # the newest chunk that the shipper knows
+    newest_at_loss: Place = NO_CHUNK  # what `newest` was when the last loss was found
+    whole_at: datetime | None = None  # when a check last passed, or else when the first of `following` was seen
+    round_at: datetime | None = None  # when the last round began
 
     # The shipper's tests.
-    continuation: Continuation | None = None  # the result of the last one
-    continued_at: datetime | None = None  # the round before the last one that passed
-    doubts: int = 0  # how many have failed
+    continuation: Continuation | None = None  # the result of the last test
+    continued_at: datetime | None = None  # a time shortly before the last test that passed: see `after`
+    doubts: int = 0  # how many tests have failed
     examined: int = 0  # how many of those failures a check has followed up
 
     @property
@@ -185,8 +187,9 @@ class SeenChunks:
             doubts = self.doubts if test.is_whole else self.doubts + 1
             seen = replace(seen, continued_at=continued_at, doubts=doubts)
 
-        # 2. Note the newest chunk for the newest snapshot, if that has none yet. The chunk that was the newest at a
-        # loss may be gone too, so wait for another. Its number may be lower: numbers begin again if all are gone.
+        # 2. If the newest snapshot has no chunk in `following` yet, note the newest chunk for it. After a loss, the
+        # chunk that the shipper knows may be gone too, so wait for a different one. That need not be a higher one: the
+        # numbers begin again if all chunks are gone.
         if header is not None:
             seen = replace(seen, newest=(header.generation, header.number))
             is_new = seen.newest != self.newest_at_loss
@@ -210,22 +213,23 @@ class SeenChunks:
         generation, number = missing
         at = self.whole_at
 
-        # Retention keeps a needed chunk and all later ones of its generation.
-        if at is None or not any(
-            of_generation == generation and first <= number for of_generation, first in self.needed(listed, policy)
-        ):
+        # Retention keeps a needed chunk and all later ones of its generation. Any other chunk may have expired.
+        if at is None:
+            return None
+        needed = self.needed(listed, policy)
+        if not any(of_generation == generation and first <= number for of_generation, first in needed):
             return None
 
-        # A check asks only for the oldest chunk, so the newest may have been gone at `whole_at` already. If the shipper
-        # has missed them, its last good test gives the time. But a standby that has just taken over may have made that
-        # test days ago, so go back by `DELETION_TAKES` at most.
+        # A check that passes has seen only the oldest chunk, so the newest ones may have been gone at `whole_at`. After
+        # a doubt, the time of the shipper's last good test is used instead. But an agent that has only just taken over
+        # the shipping may have made that test days ago, so go back by `DELETION_TAKES` at most.
         if self.is_doubted and self.continued_at is not None:
             at = max(self.continued_at, at - DELETION_TAKES)
         return Vanished(f"chunk {number} of generation {generation}", whole_at=at, noticed_at=now, last_noticed_at=now)
 
-    def after_check(self, relied_on: SeenChunks, at: datetime) -> SeenChunks:
-        """Return the state after a check that found no loss. It settles only the doubts known at its start."""
-        return replace(self, whole_at=at, examined=relied_on.doubts)
+    def after_check(self, at_its_start: SeenChunks, at: datetime) -> SeenChunks:
+        """Return the state after a check that found no loss. A doubt that arose while it ran is left to the next."""
+        return replace(self, whole_at=at, examined=at_its_start.doubts)
 
     def after_loss(self) -> SeenChunks:
         """Return the state after a finding. It begins again with the next chunk, so that one deletion is found once."""
