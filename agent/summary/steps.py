@@ -30,7 +30,8 @@ END_STOP = advice.run(
     "etcd-asg-agent hold off",
     effect="it undoes the stop, or completes the recovery if that is already decided",
     only_if="`recover` no longer runs",
-    # The hold that was read may not have the command's record yet, but `recover` may have added it since.
+    # `recover` notes its new record in the hold, and `hold off` then completes that recovery. The note may have been
+    # added since the hold was read, so the step always has the warning.
     may_lose_writes=True,
 )
 """Ends the hold with which `recover` has stopped the cluster's writes, if that command was killed."""
@@ -55,7 +56,10 @@ def cluster_holds(summary: Summary) -> list[ActiveHold]:
 
 
 def release(hold: ActiveHold) -> Step:
-    """Return the step that ends a hold. It has a condition, because only an operator knows if the hold is needed."""
+    """Return the step that ends a hold. It has nothing to do with the command `release`.
+
+    The step has a condition, because only an operator knows if the hold is still needed.
+    """
     effect = "the agents repair nothing on hold"
     only_if = "the hold is no longer needed"
     if hold.stops_writes:

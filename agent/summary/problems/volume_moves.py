@@ -2,13 +2,14 @@
 
 The advice is to wait only if some agent can end the move:
 
-    the volume is                 the move ends when an agent              if no agent can
-    on no instance                takes it on a new instance, or retires   an operator launches an instance
-                                  it and replaces the member
-    on an instance                starts the member there                  see the next row
-    on an instance, without data  retires it, and replaces the member      an operator removes the member
+- The volume is on no instance. An agent takes it on a new instance, or retires it and replaces the member. If no agent
+  can do either, the operator must launch an instance.
+- The volume has arrived on an instance. That instance's agent starts the member.
+- The volume has arrived, but without its data. An agent retires it and replaces the member. If no agent can, the
+  operator must remove the member.
 
-Only the agent of a member can retire a volume. So a quorum lacks such an agent only in a handover.
+Only the agent of a member can retire a volume. A cluster with a quorum usually has such an agent, but in a handover the
+quorum may consist of unmanaged members.
 """
 
 from __future__ import annotations
@@ -117,7 +118,10 @@ def _may_have_data(view: AgentView) -> bool:
 
 
 def _relying_on(workers: list[Worker], wait: Step, summary: Summary, evidence: Evidence) -> Advice:
-    """Return `wait` if a worker may end it. Otherwise return the step that gets a worker running, or no step at all."""
+    """Return `wait` if one of the workers may end the move.
+
+    If all that could are down or stuck, return the step that revives one. If none could, return no step.
+    """
     # A worker without a view, such as an older agent, may be able. If it is not, the wait's deadline will show that.
     views = {view.instance: view for view in evidence.views}
     able = {

@@ -21,7 +21,7 @@ from agent.summary.problem_kinds import Kind
 from agent.summary.values import Awaited, Problem, Summary
 
 LONGEST_GAP = timedelta(seconds=90)
-"""The longest time between two summaries for which a wait counts as unbroken. It is also a wait's longest pause."""
+"""A wait begins again after this long without a summary, or after this long in which no summary has advised it."""
 
 MOST_AWAITED = 24
 """How many waits a summary remembers, and a view shares."""
@@ -41,7 +41,7 @@ def with_ends(
     others = [problem for problem in problems if problem not in waits]
     failures = list(_failures(evidence, most_urgent=next(iter(waits))))
 
-    # 1. An operator must act first. No time is returned, so each wait begins again afterwards with its whole length.
+    # 1. An operator must act first. The waits' times are dropped, so each wait gets its whole length again afterwards.
     if instead := _instead_of_waiting(others, waits, summary):
         blocked = (problem.advising_instead(*instead) for problem in waits)
         return tuple(sorted((*others, *blocked, *failures), key=lambda problem: not problem.degrades)), ()
