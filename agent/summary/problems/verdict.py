@@ -105,21 +105,28 @@ def with_verdict(summary: Summary, evidence: Evidence, before: Summary | None) -
             *members.of_size(summary, evidence),
         )
 
-    # 3. Three kinds of problem come early or late, by whether they hinder the repair.
-    # Agents that are down or stuck: the problem of a lost quorum already names those that matter.
-    of_agents = tuple(members.of_agents(summary))
+    # 3. Three kinds of problem come early if they hinder the repair, and are postponed otherwise.
+    has_quorum = summary.no_quorum_since is None
     postponed: tuple[Problem, ...] = ()
-    if summary.no_quorum_since is not None:
-        postponed, of_agents = of_agents, ()
+
     # Excluded instances: a recovery does not wait for them.
-    if summary.no_quorum_since is None and not summary.replaced:
+    if has_quorum and not summary.replaced:
         of_members = (*of_excluded(summary, evidence), *of_members)
     else:
-        postponed = (*of_excluded(summary, evidence), *postponed)
-    # Low disks: they are urgent only if one keeps a member down.
+        postponed += tuple(of_excluded(summary, evidence))
+
+    # Agents that are down or stuck: the problem of a lost quorum already names those that matter.
+    of_agents: tuple[Problem, ...] = ()
+    if has_quorum:
+        of_agents = tuple(members.of_agents(summary))
+    else:
+        postponed += tuple(members.of_agents(summary))
+
+    # Low disks: they are urgent only if one keeps a member down. Otherwise they are among the warnings of step 6.
     disks = tuple(instances.of_disks(summary, evidence))
     if instances.is_down_for_space(summary, evidence):
-        urgent, disks = (*urgent, *disks), ()
+        urgent = (*urgent, *disks)
+        disks = ()
 
     # 4. Together, these are the problems of the cluster's repair. Only they may advise a wait. Each wait gets its
     # deadline, or gives way to what an operator must do first. `awaited` carries the waits' times to the next summary.
@@ -485,8 +492,9 @@ def _new_generation(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
         return  # it served before its record was written
 
     if head.number > 1 and head.formed and head.created_at and summary.at - head.created_at < NEW_FOR:
-        what = f"generation {head.number} began empty" if head.began_empty else "running on restored data"
-        what += "" if head.began_empty else f" (generation {head.number})"
+        what = f"running on restored data (generation {head.number})"
+        if head.began_empty:
+            what = f"generation {head.number} began empty"
         problem = Kind.NEW_GENERATION.problem(what, since=head.created_at, degrades=False)
         step = _after_recovery(head, summary.at)
         yield replace(problem, todo=step) if isinstance(step, str) else problem.advising(step)
