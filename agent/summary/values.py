@@ -133,7 +133,7 @@ class Row:
     unmanaged: bool = False  # its member has no agent; `instance` is then the member's name
     lifecycle: str | None = None  # its state in its Auto Scaling group; an older agent says only `terminating`
     differs_since: Time | None = None  # since when its data is known to differ from the majority's
-    differs_by: int | None = None  # the least number of revisions by which it is above the majority; negative: below
+    differs_by: int | None = None  # it is at least this many revisions above the majority; negative: below
     db_in_use_bytes: Count | None = None  # what a defragmentation would leave of `db_bytes`
 
     @property
@@ -216,7 +216,7 @@ class LogArchive:
     why: str = ""  # why it is denied, failing or waiting
     missing_statements: tuple[str, ...] = ()  # of the instance role, each as JSON
     chunk: Count = 0  # the highest number that an agent knows; 0: none
-    unsaved_since: Time | None = None  # later writes may be in no chunk; None: it has all, or does not count
+    unsaved_since: Time | None = None  # later writes may be in no chunk; None: it has all, or does not limit the loss
     behind_since: Time | None = None  # since when it has not kept up although it should; None: it does
 
 
@@ -244,7 +244,7 @@ class Copy:
 
     read_at: Time
     lag_seconds: Annotated[int, Meta(ge=0, le=10**10)] | None  # the age of the oldest write that a restore would lack
-    is_on: bool = True  # False, only among the facts: the bucket is not replicated
+    is_on: bool = True  # False: the bucket is not replicated. Only `Facts.copy` says so: a summary then has no `Copy`
     is_empty: bool = False  # none of the bucket's snapshots has arrived, so there is no figure
     is_whole: bool = False  # every needed object has arrived
     gap: CopyGap | None = None  # None: none was found
@@ -412,7 +412,7 @@ class Summary:
     advice: Advice = ()  # of the first problem
     awaited: tuple[Awaited, ...] = ()  # how long each wait has lasted, including the waits that have only just ended
     replaced: bool = False  # the members serve, but `generation` is a later one, which will not have their writes
-    moved_to: str | None = None  # the new site, if `generation` only fences this one; None: it does not
+    moved_to: str | None = None  # the site that the cluster has moved to; None: it has not moved
     client_certificates: ClientCertificates | None = None
     """None: the cluster has no CA of its own, or it has moved to another site, or was handed over."""
 

@@ -228,9 +228,10 @@ _FACTS = tuple(field.name for field in fields(Facts))
 
 
 def _supersedes(one: object, other: object) -> bool:
-    """Return whether `other` is an earlier generation than `one`, and at most a clock's error makes it the later read.
+    """Return whether `one` is a later generation than `other`, and wins although `other` may seem more recently read.
 
-    Otherwise an agent whose clock is slightly ahead could bring a replaced generation back.
+    It wins unless `other` was read more than `CLOCK_SKEW` later. Without this, an agent whose clock is slightly ahead
+    could bring a replaced generation back.
     """
     if not isinstance(one, Generation) or not isinstance(other, Generation):
         return False
@@ -325,7 +326,7 @@ class NewClientFault:
 
     why: str
     fix: str
-    may_be_starting: bool = False  # an etcd that catches up lets its callers wait in the same way
+    may_be_starting: bool = False  # the request got no answer, which also happens while etcd starts and catches up
 
 
 @dataclass(frozen=True, slots=True)
@@ -424,7 +425,8 @@ class AgentView:
     tls: TlsView | None = None  # None: it uses no TLS, or its version does not tell
     risky_flags: tuple[str, ...] = ()  # the flags that void a guarantee, of its running etcd or of its settings
     always_fences: bool = False
-    """Its version fences replaced data even under a CORRUPT alarm, or with a version of etcd that it does not start."""
+    """For `recover`: its release fences replaced data even under a CORRUPT alarm, or with an etcd version that it
+    would not start."""
     etcd_is_up: bool = False  # its etcd has run for longer than a start takes, so the agent leaves it alone
     cannot_run: bool = False  # its etcd keeps exiting, or its last report says that its data is damaged
     failure: Failure | None = None
@@ -482,8 +484,8 @@ class AgentAnswer:
     state: AgentState
     view: AgentView | None = None
     page: str | None = None  # the URL of its status page
-    clock_ahead: timedelta = timedelta(0)  # the result of the function `clock_ahead`
-    clock_offset: timedelta | None = None  # the result of the function `clock_offset`
+    clock_ahead: timedelta = timedelta(0)  # to subtract from the view's times; 0 for a difference within `CLOCK_SKEW`
+    clock_offset: timedelta | None = None  # the exact difference, for the warning about a drifting clock
     waits_for: str = ""  # what keeps a starting agent from its first round
 
 

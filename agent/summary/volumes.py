@@ -41,7 +41,7 @@ def with_volume(row: Row, kept: Volumes | None) -> Row:
 def is_booting(machine: Machine, row: Row, summary: Summary, evidence: Evidence) -> bool:
     """Return whether an instance without a member may still be booting, so that its agent is not missed yet.
 
-    This also serves a cluster without kept volumes. With them, an agent starts only once its instance has a volume.
+    It applies with or without kept volumes. With them, an agent starts only once its instance has a volume.
     """
     # An agent enters its volume in the ledger. So an instance that the ledger names has finished its boot.
     ledger = evidence.facts.volumes
@@ -112,7 +112,11 @@ def _volume(evidence: Evidence, used: UsedVolume, rows: Sequence[Row], *, serves
 
 
 def _member_on(used: UsedVolume, instance: str, rows: Sequence[Row]) -> Row | None:
-    """Return the member whose data is on the volume, or None. Match by ID or instance, as `VolumeEntry.holds`."""
+    """Return the member whose data is on the volume, or None.
+
+    As in `VolumeEntry.holds`, the member's ID or its instance may match: a member that has moved keeps the name of its
+    old instance until it starts.
+    """
     members = (row for row in rows if row.member)
     return next(
         (row for row in members if row.member == used.member or row.instance in (used.instance, instance)), None

@@ -144,8 +144,9 @@ def _facts(observed: Observation) -> views.Facts:
 def _no_quorum(observed: Observation) -> Problem | None:
     """Return the problem of a lost quorum if AWS proves it, and else None.
 
-    It is proven if too few instances for a quorum are left that run, and do not report the lack of a leader. The
-    members are not known for sure, so each such instance counts as a working voter.
+    The member list is not known, so each running instance counts as a working voter, unless it reports that it has
+    long had no leader. The loss is proven if those that remain are too few for a quorum: with three voters, if two of
+    three running instances report so.
     """
     fleet = observed.fleet
     filed_reports = known_or(observed.reports, ())
@@ -163,7 +164,8 @@ def _no_quorum(observed: Observation) -> Problem | None:
     if not running:
         return Kind.NO_QUORUM.problem("no instance runs")
 
-    # Assume the smallest cluster that the capacity or a report suggests, because it needs the fewest voters.
+    # Assume the smallest cluster that the capacity or a report suggests, because it needs the fewest voters. If no
+    # report has a member list, the cluster may have a single voter.
     leaderless = [
         filed for filed in filed_reports if filed.report.instance in running and _has_long_had_no_leader(filed.report)
     ]
