@@ -141,7 +141,7 @@ def _has_refused_client(summary: values.Summary) -> bool:
 def cells(row: values.Row, summary: values.Summary) -> tuple[Text, ...]:
     """Return the texts under `COLUMNS`."""
     ec2 = "terminating" if row.terminating and row.ec2 == "running" else row.ec2
-    # A running instance that is about to stop without terminating reboots for a new root volume.
+    # The only other reason for a running instance to be about to stop is a reboot that replaces its root volume.
     if ec2 == "running" and row.standing.grade is Grade.GOES:
         ec2 = "rebooting"
     without_ec2 = Text("-") if row.unmanaged else UNKNOWN

@@ -35,7 +35,7 @@ Render = Callable[[], bytes]
 
 @dataclass(frozen=True, slots=True)
 class Pending:
-    """A response for the rendering thread. It is rendered once `after` is done, and delays no other until then."""
+    """A response for the rendering thread. It is rendered once `after` is done. Until then, others may overtake it."""
 
     render: Render
     after: Future[None] | None = None
@@ -58,7 +58,7 @@ class _Client:
     address: str
     deadline: float  # by `elapsed`; it is then dropped, however far it has got
     steps: Steps[None]
-    awaits: Pending | None = None  # its response, until the rendering thread takes it up
+    awaits: Pending | None = None  # its response, while that waits for the rendering thread
 
 
 class Connections:
@@ -141,6 +141,7 @@ class Connections:
             connection.close()
             return
 
+        # The clients are oldest first, and `max` returns the first of equals.
         if len(self._clients) >= HTTP_CONNECTIONS.most:
             counts = Counter(other.address for other in self._clients)
             self._drop(max(self._clients, key=lambda other: counts[other.address]))

@@ -94,7 +94,10 @@ def hold(round_: Round) -> Any:
 
 
 def hazards(seen: AwsSettings | Unknown, prerequisites: Prerequisites) -> dict[str, Any]:
-    """Return the settings that endanger the quorum, and what could not be read. The summary has the other findings."""
+    """Return `hazards` for `/status`: the AWS settings that endanger the quorum, and what could not be read.
+
+    What would hinder a replacement is not in it. Those findings are problems of the summary.
+    """
     return {
         "found": [] if isinstance(seen, Unknown) else plain(found(seen)),
         "unknown": plain(unread_settings(seen) | prerequisites.unread),
@@ -113,7 +116,8 @@ def round_status(round_: Round, proof: Lost | NotProven | None) -> dict[str, Any
     since = observed.dated(round_.memory.cluster.no_quorum_since)
     recovery = {} if proof is None else {"recovery": {"since": plain(since), **verdict(proof)}}
 
-    # Commands read the spot notice from the observation, but not every round asks IMDS. So the memory fills it in.
+    # Commands read the spot notice from the observation, but not every round asks IMDS. So show the remembered notice.
+    # Without one, show this round's read or, if it has made none, why the last read failed (None: it did not).
     lifecycle = round_.memory.lifecycle
     spot = lifecycle.spot or (lifecycle.spot_unread if observed.spot == NOT_ASKED else observed.spot)
 

@@ -25,8 +25,9 @@ def log_exception(where: Where, error: BaseException | None) -> None:
 class RepeatFilter(logging.Filter):
     """A log filter that counts the agent's errors with a traceback, so other code only needs `log.exception`.
 
-    Two exceptions are equal if their type and stack are equal, because the text may differ each time. Libraries and the
-    `agent.world.*` loggers warn once per failed call. Two such warnings are equal if the same line of code logged them.
+    It also drops repetitions. Two exceptions are equal if their type and stack are equal, because the text may differ
+    each time. Libraries and the agent's clients (the loggers `agent.world.*`) warn once per failed call. Two such
+    warnings are equal if the same line of code logged them.
     """
 
     def __init__(self, count: Callable[[Where], None], elapsed: Callable[[], float]) -> None:
@@ -46,7 +47,7 @@ class RepeatFilter(logging.Filter):
         """Return whether the record is logged. `log.set_up` leaves one handler, so each record comes here once."""
         from_agent = super().filter(record)  # the base class passes the logger "agent" and those below it
 
-        # Of anything but an exception in the agent, only the warnings that come with each failed call are thinned out.
+        # This is no exception in the agent. It passes, unless it repeats a warning of a library or a client.
         if not from_agent or not record.exc_info or record.levelno < logging.ERROR:
             per_call = record.levelno >= logging.WARNING and (not from_agent or record.name.startswith("agent.world."))
             return not per_call or self._is_due((record.pathname, record.lineno))
