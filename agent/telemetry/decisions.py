@@ -34,8 +34,8 @@ STARTUP_WAITS = (actions.Wait(Blocker.STARTUP), actions.Wait(Blocker.SYNC), acti
 class Decisions:
     """The decision log. Each wait or alert is logged once, and again only after the log has said "all is well".
 
-    A wait *flaps* if it returns soon after "all is well". That line then waits until the flapping has stopped, or each
-    flap would add two lines. It also waits while a member is silent.
+    A wait *flaps* if it returns soon after "all is well". Each flap would add two lines, so "all is well" is then held
+    back until the flapping has stopped. It is also held back while a member is silent.
     """
 
     def __init__(self, outages: Outages) -> None:
@@ -65,11 +65,11 @@ class Decisions:
             case actions.Wait(blocker=blocker):
                 level = logging.INFO
                 message = "waiting"
-                is_new = self._begins(decision, blocker, now, SHORT_GAP)
+                is_new = self._is_new_wait(decision, blocker, now, SHORT_GAP)
             case actions.AlertOperator(reason=why):
                 level = logging.ERROR
                 message = "a human is needed"
-                is_new = self._begins(decision, why, now, LONG_GAP)
+                is_new = self._is_new_wait(decision, why, now, LONG_GAP)
             case _:
                 level = logging.INFO if result.outcome is actions.Outcome.DONE else logging.WARNING
                 message = "acted"
@@ -110,7 +110,7 @@ class Decisions:
         self._well, self._waits = True, {}
         return True
 
-    def _begins(self, decision: actions.Decision, what: str, now: datetime, gap: timedelta) -> bool:
+    def _is_new_wait(self, decision: actions.Decision, what: str, now: datetime, gap: timedelta) -> bool:
         """Record a wait or an operator alert, and return whether it needs a log line."""
         # The wait for a start and the wait for a quorum alternate during one outage, so they count as one wait.
         key = (decision.rule, Blocker.QUORUM if what is Blocker.STARTUP else what)
@@ -121,7 +121,9 @@ class Decisions:
         # decides that: in the later ones, it has always just been seen.
         is_new = key not in self._waits
         was_just_seen = not self._repeats.is_first(key, now, gap)
-        flaps = self._waits.setdefault(key, was_just_seen)
+        if is_new:
+            self._waits[key] = was_just_seen
+        flaps = self._waits[key]
         if flaps:
             self._flaps_until = max(now + gap, self._flaps_until or now)
         self._well = False
