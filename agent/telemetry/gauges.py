@@ -1,7 +1,11 @@
 """The gauges that are pure functions of a round or of the summary. To add one, add a row to a table here.
 
-A row's function returns a number, or numbers by label value, where a missing value is 0. It returns None if the value
-is unknown, which sets the gauge to NaN, and `KEEP` if this round did not read the fact, so that the last value stands.
+A row's function returns one of these:
+
+- a number;
+- for a gauge with a label, a number for each value of the label. A declared value that is left out gets 0;
+- None if the value is unknown, which sets the gauge to NaN;
+- `KEEP` if this round did not read the fact, so that the last value stands.
 """
 
 from __future__ import annotations
@@ -85,6 +89,7 @@ def _copy_lag(summary: Summary) -> Value:
     if (copy := summary.backups.copy) is None:
         return None
 
+    # "older": S3 has never tried to copy them, as with objects from before the replication.
     missing = "none"
     if copy.gap is not None:
         missing = "failed" if copy.gap.has_failed else "older"
@@ -127,7 +132,7 @@ def _has_leader(observed: Observation, memory: Memory) -> Value:
     # A learner names its last leader for ever.
     if observed.local.is_learner:
         return None
-    # So does a voter while most disks hang, but then no linearizable read succeeds.
+    # A voter also keeps naming a leader while most disks hang. But then no linearizable read succeeds.
     return observed.local.leader is not None and not memory.cluster.reads_keep_failing(observed)
 
 

@@ -39,8 +39,8 @@ def set_up(
 ) -> None:
     """Send this process's logs to `stream`. `style` is auto, text or json.
 
-    If the stream is connected to journald, auto sends native journal events. They include the fields of `always`, which
-    is read again for each event. The other styles then prefix each line with its priority.
+    If the stream is connected to journald, auto sends native journal events, and the other styles prefix each line with
+    its priority. Every native event gets the fields in `always`. The caller may change that mapping later.
     """
     environment = os.environ if environment is None else environment
     is_journal = _is_journal(stream, environment)
@@ -103,7 +103,7 @@ class _Lines(logging.Formatter):
 
 
 class JsonLines(_Lines):
-    """One JSON object per line: time, level, logger, message, then the fields."""
+    """One JSON object per line: time, level, logger, message, then the fields. A taken name gets an underscore."""
 
     def event(self, record: logging.LogRecord) -> str:
         event: dict[str, object] = {
