@@ -30,7 +30,7 @@ from agent.telemetry.descriptions import TASK_OUTCOMES
 
 REASONS = tuple(reason.value for reason in Reason)
 
-# Plain gauges by name, with their help texts. `Metrics.disk` relies on the order of the first table.
+# Plain gauges by name, with their help texts.
 DISK = {
     "quarantine_bytes": "Disk space that quarantine/ takes.",
     "disk_size_bytes": "Size of the filesystem of etcd.data_root.",
@@ -65,7 +65,8 @@ class Metrics:
         self._on_exception = on_exception
         ProcessCollector(registry=self.registry)
 
-        # What these two groups of gauges show. They rarely change, and setting them costs most of a round's telemetry.
+        # The labels that `set_identity` and `record_decision` have last set. Both skip their gauges while these stay
+        # the same, because setting them costs most of a round's telemetry.
         self._shown_identity: tuple[str, ...] = ()
         self._shown_decision: tuple[str | None, ...] = ()
 
@@ -94,7 +95,7 @@ class Metrics:
         self._gauges = {row.name: self._new_gauge(row.name, row.help, *row.labels) for row in rows}
         self._with_series = set[str]()  # the names of the summary's gauges that have been set
         self._open_labels: dict[str, set[str]] = {}  # the current values of each label that has no fixed set
-        self._disk = [self._new_gauge(name, text) for name, text in DISK.items()]
+        self._disk = {name: self._new_gauge(name, text) for name, text in DISK.items()}
         self._at_scrape = {name: self._new_gauge(name, text) for name, text in AT_SCRAPE.items()}
         self._hazard = self._new_gauge(
             "hazard", "1 for an AWS setting that endangers the quorum, else 0; checked hourly.", "hazard"
@@ -233,7 +234,8 @@ class Metrics:
         """Set the gauges of the summary. None makes them unknown. An optional gauge begins with its first value."""
         for row in gauges.SUMMARY_GAUGES:
             value = None if summary is None else row.value(summary)
-            if value is not None or not row.optional or row.name in self._with_series:
+            is_withheld = row.optional and value is None and row.name not in self._with_series
+            if not is_withheld:
                 self._with_series.add(row.name)
                 self.set_gauge(row, value)
 
@@ -287,8 +289,9 @@ class Metrics:
 
     def disk(self, *, quarantine_bytes: int | None, size_bytes: int | None, free_bytes: int | None) -> None:
         """Set the disk usage of etcd.data_root."""
-        for gauge, value in zip(self._disk, (quarantine_bytes, size_bytes, free_bytes), strict=True):
-            gauge.set(_or_nan(value))
+        self._disk["quarantine_bytes"].set(_or_nan(quarantine_bytes))
+        self._disk["disk_size_bytes"].set(_or_nan(size_bytes))
+        self._disk["disk_free_bytes"].set(_or_nan(free_bytes))
 
     def read_at_scrape(self, name: str, read: Callable[[], float | None]) -> None:
         """Give a gauge of `AT_SCRAPE` its source, which must neither block nor raise."""

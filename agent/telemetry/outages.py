@@ -79,14 +79,14 @@ class Outages:
         # 1. Count the good reads of the known outages. A round that has read none of its facts says nothing.
         ended = []
         for key, outage in list(self._outages.items()):
-            has_good_read = key not in failed and not all(
-                isinstance(getattr(observed, name), Unknown) for name in outage.names
-            )
+            was_read = any(not isinstance(getattr(observed, name), Unknown) for name in outage.names)
             has_expired = observed.now - outage.failed_at > OUTAGE_EXPIRY
-            if has_good_read:
+            if was_read and key not in failed:
                 was_over = outage.over
                 outage.good_reads = STEADY_READS if has_expired else outage.good_reads + 1
                 ended += outage.names if outage.over and not was_over else []
+
+            # Forget a steady outage. Forget an expired one that fails again too, so that step 2 logs a new outage.
             if outage.good_reads >= STEADY_READS or (has_expired and key in failed):
                 del self._outages[key]
 
@@ -109,7 +109,8 @@ class Outages:
         if new:
             first = unknowns[new[0]]
             fields = facts(**_what(new), why=first.why, detail=first.detail)
-            # If a remote service is known to be down, it is no news that another of its facts fails too.
+            # If a remote service is known to be down, it is no news that another of its facts fails too. The service
+            # "host" is this instance's own disk and etcd process, and each of its facts gets a warning.
             if outage.names and first.why in TRANSIENT and FACTS[new[0]] != "host":
                 log.debug("cannot tell", extra=fields)
             else:
