@@ -1,6 +1,7 @@
 """Lays out `/status` as the status page: the verdict, the members, the backups, this agent, and the last changes.
 
-Every text goes through `escape`. The page needs no script, and loads nothing.
+The status has texts from other agents, so each of its strings goes through `escape`. The page needs no script, and
+loads nothing.
 """
 
 from __future__ import annotations
@@ -111,6 +112,7 @@ def _members(summary: Summary) -> str:
 
 
 def _member(row: Row, summary: Summary) -> str:
+    """Return one row of the table. Its first cell, the instance, links to the status page of that instance's agent."""
     (_, name), *others = zip(wording.COLUMNS, wording.cells(row, summary), strict=True)
     title = _text(name)
     if row.instance == summary.instance:
@@ -126,6 +128,7 @@ def _agent_facts(
 ) -> Iterator[tuple[str, str]]:
     """Yield the labels and the HTML of the lines about this agent."""
     for label, lines in agent_facts(status):
+        # The line `runbook` is "docs/operate.md#ENTRY", and becomes a link to that entry.
         yield from ((label, _link(line.partition("#")[2]) if label == "runbook" else _prose(line)) for line in lines)
     for label, (yes, why) in (("alive", alive), ("ready", ready)):
         yield label, f"{_text(Text('yes') if yes else Text('no', Tone.BAD))}: {escape(why)}"

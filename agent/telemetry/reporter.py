@@ -46,7 +46,7 @@ from agent.telemetry.repeats import Repeats
 from agent.telemetry.tls import TlsWarnings
 from agent.telemetry.versions import version_notes
 
-log = logging.getLogger("agent.telemetry.teller")
+log = logging.getLogger("agent.telemetry.teller")  # the first release's name, which operators filter on
 
 HAZARD_RUNBOOK = "docs/operate.md#etcdquorumendangered"
 HEALING_RUNBOOK = "docs/operate.md#etcdcannotheal"
@@ -227,8 +227,9 @@ class Reporter:
         self._decisions.task_ended(work)
 
     def _report_failed_commit(self, trouble: Unknown | None, now: datetime) -> None:
-        """Log once that the agent keeps failing to commit the raft entry for a waiting member (`idle_log.py`)."""
-        # Single failures are normal in an election. So wait as long as for a start of etcd.
+        """Log once that the agent keeps failing to commit an empty raft entry (`decide/membership/idle_log.py`)."""
+        # Single failures are normal in an election. So wait as long as for a start of etcd. The two texts are only keys
+        # of `Repeats`: one series times the failures, and the other limits the log lines.
         if trouble is None or self._repeats.lasted("entry fails", now, SHORT_GAP) < STARTUP:
             return
         if self._repeats.is_first("entry is logged", now, LONG_GAP):
@@ -266,7 +267,8 @@ class Reporter:
         generation = None if self._head is None else self._head.generation
         now = round_.observation.now
 
-        # A proof may come and go. Of the appearances that are less than `LONG_GAP` apart, log only the first two.
+        # The proof may succeed in one round, and fail in the next. Log only its first two successes, until it has had
+        # no new one for `LONG_GAP`.
         if isinstance(proof, Lost):
             if not isinstance(before, Lost) and self._repeats.is_first((Lost, generation), now, LONG_GAP, times=2):
                 log.warning("the generation is proven lost", extra=facts(blockers=[]))

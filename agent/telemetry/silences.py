@@ -16,7 +16,8 @@ RUNBOOK = "docs/operate.md#etcdmembermissing"
 STEADY = timedelta(minutes=1)
 """A member that is silent again within this time is flapping. Its silence then ends only after it answers this long."""
 DURING_OUTAGE = timedelta(minutes=5)
-"""A shorter silence is not logged while even the local etcd does not answer steadily: the fault may be here."""
+"""While even the local etcd does not answer steadily, a silence is logged only after this time. The fault may be on
+this instance."""
 
 
 @dataclass
@@ -66,6 +67,7 @@ class Silences:
         if member.id not in self._open and now - since < grace:
             return
 
+        # `is_first` is called in every round of a silence, so that the series ends `STEADY` after its last round.
         flaps = not self._repeats.is_first(member.id, now, STEADY)
         if member.id not in self._open:
             self._open[member.id] = _Silence(member, since, now, flaps)
