@@ -85,12 +85,13 @@ def _contents(headings: list[tuple[Token, str]]) -> str:
         else f'<a href="#{token.attrs["id"]}">{escape(text)}</a> '
         for token, text in headings
     )
-    return links and f"<details><summary>On this page</summary>{links}</details>"
+    return f"<details><summary>On this page</summary>{links}</details>" if links else ""
 
 
 def _servable(inline: Sequence[Token]) -> Iterator[Token]:
     """Yield the tokens with links that lead to routes. Images and links to other files become text."""
-    target = None  # of the link that was opened last, so that its closing token is kept or dropped with it
+    # A link is three or more tokens: `link_open`, its text, and `link_close`. Without a target, only the text stays.
+    target = None  # that of the link that was opened last
     for token in inline:
         if token.type == "link_open" and (target := _target(str(token.attrs["href"]))):
             token.attrs["href"] = target
