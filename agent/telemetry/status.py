@@ -73,7 +73,10 @@ class CannotListen(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Sources:
-    """The sources of the responses. The server's threads call them, so each must be fast and thread-safe."""
+    """The sources of the responses. The server's threads call them, so each must be fast and thread-safe.
+
+    A source with a default may be left out. It then has nothing to tell, or does nothing.
+    """
 
     metrics: Callable[[bool], tuple[bytes, str]]
     """The scrape body and its content type. The argument is whether the loop makes progress."""
@@ -311,7 +314,7 @@ def _verdict(verdict: Verdict) -> _Answer:
 
 
 def _plain_status(sources: Sources) -> dict[str, Any]:
-    """Return the status as JSON types. Each value is converted at depth 1, as a part of the whole."""
+    """Return the status as JSON types. Its values are one level deep already, which counts for `plain`'s limit."""
     return {name: plain(value, 1) for name, value in sources.status().items()}
 
 

@@ -18,7 +18,9 @@ def version_notes(round_: Round, policy: Policy) -> list[str]:
     notes = list(_installed_notes(installed, policy)) if isinstance(installed, str) else []
     if isinstance(local, MemberStatus):
         return [*notes, *_running_notes(local, round_)]
-    # etcd does not answer, so the installed version counts. The text of an Unknown is no version, and gives no note.
+
+    # etcd does not answer, so the installed version counts. If that is an Unknown, its text does not parse as a
+    # version, and gives no note.
     return [*notes, *_snapshot_notes(str(installed), round_)]
 
 

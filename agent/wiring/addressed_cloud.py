@@ -1,8 +1,11 @@
 """Adapts EC2's listing so that each instance has the one address at which this agent reaches its etcd.
 
 All later code reads that address from `Instance.private_ip`. EC2 itself puts the IPv4 address there, or none in an
-IPv6-only subnet. Before the first generation, the instance's address of the other family is probed too: an etcd that
-listens there prevents a second cluster from being formed.
+IPv6-only subnet.
+
+An instance may have an address in both families. `AddressedCloud.others` remembers the second one, so that
+`EtcdAtAnyAddress` can look for an etcd there too. Before the first generation, an etcd that listens at either address
+prevents a second cluster from being formed.
 """
 
 from __future__ import annotations

@@ -73,7 +73,7 @@ class Wiring:
         self.clock = SystemClock()  # a stop signal does not cut its sleeps short, so started work can finish
         self._counter = counter or NullCounter()
         self._given_region = region
-        self._view: Objects | None = None  # what `reading` has put in place of the bucket
+        self._view: Objects | None = None  # the objects that `reading` has put in place of the bucket, such as a copy
         if aws is not None:
             self.aws = aws
 
@@ -120,7 +120,7 @@ class Wiring:
         """The session with AWS."""
         of_this_machine = (lambda: self.imds.region()) if may_be_ec2() else None  # noqa: PLW0108 - `imds` is lazy
         region = self._given_region or find_region(self.settings.aws, of_this_machine, machine_first=True)
-        # This machine's own address is not known. IPV6 leaves the choice of the family to the routing table.
+        # This machine's own address is not known. `Family.IPV6` only allows IPv6, if the routing table needs it.
         return self._new_session(region, Family.IPV6)
 
     def _new_session(self, region: str, family: Family) -> Aws:
@@ -278,7 +278,8 @@ class Wiring:
         me = self.me
         tags = self._fleet_tags
 
-        # If no group has the named cluster's tags, `discovery.tags` could select the instances of another cluster.
+        # If no group has the named cluster's tags, `discovery.tags` could select the instances of another cluster. So
+        # refuse in another account or region than the cluster's, and beside a cluster of the same name.
         named = self.settings.named
         if named is not None and not named.groups:
             named.require_at_home(Location(self.account(), self.aws.region))
@@ -287,7 +288,7 @@ class Wiring:
             hint = "set discovery.tags, or run this on an instance of the cluster"
             raise Refused(f"cannot tell which instances belong to the cluster: {hint}", UnknownReason.OURS)
 
-        # A command may run on an instance of another group. So its own instance gives the fleet only without tags.
+        # With tags, leave this machine's own group out: a command may run on an instance of an unrelated group.
         return self.new_cloud(OPERATOR if tags else me)
 
     def new_cloud(self, me: Me) -> AddressedCloud:
@@ -336,7 +337,10 @@ class Wiring:
         return operator_tls_files(settings, lambda: self.authorities, self.clock.wall)
 
     def agent_address(self, address: str) -> str:
-        """Return where a listed instance's agent listens. With both families that may be IPv4, while etcd uses IPv6."""
+        """Return the address of the agent whose instance is listed at `address`.
+
+        etcd may use IPv6 while `http.listen` is an IPv4 address. The agent then has the instance's IPv4 address.
+        """
         return address if ":" in self.settings.http.listen.host else self.cloud.ipv4_of(address)
 
     def peer_url(self, address: str) -> PeerUrl:

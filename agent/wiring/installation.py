@@ -38,6 +38,7 @@ class LocalInstallation:
 
         bumps = None
         problem = ""
+        # A missing restore tool is a problem. If the tool only cannot be read or run, `bumps` stays unknown.
         try:
             with suppress(OSError):
                 tool = restore_tool(settings.etcd.binary)
