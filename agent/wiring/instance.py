@@ -70,7 +70,8 @@ class InstanceWiring(Wiring):
         """Only the daemon passes `stop`, the event that ends the loop's sleep."""
         super().__init__(settings, counter)
         self._stop = stop
-        # Unlike a command's retries, these repeat no read that timed out: a round must not wait for that.
+
+        # The daemon does not repeat a read that timed out, as a command does: a round must not wait for that.
         if stop is not None:
             self._retries = Retries
 
@@ -185,7 +186,10 @@ class InstanceWiring(Wiring):
     # ---- The published settings
 
     def publication(self, needs_authorities: bool) -> Publication:
-        """Return what this agent publishes. Raise Refused if it `needs_authorities`, and their file cannot be read."""
+        """Return what this agent publishes: its settings, and the certificates of the CAs.
+
+        If the CAs' file cannot be read, raise Refused if it `needs_authorities`, and else publish without them.
+        """
         # A new group on hold has no CA yet. Its settings are published without one, because `tls init --cluster` needs
         # them to create it.
         files = server_tls_files(self.settings)

@@ -42,7 +42,7 @@ NOT_AN_OPERATOR = (
 def operator_tls_files(
     settings: Settings, store: Callable[[], AuthorityStore], now: Callable[[], datetime]
 ) -> TlsFiles:
-    """Return files that are written when a connection needs them. That raises Unavailable if they cannot be."""
+    """Return files that are written only when a connection needs them. If that fails, it raises Unavailable."""
     files = _Files(settings, store, now)
     return TlsFiles(files.ca, settings.tls.cert or files.cert, settings.tls.key or files.key, prepare=files.prepare)
 
@@ -76,7 +76,7 @@ class _Files:
         tls = self._settings.tls
         named = self._settings.named
 
-        # The CAs that the operator has named take the place of those that a named cluster has published.
+        # Trust the CAs in `tls.ca`. Without that setting, trust those that a named cluster has published, if any.
         trusted = read_pem(tls.ca) if tls.ca is not None else "" if named is None else named.authorities
 
         if tls.cert is None or tls.key is None:

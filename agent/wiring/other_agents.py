@@ -1,4 +1,6 @@
-"""Asks other agents whether they answer, for their settings and findings, and whether they will restart their etcd.
+"""Asks other agents what the rules need to know of them.
+
+That is whether they answer, their shared settings, which members differ, and whether they will restart their etcd.
 
 It needs only fields that released agents also serve. The response is not authenticated, because an instance with the
 wrong `tls.mode` cannot verify it. No secret is sent, and a response can only cause an alert, or decide on a wait.
@@ -43,7 +45,7 @@ class HttpAgents:
         self._port = port
         self._clock = clock
         self._interval = interval
-        self._last: tuple[datetime, tuple[ServingMember, ...]] | None = None  # the last answer of `serving`, and when
+        self._last: tuple[datetime, tuple[ServingMember, ...]] | None = None  # when `serving` last asked; its answer
 
     def listening(self, instances: Sequence[Instance]) -> frozenset[InstanceId]:
         addresses = {instance.private_ip: instance.id for instance in instances if instance.private_ip}
@@ -109,7 +111,7 @@ class HttpAgents:
 def _settings(status: Document) -> SharedSettings:
     """Extract the settings. Raise ValueError unless the agent has a member and its last round read the member list."""
     observation = status.within("observation")
-    url = urlsplit(observation.within("membership").text("via"))
+    url = urlsplit(observation.within("membership").text("via"))  # the client URL at which that agent reached etcd
     identity = observation.within("disk").within("identity")
 
     # An older agent does not state its TLS mode. Only the mode `ca` reads `issued`, and the URL shows the other two.

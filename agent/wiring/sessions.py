@@ -22,7 +22,8 @@ from agent.system.routes import botocore_environment, routes
 def find_region(options: AwsOptions, of_this_machine: Callable[[], str] | None, *, machine_first: bool = False) -> str:
     """Return the region as the AWS CLI finds it: by the options, the environment, the profile, and last IMDS.
 
-    `of_this_machine` asks IMDS, and is None off EC2. With `machine_first`, IMDS comes before the default profile.
+    `of_this_machine` asks IMDS, and is None off EC2. With `machine_first`, an instance's own region wins over the
+    profile's, unless the options name that profile.
     """
     named = options.region or os.environ.get("AWS_REGION") or os.environ.get("AWS_DEFAULT_REGION")
     if named:
@@ -56,8 +57,8 @@ def open_session(
 ) -> Aws:
     """Return a session. It also sets botocore's variables in this process's environment, for IPv6 and for proxies.
 
-    `family` is that of the instance's own address. IPV4 rules out IPv6. With the default, the session uses IPv6 if
-    the routing table has only such routes. `storage` names the bucket whose owner each request checks.
+    `family` is that of the instance's own address. With IPV4 the session never uses IPv6. With IPV6 it does so only
+    if the routing table has only such routes. `storage` names the bucket whose owner each request checks.
     """
     os.environ.update(botocore_environment(os.environ, routes(), family) | imds_without_proxy(os.environ))
     with _explaining_configuration():

@@ -80,7 +80,10 @@ def read_agent_status(settings: Settings, *, fresh: bool = False) -> dict[str, A
 
 
 def loopback_of(settings: Settings) -> str | None:
-    """Return the host of `http.listen` if it is loopback. Off an instance, only a tunnel leads to an agent then."""
+    """Return the host of `http.listen` if it is a loopback address, and else None.
+
+    Such an agent can be reached only from its own instance, or through a tunnel.
+    """
     return settings.http.listen.host if settings.http.listen.host in _LOOPBACK else None
 
 
@@ -118,9 +121,9 @@ def ask_for_status(settings: Settings, instance: str | None, address: str, *, fr
 
 
 def announce_record(settings: Settings, addresses: Sequence[str], own_address: str | None) -> None:
-    """Ask these agents to look in the bucket for a newer record. One that does not hear it finds the record later.
+    """Ask these agents to look in the bucket for a newer record. An agent that is not reached finds the record later.
 
-    Older agents ignore `record`, but `fresh` makes release 0.3.0 look for the next record.
+    The request has two flags, because release 0.3.0 ignores `record`, but looks for the next record on `fresh`.
     """
 
     def tell(address: str) -> None:
