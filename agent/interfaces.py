@@ -140,7 +140,7 @@ class Bucket(Protocol):
     """The objects of the generation protocol in S3, all below one cluster's prefix."""
 
     def verdict(self) -> BucketVerdict:
-        """Return whether the bucket honours conditional writes. It writes a probe twice."""
+        """Return whether the bucket honours conditional writes. To find out, it writes the same test object twice."""
         ...
 
     def rules(self) -> BucketRules:
@@ -196,7 +196,10 @@ class Bucket(Protocol):
         ...
 
     def settlement(self, generation: GenerationNumber) -> Settlement | None:
-        """Return what ended the old site of a generation that began from a copy, or None while it is not fenced."""
+        """For a generation that began from a bucket copy, return the note that the old site is fenced or excluded.
+
+        Return None while it is neither.
+        """
         ...
 
     # Reports.
@@ -571,14 +574,16 @@ class Database(Protocol):
     def stage_bytes(self, *, short: bool = True) -> int:
         """Return how many bytes of entries the next stage may take. Raise Refused if the disk has no room for one.
 
-        A `short` stage is also limited by the memory. Any other may take all that the disk allows.
+        A replay to a chosen point uses `short` stages, which the memory limits too. Others may take all that the disk
+        allows.
         """
         ...
 
     def with_entries(self, entries: Iterable[bytes], more: Callable[[int], Iterable[bytes] | None] = ...) -> Self:
         """Return a new copy to which etcd has applied all these entries, then those of `more`, and no others.
 
-        `more` gets the revision whenever etcd has applied all entries so far, until it returns None.
+        Whenever etcd has applied all entries so far, `more` is called with its revision. It returns further entries, or
+        None to end the stage.
         """
         ...
 
@@ -643,6 +648,7 @@ class Certificates(Protocol):
         A CA that is not the cluster's is `UNKNOWN_AUTHORITY`. The operator's CAs that this instance trusts too, during
         a change of `tls.mode`, are left out.
         """
+        ...
 
 
 class Handshakes(Protocol):
@@ -706,7 +712,10 @@ class TaskRunner(Protocol):
         ...
 
     def begin(self, task: Task) -> None:
-        """Start a task and return at once. Raise Refused while another task runs, unless that is a restore test."""
+        """Start a task and return at once. Raise Refused while another task runs.
+
+        A running restore test is the exception: it is in the way of no other kind of task.
+        """
         ...
 
 
