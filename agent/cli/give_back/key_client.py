@@ -77,7 +77,7 @@ class KeyClient(EtcdClient):
         return list(map(_key_value, self._read(endpoint, **span, limit=PAGE).kvs))
 
     def write(self, endpoint: ClientUrl, writes: Sequence[Write]) -> tuple[int, list[bool]]:
-        """Make the writes in one revision. Return it, and whether write took place: each has its own condition."""
+        """Make the writes in one revision. Return it, and whether each took place: each has its own condition."""
         request = lib.etcdrpc.TxnRequest()
         for write in writes:  # filled in place: a message that is passed to another one is copied
             nested = request.success.add().request_txn

@@ -23,7 +23,7 @@ class Moment:
     revision: int
     is_exact: bool  # the deletion began with the next revision; False: these versions show no deletion
     deleted_at: datetime | None = None  # the deletionTimestamp, if a version shows it
-    before: int = 0  # the revision before this Namespace was created, when an earlier one of that name may show
+    before: int = 0  # the revision before this Namespace was created; an earlier one of its name is found from there
     has_before: bool = False  # this database's history reaches back to `before`
 
 

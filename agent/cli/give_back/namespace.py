@@ -1,7 +1,8 @@
 """Plans `give-back --namespace`: which objects return, in which order, and what Kubernetes will not have again.
 
-An object is *refused* if it must not be written: another one has its name now, or another Service has its address.
-It is *lost* if Kubernetes would delete it again, because its owner is refused. `order` works that out.
+An object is *refused* if it must not be written: another one has its name now and is not to be overwritten, or another
+Service has its address. It is *lost* if Kubernetes would delete it again, because its owner is refused or lost. `order`
+works that out.
 """
 
 from __future__ import annotations
@@ -118,7 +119,7 @@ class Plan:
         new = decode(current.value) if current else None
         is_replaced = old is not None and new is not None and old.uid != new.uid
 
-        # A Namespace that exists is never replaced, even with `--overwrite`.
+        # The cluster's Namespace stays if it is encrypted or has another UID, even with `--overwrite`.
         if current is not None and new is None and key == self.namespace.key:
             self.notes.append(f"warning: {self.namespace} exists, and is encrypted. Check that it is not Terminating.")
             return True

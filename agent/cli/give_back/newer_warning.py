@@ -133,7 +133,7 @@ class NewerCheck:
             return newer.fullest(self._source(), later)
 
     def _source(self) -> Iterator[KeyValue]:
-        with self._untimed():  # this includes the caller's work on these keys, as it should
+        with self._untimed():  # the caller's work on these keys is part of loading the source, so it is untimed too
             yield from self.index.pairs()
 
     @contextmanager

@@ -3,8 +3,8 @@
 `give-back` does not offer such writes by itself. Writes that any other recovery lost still count as the past: no
 operator chose to drop them.
 
-The generation of a recovery's source is taken from its record. Revisions do not show it, because they need not rise
-from one generation to the next.
+The generation of a recovery's source is taken from the record, or from the source's manifest. Revisions do not show it,
+because they need not rise from one generation to the next.
 """
 
 from __future__ import annotations

@@ -75,6 +75,7 @@ class BackupStates:
         return self._at_point(wanted)
 
     # ---- what a bucket copy overrides (`sites.restore`) --------------------------------------------------------------
+
     def resolve(self, text: str) -> SnapshotName:
         """Return the snapshot that a name or "latest" stands for."""
         return resolve_name(text, known_or(self.observed.head, None), known_or(self.observed.snapshots, ()))

@@ -41,7 +41,7 @@ from agent.wiring.status_client import announce_record, ask_for_view
 class ThisMachine:
     """Builds the tools of `recover`, and reads what depends on the machine: its files, logins and routes.
 
-    The simulation replaces these methods. Files that they create last until `cleanup` is closed.
+    The simulation replaces most of these methods. Files that they create last until `cleanup` is closed.
     """
 
     args: argparse.Namespace
@@ -49,6 +49,7 @@ class ThisMachine:
     cleanup: ExitStack
 
     # ---- tools -------------------------------------------------------------------------------------------------------
+
     @cached_property
     def sources(self) -> Sources:
         """The opener of files, folders and members. `--cacert`, `--cert` and `--key` apply only to its etcd client."""
@@ -113,7 +114,7 @@ class ThisMachine:
         return ask_for_view(self.clients.settings, address, own_address=self.clients.me.private_ip)
 
     def announce(self, addresses: Sequence[str]) -> None:
-        """Tell these agents to look for a new record, which they would otherwise read only after minutes."""
+        """Tell these agents to look for a new record, which they might otherwise read only after minutes."""
         announce_record(self.clients.settings, addresses, own_address=self.clients.me.private_ip)
 
     def why_unreachable(self, fleet: Fleet) -> str:

@@ -60,7 +60,7 @@ class Copy:
     end: LogEnd  # the last raft entry that the copy has
     cluster_id: ClusterId | None = None  # None: unknown, because only the raft log or a running member names it
     identity: Identity | None = None  # from the agent's file beside a data directory
-    members: tuple[Member, ...] = ()  # those that may still run. A snapshot file is only a backup, and names none
+    members: tuple[Member, ...] = ()  # of its cluster, which may still run; none for a snapshot, which is only a backup
     has_v2_data: bool = False  # the original has data of the v2 API, which the copy lacks
     may_be_truncated: bool = False  # the original's raft log lacks its database's last entry, and perhaps later ones
     doubt: str = ""  # why the copy may differ from the member's data; "": no reason is known
@@ -111,7 +111,7 @@ def member_folder(folder: Path) -> Path:
 
 
 def _member_folder_at(folder: Path) -> Path | None:
-    """Return the member's folder, if `folder` is a data directory, an agent's data root, or that folder itself."""
+    """Return the member's folder, or None. `folder` may be a data directory, an agent's data root, or a member's."""
     places = (folder / "member", folder / "data" / "member", folder)
     return next((path for path in places if _exists(path / "wal") or _exists(path / "snap" / "db")), None)
 

@@ -68,7 +68,7 @@ def recover(site: Site) -> int:
     except Declined as declined:
         return run.end(draft, str(declined), ok=False)
 
-    # 4. Write. From here on, the changes cannot be taken back.
+    # 4. Write. Neither an exclusion nor a record can be taken back.
     if draft.plan.source is None:
         return run.write_exclusions(draft)
 
@@ -172,7 +172,7 @@ class _Run:
     def plan_again(self, shown: _Draft) -> _Draft:
         """Return the plan on fresh facts, with the same source and the same kept keys. Raise Refused."""
         source = shown.plan.source
-        # Only a restore raises revisions. An empty source has none if its snapshot was not needed, or was refused.
+        # Only a restore raises revisions. An empty source is not restored if its snapshot was not needed, or refused.
         bumps = False if source is None or source.stored is None else self.bumps
         fresh = self._plan(_read_report(self.site), source, bumps, "things changed meanwhile: ")
         fresh = replace(fresh, no_archive=shown.no_archive).keeping(shown.locks)

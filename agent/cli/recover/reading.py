@@ -104,7 +104,7 @@ def read_recovery_report(clients: Wiring, *, with_reports: bool = True) -> Recov
     )
 
     # 5. What only rare cases need. The documents' ages show how old an instance is that EC2 does not know. The claims
-    # and the bucket's rules show whether a generation without a source never started.
+    # show whether a generation without a source never started, unless a lifecycle rule may have expired them.
     if head is not None and fleet.unheard_of:
         observed = replace(observed, record_ages=try_read(partial(bucket.record_ages, head)))
     if head is not None and may_begin_empty(observed, head):
@@ -159,7 +159,8 @@ def _newest_generation(clients: Wiring) -> tuple[GenerationRecord | None, Mappin
         (generation for generation in invalid if unless_invalid(partial(bucket.formed, generation)) is not None),
         default=None,
     )
-    observed = Observation(clients.clock.wall(), clients.clock.nonce(), clients.me)  # only dates and signs the record
+    # This observation only gives a made-up record its time, its nonce and its writer.
+    observed = Observation(clients.clock.wall(), clients.clock.nonce(), clients.me)
     return presumed_record(observed, clients.policy, valid, formed), invalid
 
 

@@ -1,7 +1,9 @@
 """Stops a live cluster from taking writes, and archives its last entry, before `recover` replaces it.
 
-Without a stop, the old cluster would acknowledge writes until its agents read the new record. Those may reach no
-backup, so no later command could undo the recovery. A planned move uses the same stop, and its record is a fence.
+Without a stop, the old cluster would acknowledge writes until its agents read the new record. The log archive could
+lack the last of them, so `recover --at` could not bring them back. A planned move uses the same stop, and its record is
+the old site's fence.
+
     step                                   effect
     1. wait for the log archive            a cluster whose archive lags, or continues no snapshot, is not disturbed
     2. put the cluster on hold             no agent disarms the alarm of step 3
@@ -75,7 +77,7 @@ WAIT_TIMEOUT = timedelta(seconds=30)
 
 @dataclass(frozen=True, slots=True)
 class Applied:
-    """A member that has applied the last entry. It stands in for the log archive in a stop without that."""
+    """A member, and how far it has applied the log. It stands in for a chunk if the stop cannot use the log archive."""
 
     url: ClientUrl
     status: MemberStatus

@@ -77,7 +77,7 @@ def _with_stored_source(bucket: S3Bucket, record: GenerationRecord) -> Generatio
 def _require_source_in_time(bucket: S3Bucket, record: GenerationRecord) -> None:
     """Raise Refused if the source snapshot has expired between the last check and the record's write.
 
-    An imported snapshot is not read again. It is the source of `--from-copy`, whose fence must follow at once.
+    An imported snapshot is not checked, because with `--from-copy` that read would delay the old site's fence.
     """
     name = source_snapshot_of(record)
     if name is not None and name.generation != IMPORTED_GENERATION and try_read(partial(bucket.manifest, name)) is None:

@@ -95,6 +95,7 @@ class Databases:
             yield files.enter_context(self.of_snapshot(newest))
 
     # ---- comparing and merging ---------------------------------------------------------------------------------------
+
     def revision(self, database: Path) -> int:
         with translate_copy_errors(WHAT):
             return bolt.read(database).revision

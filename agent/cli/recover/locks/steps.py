@@ -101,7 +101,7 @@ class Merger:
 
 @dataclass(frozen=True, slots=True)
 class Locks:
-    """What is known of the locks, and what is kept. Each step of the module's list returns a new value."""
+    """What is known of the locks, and what is kept. The module's steps return changed copies of it."""
 
     keep: Keep = Keep()  # noqa: RUF009 - it is frozen
 
@@ -162,7 +162,7 @@ class Locks:
     def by_default(self) -> Locks:
         """Return this value with the locks kept, if a prompt should propose that. Otherwise return it unchanged.
 
-        The default is never to put this cluster's locks into data that may be another cluster's.
+        Nothing is proposed for a source that may be another cluster's: this cluster's locks do not belong there.
         """
         if self.compared is None or not self.is_own_past or self.obstacle or not self.compared.locks():
             return self
@@ -181,7 +181,10 @@ class Locks:
         return asked
 
     def stored(self, source: Source, last: End | None) -> Locks:
-        """Upload the source with the kept keys as of `last`, and return this value with `merged`. Raise CallError."""
+        """Upload the source with the kept keys as of `last`, and return this value with `merged`. Raise CallError.
+
+        If no keys are kept, nothing is uploaded.
+        """
         if not self.keep:
             return self
         assert self.merger is not None

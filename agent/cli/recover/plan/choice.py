@@ -2,8 +2,8 @@
 
 - Pure: a `RecoveryReport` goes in, and a `RecoveryPlan` or a `Refusal` comes out.
 - An operator's request does not override the facts. If the cluster answers, or may be serving where it cannot be
-- `plan_recovery` is the entry. What differs by the kind of source comes from `plan.source`, as `Terms`.
   observed, the plan says so in `risk`. The caller must then warn the operator before carrying it out.
+- `plan_recovery` is the entry. What differs by the kind of source comes from `plan.source`, as `Terms`.
 """
 
 from __future__ import annotations
@@ -206,7 +206,7 @@ def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> R
     if state is Liveness.SERVES:
         return Refusal(f"generation {facts.head.generation} is serving ({why}): there is nothing to recover")
 
-    # 1. Members without an agent are excluded only from a machine that would notice if they still ran.
+    # 1. To exclude the members without an agent, this machine must be able to notice if they still run.
     new = tuple(exclusion for exclusion in exclude if exclusion.instance not in facts.excluded_ids)
     if UNMANAGED in (exclusion.instance for exclusion in new) and (unseen := _unmanaged_unseen(facts, None)):
         return Refusal(unseen)
@@ -421,7 +421,7 @@ def _plan_saving(facts: RecoveryReport, source: Source, number: GenerationNumber
     name = source.manifest.name
     running_at = _answering_unmanaged(facts, source)
 
-    # The advice to stop the members cannot be undone. So it gets a condition if better data may exist.
+    # To stop the members for good cannot be undone. So that advice gets a condition if better data may exist.
     stop = f"stop every member without an agent for good{f' (etcd runs at {running_at})' if running_at else ''}"
     unread = tuple(better_data.unread_sources(facts)) if imports.is_comparable(facts, imported) else ()
     if unread:
@@ -534,7 +534,7 @@ def _initial_members(facts: RecoveryReport, without: frozenset[InstanceId]) -> d
     reporting = {instance: url for instance, url in urls.items() if instance.id in reported}
     enough = len(reporting) >= max(1, min(len(urls), facts.fleet.desired_capacity))
 
-    # 4. The old cluster's voters come first, because each fences its old member when it starts. Otherwise a standby
+    # 4. The old cluster's voters come first, because each fences its old member before it starts. Otherwise a standby
     # learner and one of three voters could be the new quorum, while the other two voters still serve the old data.
     members = choose_by_peer_url(facts.fleet, reporting if enough else urls, first=living_voters(facts))
     return members or Refusal("two instances have the same peer URL: --exclude one of them")

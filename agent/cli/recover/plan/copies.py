@@ -90,7 +90,7 @@ class Copy:
     old_tls: ClientTls | None = None  # None: its published settings cannot be read
 
     # Where later writes may be.
-    move: Move | None = None  # set if a record after `head` has fenced the old site already
+    move: Move | None = None  # set if the old site's fence is already written, or decided in its hold
     old_reaches: LastData | Unknown | None = None  # how far the old site's own bucket reaches; None: it shows nothing
     unfenced: OldSite | None = None  # the site that the old site was restored from, unless that is known to be settled
 
@@ -120,8 +120,8 @@ class Copy:
 def newest_snapshot(head: GenerationRecord | None, listed: Sequence[ListedSnapshot]) -> SnapshotName | None:
     """Return the best snapshot that has arrived, or None.
 
-    If the newest generation has no snapshot of its own yet, that is its source. A later snapshot of the generation
-    before would bring back what the recovery has undone, so it is used only if the source has not arrived either.
+    If the newest generation has no snapshot of its own yet, the best one is its source. A later snapshot of the
+    generation before would bring back what the recovery has undone, so it is used only if the source is missing too.
     """
     own = next((snapshot for snapshot in newest_first(listed) if snapshot.name.generation != IMPORTED_GENERATION), None)
     source = None if head is None else source_snapshot_of(head)

@@ -49,7 +49,7 @@ class Keep:
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """Where the clients keep their keys whose locks are not simply their leased keys."""
+    """The prefixes of Patroni and Kubernetes. For these two clients, the locks are not simply the keys with a lease."""
 
     patroni: tuple[bytes, ...] = ()  # the prefix of each Patroni cluster, such as /service/main/
     kubernetes: tuple[bytes, ...] = (KUBERNETES,)  # the prefix of each Kubernetes cluster

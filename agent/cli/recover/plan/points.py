@@ -1,7 +1,10 @@
 """The parts of a manual recovery's plan that concern a point in time: what it undoes, and how writes stop. Pure.
 
-`recover --at` stops a live cluster and archives its last write first, so that a second `--at` can undo the first.
-Where that is not possible, it refuses. `stops` is the cluster to stop, or None if no quorum answers.
+If a quorum answers, `recover --at` first stops that cluster and archives its last write, so that a second `--at` can
+undo the first. It refuses if the log archive could not bring that write back.
+
+`stops` is the cluster to stop, or None if no quorum answers. Nothing is stopped then. The plan warns if the cluster may
+be alive, and is refused if only this machine's place keeps it from a stop (`why_not_from_here`).
 """
 
 from __future__ import annotations

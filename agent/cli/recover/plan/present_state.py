@@ -57,14 +57,15 @@ def generation_of_source(source: Source) -> GenerationNumber | None:
 def goes_back(facts: RecoveryReport, source: Source, present_revision: int) -> bool:
     """Return whether the source may be older than the present.
 
-    If it is not, no key must be kept: the "present" locks would be older than the source's own.
+    If it is not, keys must not be kept: the "present" locks could be older than the source's own.
     """
     assert facts.head is not None
     generation = generation_of_source(source)
     # Data of unknown origin cannot be compared, and a live cluster goes on writing.
     if generation is None or living_cluster(facts) is not None:
         return True
-    # This present is the source of the newest generation, and has an earlier one's revisions. So only those count.
+    # If the newest generation's source stands in for the present, it is not a state of that generation. So only the
+    # revisions are compared.
     if seed_as_present(facts) is not None:
         return source.revision < present_revision
     return (generation, source.revision) < (facts.head.generation, present_revision)

@@ -124,6 +124,7 @@ class RecoveryReport:
         return tuple(report for report in self.fresh if report.data is not ReportedData.NONE)
 
     # ---- generations -------------------------------------------------------------------------------------------------
+
     @property
     def unrecorded_snapshot(self) -> SnapshotName | None:
         """The newest valid snapshot of a generation whose record is lost."""
@@ -179,6 +180,7 @@ class RecoveryReport:
         return self.highest_generation > (0 if self.head is None else self.head.number)
 
     # ---- the fleet, the log archive and the versions -----------------------------------------------------------------
+
     @property
     def own_fleet(self) -> Fleet:
         """The fleet without the live instances that were only found by a member's name, and have never reported."""
@@ -227,6 +229,7 @@ class RecoveryReport:
         return self.observed.manifest.etcd_version if isinstance(self.observed.manifest, Manifest) else ""
 
     # ---- the proof of a loss -----------------------------------------------------------------------------------------
+
     @property
     def excluded_ids(self) -> frozenset[InstanceId]:
         """The names whose exclusion is still in force."""

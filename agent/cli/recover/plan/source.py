@@ -83,7 +83,10 @@ class Source:
     manifest: Manifest | None = None  # as the source was opened
     stored: Manifest | None = None  # that of its snapshot in the live bucket; None: there is none yet
     place: SnapshotName | None = None
-    """Its generation and revision, or None if unknown. A replay is named as an import, but has its base's here."""
+    """Its generation and revision, or None if unknown.
+
+    A replay is stored under an import's name. Here it has the generation of the snapshot that it was replayed on.
+    """
     etcd_version: str = ""  # the version that can read it; "": unknown
     needs_archive: bool = False  # a live cluster's last writes must be archived before it is replaced, as for `--at`
     is_empty: bool = False
@@ -140,6 +143,8 @@ class Source:
 
 
 # ---- the terms of a source in the cluster's own bucket ---------------------------------------------------------------
+
+
 def _empty_terms(facts: RecoveryReport, number: GenerationNumber) -> Terms:
     is_first = number == FIRST_GENERATION and not facts.answers
     return Terms((f"LOST: every key, because generation {number} begins EMPTY",), is_first=is_first)

@@ -193,10 +193,7 @@ def last_data_in(objects: Objects) -> LastData | None:
 
 
 def serving_record(bucket: S3Bucket) -> tuple[GenerationRecord | None, sites.Move | None]:
-    """Return the newest valid record that began a generation, and the move if a later record has fenced it.
-
-    With a move, that generation no longer serves.
-    """
+    """Return the newest valid record that began a generation, and the move if a later record has fenced it."""
     head, _ = bucket.newest_records()
     return _serving(bucket, head), None if head is None else head.move
 

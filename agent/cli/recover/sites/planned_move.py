@@ -10,7 +10,8 @@ The state comes from the old site's own bucket, so the move does not wait for th
 the present state as it does any source, which shows that the operator may write here. After step 1, it plans no more.
 
 `recover` calls `open` for its plan, and `fence` for steps 1 to 3. A fence is *decided* once it is in the old site's
-hold. From then on the old site cannot be brought back, even if the fence is not yet written as a record.
+hold. From then on `hold off` writes that fence instead of bringing the old site back. Only the run that decided it can
+still withdraw it, if that run fails before it has sent the fence, or if S3 refuses the fence.
 """
 
 from __future__ import annotations
@@ -224,6 +225,7 @@ class PlannedMove:
         return imported.manifest
 
     # ---- messages ----------------------------------------------------------------------------------------------------
+
     @property
     def _options(self) -> str:
         """The options that make a command act on the old site."""

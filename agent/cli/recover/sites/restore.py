@@ -137,7 +137,7 @@ class CopySite(Site):
             console.note(f"warning: only the copy is used, because the state in the old site's own bucket is {in_old}")
             return self
 
-        # Unlike `is_after`, this also compares the times at equal revisions: a new user or lease has no new revision.
+        # At equal revisions the time decides, because a new user or lease has no new revision.
         is_later = in_copy is None or astuple(in_old) > astuple(in_copy)
         return from_old if is_later else self
 

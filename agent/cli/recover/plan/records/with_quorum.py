@@ -9,7 +9,7 @@
 
 What the bucket still has stays. The record is written last, because the agents act again as soon as it exists.
 
-The other two plans of `--records`, `without_quorum` and `invalid_records`, share this module's values and `new_record`.
+The other two plans of `--records`, `without_quorum` and `invalid_records`, use this module's `Records` and `Remains`.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ class Remains:
 
 @dataclass(frozen=True, slots=True)
 class Skipped:
-    """A spent claim to a skipped generation, whose record is invalid. It keeps one instance from starting that."""
+    """A spent claim that keeps one instance from starting a skipped generation, whose record is invalid."""
 
     generation: GenerationNumber
     claim: Claim

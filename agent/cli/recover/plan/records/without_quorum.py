@@ -88,7 +88,8 @@ def plan_from_disks(
     initial = {report.instance: report.peer_url for report in disks}
     cause = rewritten_cause(facts, generation, _REWRITTEN_CAUSE, operator, agentless=[])
     known_to = max((report.position.end for report in all_disks if report.position), default=LogEnd(0, 0))
-    excluded = {*exclude, *(report.instance for report in all_disks if report not in disks)}  # also by their volumes
+    # An instance counts as excluded also if `--exclude` names only the volume that it reports.
+    excluded = {*exclude, *(report.instance for report in all_disks if report not in disks)}
     return Records(
         record=new_record(facts, generation, initial, cause),
         claims=tuple(Claim(name, facts.observed.nonce) for name in initial),
@@ -168,6 +169,8 @@ def _risk(facts: RecoveryReport, excluded: Collection[str], doubtful: Sequence[U
 
 
 # ---- refusals --------------------------------------------------------------------------------------------------------
+
+
 def _unaccounted(
     facts: RecoveryReport,
     remains: Remains,
@@ -366,6 +369,8 @@ def _handover(
 
 
 # ---- in words --------------------------------------------------------------------------------------------------------
+
+
 def _summary(generation: GenerationNumber, disks: Sequence[Report]) -> Iterator[str]:
     names = ", ".join(report.instance + (f" ({report.volume})" if report.volume else "") for report in disks)
     yield f"the fleet has no quorum, and the bucket lacks generation {generation}, the newest on any disk: {names}"
