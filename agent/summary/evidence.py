@@ -79,7 +79,7 @@ class Evidence:
         return next((machine for machine in self.machines if machine.instance == instance), None)
 
     def may_be_retained(self, instance: str) -> bool:
-        """Return whether the instance may outlive its termination, because its group has a policy to retain it."""
+        """Return whether the instance may never be terminated, because its group has retained it, or may do so."""
         machine = self.machine(instance)
         return machine is not None and (machine.retained_at_timeout or machine.lifecycle == RETAINED)
 

@@ -244,7 +244,7 @@ class Kind(Enum):
     def explaining(self, problem: Problem) -> Problem:
         """Return `problem` with this kind's entry in the runbook, for a problem that this kind explains better.
 
-        The problem keeps its own label. For example, a lack of voters points to `CANNOT_HEAL` if no instance launches.
+        The problem keeps its own label. For example, a lack of voters that needs a launch points to `CANNOT_HEAL`.
         """
         return replace(problem, entry=self.entry, kind=problem.label)
 

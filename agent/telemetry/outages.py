@@ -110,7 +110,7 @@ class Outages:
             first = unknowns[new[0]]
             fields = facts(**_what(new), why=first.why, detail=first.detail)
             # If a remote service is known to be down, it is no news that another of its facts fails too. The service
-            # "host" is this instance's own disk and etcd process, and each of its facts gets a warning.
+            # "host" has unrelated facts, such as this instance's disk and the other agents, so each gets a warning.
             if outage.names and first.why in TRANSIENT and FACTS[new[0]] != "host":
                 log.debug("cannot tell", extra=fields)
             else:

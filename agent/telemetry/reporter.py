@@ -227,7 +227,7 @@ class Reporter:
         self._decisions.task_ended(work)
 
     def _report_failed_commit(self, trouble: Unknown | None, now: datetime) -> None:
-        """Log once that the agent keeps failing to commit an empty raft entry (`decide/membership/idle_log.py`)."""
+        """Log once that the agent keeps failing to commit the raft entry for a waiting member (`idle_log.py`)."""
         # Single failures are normal in an election. So wait as long as for a start of etcd. The two texts are only keys
         # of `Repeats`: one series times the failures, and the other limits the log lines.
         if trouble is None or self._repeats.lasted("entry fails", now, SHORT_GAP) < STARTUP:

@@ -288,7 +288,8 @@ class Wiring:
             hint = "set discovery.tags, or run this on an instance of the cluster"
             raise Refused(f"cannot tell which instances belong to the cluster: {hint}", UnknownReason.OURS)
 
-        # With tags, leave this machine's own group out: a command may run on an instance of an unrelated group.
+        # With tags, do not name this instance, or a listing without it would be rejected. A command may run on an
+        # instance of an unrelated group.
         return self.new_cloud(OPERATOR if tags else me)
 
     def new_cloud(self, me: Me) -> AddressedCloud:

@@ -49,7 +49,7 @@ def restorable_in(observed: Observation, head: GenerationRecord | None) -> Resto
 
 
 def lacks_start(head: GenerationRecord, listed: Collection[ListedSnapshot]) -> bool:
-    """Return whether the generation began with data that no snapshot is known to have.
+    """Return whether the generation had data when its record was written, and no snapshot is known to have that data.
 
     An adopted cluster before its first snapshot is an example. A loss of all disks would then take that data too, and
     not only the writes since the record.

@@ -1,7 +1,8 @@
 """States the changes in AWS that would keep a replacement or a recovery from working, such as a deleted image.
 
 `agent.model.aws.healing` finds them. By itself, no such finding degrades the cluster. But once the cluster needs a new
-instance, waiting for one is in vain, so the finding's fix is advised first (`with_repairs_first`).
+instance and a finding bars it, waiting for one is in vain, so the finding's fix is advised first
+(`with_repairs_first`).
 """
 
 from __future__ import annotations
