@@ -60,9 +60,9 @@ IDLE_CHECK_EVERY = timedelta(hours=1)
 
 HOLD_HEAD_INTERVALS = 3
 """Head intervals between reads of the hold for display. It is also read before each action that a hold suspends."""
+
 HOURLY_HEAD_INTERVALS = 12
 """Head intervals between the rarest reads. With the default `head_interval`, that is an hour."""
-
 
 SHARE_OF_THE_WAIT = 1 / 50
 """The polling interval as a share of the wait so far: 1.2 s after a minute, 12 s after ten, within policy limits."""
@@ -428,14 +428,14 @@ def _reports_nospace(observed: Observation) -> bool:
 
 
 def foreign_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
-    """The leader's agent reads the foreign reports hourly. While it alerts it reads more often, to end that soon."""
+    """The leader's agent reads the foreign reports hourly. During an alert it reads more often, to see its end soon."""
     if not observed.local_is_leader:
         return None
     return policy.head_interval if foreign_agents(memory) else HOURLY_HEAD_INTERVALS * policy.head_interval
 
 
 def volumes_every(observed: Observation, _memory: Memory, policy: Policy) -> timedelta | None:
-    """The ledger is read before etcd starts on a kept volume, or that is retired. A leader's agent reads it hourly."""
+    """The ledger is read before a kept volume is used or retired. The leader's agent also reads it hourly."""
     if isinstance(observed.disk, Disk) and observed.disk.volume is not None:
         identity = observed.disk.identity
         is_fenced = identity is not None and identity.stage is Stage.FENCED

@@ -1,7 +1,7 @@
 """Carries out actions: one action, one effect, one result.
 
-This is the only part of a round that changes a member, the disk or AWS. The round's probes (`agent.loop.rounds`) also
-commit raft entries, but those touch no key.
+This is the only part of a round that changes a member, its data or AWS. The rest of the round writes only as a test:
+the probes of members commit raft entries that touch no key, and the tests of the bucket and the disk write a file.
 
 Any write can take effect although its reply is lost. So `Unavailable` from a client gives MAYBE, never REFUSED. The
 next round observes what happened, with the same code as after a restart of the agent.

@@ -30,9 +30,10 @@ from agent.model.policy import Policy
 
 
 class Reads(StrEnum):
-    """The reads that cost a request. The Observation's field of the same value shows when one was last made.
+    """The reads that are made only when they are due.
 
-    `OTHERS` has no field of its own. It is due either in every round or not at all.
+    Each value is the name of the Observation's field that the read fills. Under that name, the memory notes when the
+    read was last made. `OTHERS` has no field, and needs no such time: it is due either in every round or not at all.
     """
 
     HEAD = "head"  # the newest generation's record
@@ -133,7 +134,7 @@ def facts_to_read(observed: Observation, memory: Memory, policy: Policy) -> froz
         if polling.is_due(fact, row.interval(observed, memory, policy), observed, memory)
     }
 
-    # An instance counts as gone once EC2 has not known it for five minutes. A long gap between reads restarts those.
+    # An instance counts as gone once EC2 has not known it for five minutes. A long gap in the reads resets that time.
     if polling.absence_timer_at_risk(observed, memory, policy):
         due.add(Reads.FLEET)
 

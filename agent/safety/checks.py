@@ -147,7 +147,8 @@ def _check_action(action: actions.Action, observed: Observation, memory: Memory)
         case actions.CreateAuthority():
             return upkeep.check_create_authority(observed)
 
-        # These have no checks of their own. They do nothing, delay a termination, or begin one of the other tasks.
+        # These have no checks of their own. They do nothing, keep a hook alive, change the scale-in protection, or
+        # begin one of the other tasks.
         case (
             actions.NoAction()
             | actions.Wait()

@@ -90,8 +90,8 @@ def check_defragment(task: Defragment, observed: Observation) -> tuple[str, ...]
 def check_disarm(alarm: Alarm, observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Clear a NOSPACE alarm only if no present member raised it, or after this agent has compacted.
 
-    Without its alarm, a full database would accept writes until its disk is full too. Only the rule checks how much
-    space the compaction has freed.
+    If the database is still full, etcd raises the alarm again at the next put. Clearing it again and again could let
+    the database grow until its disk is full too. Only the rule checks how much space the compaction has freed.
     """
     gone = ~seen.member(alarm.member, observed)
     has_compacted = memory.attempts.compacted_revision is not None
@@ -139,7 +139,10 @@ def _tls_files(observed: Observation, condition: Condition[TlsFileContents]) -> 
 
 
 def _are_valid(files: TlsFileContents, observed: Observation) -> bool:
-    """Return whether this instance's own certificates are valid now. A CA's dates alone prove nothing."""
+    """Return whether this instance's own certificates are valid now.
+
+    A CA's dates prove nothing, because a handshake may find another chain.
+    """
     own = [certificate for certificate in files.certificates if not certificate.is_authority]
     return bool(own) and all(certificate.valid_from <= observed.wall < certificate.expires_at for certificate in own)
 

@@ -45,8 +45,8 @@ def _in_place_of(alert: Decision, s: Situation, later: Iterator[Decision]) -> De
         decision for decision in later if decision.rule not in SKIPPED and not _leaves_no_doubt(decision, s)
     )
 
-    # The rule `stop-fenced` may also retire a volume, or complete a hook. A hold suspends just those steps that reach
-    # beyond this instance, so its test tells them apart.
+    # The rule `stop-fenced` may also retire a volume, or complete a hook. Those steps reach beyond this instance. A
+    # hold suspends them, but not fencing or a restart on existing data, so `is_held_back` tells the two kinds apart.
     is_local = not following.action.is_held_back(s.disk)
     if following.rule in (*FENCING, *RESTARTS) and is_local:
         return following

@@ -90,7 +90,7 @@ def _wait_for_reports(s: Situation, others: set[InstanceId]) -> Decision | None:
 
 
 def _doubt_about(owner: InstanceId, s: Situation) -> Decision | None:
-    """Return None if this instance can no longer have a newer state of the member. Otherwise wait or alert."""
+    """Return None if the instance `owner` cannot have a newer state of the member. Otherwise wait or alert."""
     listing = s.recent_listing
     ran_beside_this_disk = s.identity is not None and s.identity.maybe_copy_of == owner
     instance = None if listing is None else listing.find(owner)

@@ -7,9 +7,9 @@ supersedes the record, and the proof need not ask what became of A, B and C.
 The later list is the one in this generation's newest valid snapshot of a serving member. Other snapshots do not count:
 a replay only repeats an older snapshot's list under a new date, and a rescue has one survivor's, which may be stale.
 
-A member is *former* if only superseded documents list it (`_supersedes`). If its instance is unknown, the proof then
-drops that member ID. It drops an instance only on further conditions (`loss._former`): EC2, asked by ID, does not know
-it, it is over an hour old, and it is neither expected nor in the ledger of kept volumes.
+A member is *former* if only superseded documents list it (`_supersedes`). If no document names its instance, the proof
+then drops that member ID. It drops an instance only on further conditions (`loss._former`): EC2, asked by ID, does not
+know it, it is over an hour old, and it is neither expected nor in the ledger of kept volumes.
 
 Why this is safe:
 
@@ -148,7 +148,7 @@ def _supersedes(later: Manifest, document: Mentions, observed: Observation) -> b
     # Positions alone would mislead too: disks that were restored to an older state report an earlier position.
     is_later_by_date = age_seconds < document.age_seconds
 
-    # After a rollback there are two histories, which have no order. So the document must be younger than the last one.
+    # After a rollback there are two histories, which have no order. So no rollback may follow the document.
     since_rollback = seconds_since_rollback(known_or(observed.snapshots, ()), later.name.generation)
     is_one_history = document.age_seconds < since_rollback
 

@@ -58,14 +58,14 @@ Limits:
 - The proof errs on the side of waiting: a long outdated list can block it needlessly. The blockers then name the
   instance, and the operator can run `recover --exclude`.
 
-
 An instance can be absent from EC2's listing in several senses:
 
     unheard_of   EC2, asked for its ID, does not know it: either no longer, or not yet
     forgotten    it is unheard of, and its group remembers no termination either
-    expected     its group, an earlier listing or a report has shown it during this outage
+    expected     EC2, its group or a report has shown it during this outage, or the last listing in the hour before
     unlisted     it is expected, and this listing omits it
     missing      it is unlisted, and may still exist
+
 `tests/properties/test_proof_of_loss.py` tests this argument on random histories in a model of raft.
 """
 
@@ -219,7 +219,8 @@ def judge_loss(
 class _Facts:
     """The inputs of the proof, and what several conditions derive from them.
 
-    The fields from `record` on were read in this round, and are known. `memory` adds the timers and the last handover.
+    The fields from `record` on are known. They were read in this round, except `formed`, which never changes once it
+    exists. `memory` adds the timers, the expected instances and the last handover.
     """
 
     observed: Observation
@@ -293,7 +294,7 @@ class _Facts:
 
     @cached_property
     def activity_elsewhere(self) -> str:
-        """A sign that instances which EC2 does not know are running, or ""."""
+        """Why instances that EC2 does not know may be running: a sign of life, or a failed read. "" if neither."""
         return sign_of_life(self.observed, self.fleet, self.record.generation)
 
     def is_old_enough(self, name: InstanceId) -> bool:
@@ -305,7 +306,7 @@ class _Facts:
         now = self.observed.now
         known_since = self.memory.recovery.named_since.get(name, now)
         if name in self.expected:
-            # It existed during this outage. If it had been terminated since, EC2 would show that for an hour.
+            # AWS has listed it lately. If it had been terminated since, EC2 would show that for an hour.
             # So old documents do not shorten this wait.
             known_since = self.memory.recovery.named_since.get(name, self.memory.recovery.expected[name].since)
         elif self.is_at_home:
@@ -341,7 +342,7 @@ class _Facts:
 
     @cached_property
     def expected(self) -> set[InstanceId]:
-        """The instances that were seen during this outage, and are not ruled out."""
+        """The instances that were seen during this outage or just before it, and are not ruled out."""
         return ids_to_look_up(self.memory.recovery.expected)
 
     @cached_property
@@ -437,7 +438,8 @@ def excluded_ids(exclusions: tuple[Exclusion, ...], observed: Observation) -> fr
 
     An exclusion holds for one loss. The instance may have come back since, and the next recovery must wait for it.
     """
-    # A rollback shortens the logs, so it ends every earlier exclusion. Only the snapshots show whether there was one.
+    # A rollback shortens the logs, so it ends every earlier exclusion. Only the snapshots show a rollback, so without
+    # them no exclusion is in force.
     if isinstance(observed.snapshots, Unknown):
         return frozenset()
     max_age = _seconds_since_rollback(observed)
@@ -649,8 +651,8 @@ def _initial_member_blockers(facts: _Facts) -> Iterator[Blocked]:
 def _why_still_starting(facts: _Facts, name: InstanceId) -> str | None:
     """Return why this initial member's etcd may be in its first start, or None.
 
-    The caller has checked that no report has a member list. So intact data is an empty raft log: etcd creates the log
-    before the entries that make it a voter.
+    The caller has checked that no report has a member list. So intact data may be an empty raft log: etcd creates the
+    log before the entries that make it a voter.
     """
     report = facts.fresh.get(name)
     if report is None or report.data is not ReportedData.INTACT:
@@ -845,8 +847,8 @@ def _summarize_report(report: Report) -> UsedReport:
         leaderless_since=report.leaderless_since,
         roll_call=report.roll_call or None,
         volume=report.volume,
-        # `status` later tells by `trouble` whether every kept volume was usable, so that no write was lost.
         parked=report.parked if report.volume or report.parked else None,
+        # `status` later says that no write was lost if every voter's kept volume was intact and without `trouble`.
         trouble=report.trouble if report.volume and report.trouble else None,
     )
 

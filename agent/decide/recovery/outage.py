@@ -22,7 +22,7 @@ def wait_for_quorum(s: Situation) -> Decision | None:
     if not s.running or not isinstance(s.observed.membership, Unknown):
         return None
 
-    # Two cases look like a lost quorum and are none: TLS keeps the agent from its etcd, or etcd has just started.
+    # Two cases say nothing about the quorum: TLS keeps the agent from its etcd, or etcd has just started.
     if s.observed.has_leader_behind_tls_fault:
         fault = s.observed.tls_fault(Port.CLIENT)
         return wait(Blocker.CERTIFICATES, f"etcd has a leader, but cannot be asked: {fault}")

@@ -109,7 +109,10 @@ def replay_first(s: Situation, reach: Reach | Unknown | None, with_data: Sequenc
 def archive_beyond(
     observed: Observation, newest: Manifest, with_data: Sequence[Report]
 ) -> ChunkHeader | UnreadEnd | None:
-    """Return the archive's last chunk if it may be ahead of the newest snapshot and the best raft log, else None."""
+    """Return the archive's last chunk if it may be ahead of the newest snapshot and the best raft log.
+
+    Return None otherwise, and also if the newest snapshot is already a replay up to that chunk.
+    """
     archive = observed.log_archive
     reach = reach_beyond(newest, archive, known_or(observed.snapshots, ())) if isinstance(archive, ArchiveEnd) else None
     if reach is None:

@@ -13,8 +13,8 @@ from agent.model.faults import TRANSIENT_REASONS
 from agent.model.units import size
 
 FAILURES_BEFORE_ALERT = 3
-
 """Failures in a row, for a cause that may pass by itself, such as a timeout."""
+
 FIX_CAUSE = repair(
     "fix the cause (memory, free space in etcd.data_root, a permission, the KMS key): the agent retries automatically"
 )

@@ -79,7 +79,7 @@ def _why_the_replay_stopped(
     if source is None or source.name.generation != record.generation:
         return f"generation {record.generation} has no valid snapshot to replay it on"
 
-    # `newest` is the chunk with the highest number. `last` is the header of the newest chunk that can be read.
+    # `archive.newest` is the chunk with the highest number. `last` is the header of the newest chunk that can be read.
     last = archive.last
     if last is not None and last.number == archive.newest.number and last.end <= source.end:
         return ""
@@ -131,7 +131,7 @@ def _logs(lost: Lost, source: Manifest | None) -> Iterator[str]:
 
 
 def _snapshots(s: Situation, record: GenerationRecord, source: Manifest | None) -> Iterator[str]:
-    """Yield the unusable snapshots that are newer than the source. The newest come first, so older ones get counted."""
+    """Yield the unusable snapshots that are newer than the source, newest first: a long list is cut at its end."""
     reached = (0, 0) if source is None else (source.name.generation, source.name.revision)
     for snapshot in sorted(known_or(s.observed.snapshots, ()), key=lambda snapshot: snapshot.name, reverse=True):
         name = snapshot.name

@@ -1,8 +1,8 @@
 """Finds where each kept volume is that a recovery waits for, and the steps that bring it back. Only for messages.
 
-
 A recovery waits until some instance reports each kept volume, because any of them may have the only copy of a write.
 An instance attaches a volume only at its boot, and only in the volume's zone. So this wait may not end by itself.
+
     the volume is                                       step
     on a stopped instance                               start that instance
     on a dead instance that its group is terminating    terminate it: its hook would only time out
@@ -205,7 +205,7 @@ class _Search:
                 return self._on(entry, last_user)
             return _Place(entry, "no instance has it", is_free=True)
 
-        # A volume counts as deleted only if two answers in a row lack it, because the advice then gives its data up.
+        # An omitted volume counts as deleted only if two answers in a row lack it: the advice then gives its data up.
         volume = self.described[entry.volume]
         previous_answer = self.memory.recovery.ebs_before
         was_missing_before = entry.volume in previous_answer and previous_answer[entry.volume] is None

@@ -21,7 +21,7 @@ def check_hook(action: CompleteHook | LetRootBeReplaced, observed: Observation, 
         return _check_reboot(observed, memory)
 
     # The checks below want data to be fenced or saved first. A disk that refuses writes allows neither, so its instance
-    # could never leave. It may if its generation was replaced, or its member removed.
+    # could never leave. So that instance may leave once its generation was replaced, or its member removed.
     if (seen.auto_scaling_terminates(observed) & is_failed_and_superfluous(observed, memory)).proven:
         return ()
 

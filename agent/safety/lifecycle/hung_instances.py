@@ -183,7 +183,7 @@ def _archive_kept_up(action: LetGroupReplace, observed: Observation) -> Truth | 
     if not action.hung or action.archive_interval is None:
         return True
 
-    # A working archive can pause for three intervals, until a standby has taken the shipping over.
+    # A working archive can pause for three intervals and some seconds, until a standby has taken the shipping over.
     margin_seconds = 3 * action.archive_interval.total_seconds() + RECENT_SECONDS
 
     def kept_up(archive: ArchiveEnd) -> Truth:

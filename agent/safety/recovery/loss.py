@@ -1,6 +1,8 @@
 """The safety check of the proof that a quorum is lost for good, and of stopping a member to rescue its log.
 
-`agent.decide.recovery.loss` has the argument and its six conditions. This checks them again, with code of its own.
+`agent.decide.recovery.loss` has the argument and its six conditions. This checks them again, with code of its own, but
+not every detail. For example, only the rule requires reports that are newer than the last termination, and member lists
+without pending changes.
 """
 
 from __future__ import annotations

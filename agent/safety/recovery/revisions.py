@@ -12,7 +12,7 @@ IMPLAUSIBLE = 2**62
 
 
 def begins_above_known_revisions(record: GenerationRecord, observed: Observation) -> bool:
-    """Return whether the generation begins above every revision that this round has seen. True if it has no bump."""
+    """Return whether the generation begins above every revision that the bucket shows. True if it has no bump."""
     if record.seed is None or not record.seed.bump_revision:
         return True
 

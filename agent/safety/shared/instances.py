@@ -70,7 +70,7 @@ def missing_from_listing(fleet: Fleet, observed: Observation, memory: Memory) ->
 
 
 def _unknown_for_five_minutes(names: Iterable[InstanceId], observed: Observation, memory: Memory) -> set[InstanceId]:
-    """Return those of the instances that EC2 has not known for five minutes, in which it is eventually consistent."""
+    """Return those of the instances that EC2 has not known for five minutes. A shorter time may be a lag of EC2."""
     # EC2 must have answered in each of those minutes. Two answers that are minutes apart could both be wrong.
     ages_in_minutes = [(observed.now - at) / timedelta(minutes=1) for at in memory.ec2.listed_at]
     answered = all(any(minute <= age <= minute + 1 for age in ages_in_minutes) for minute in range(5))
