@@ -189,7 +189,6 @@ def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report
     if working is not None:
         return wait(Blocker.RESCUE, f"the local {log} is the most complete; {describe_progress(working)}")
     if not s.task_is_due:
-        given_up = filter(None, (s.me.instance, s.disk.volume))
         # `recover --exclude` asks this agent, whose port another machine may not reach. So it is to be run here.
         given_up = filter(None, (s.me.instance, s.disk.volume))
         way_out = exclusion(given_up, only_if="this disk cannot be rescued", on=[s.me.instance])
