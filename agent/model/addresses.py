@@ -7,6 +7,8 @@ auto          of an IPv6 member     both                 IPv6: existing data kee
 auto          of an IPv4 member     IPv6 only            nothing: the operator must change the setting
 ipv4, ipv6    any                   that family          that family
 ipv4, ipv6    any                   only the other one   nothing
+
+A new setting applies from etcd's next start. While etcd runs, its data's family stays in use.
 """
 
 from __future__ import annotations
@@ -46,10 +48,11 @@ def wanted(setting: str, data_peer_url: str | None, runs: Callable[[], bool] = l
     """
     data_family = None if data_peer_url is None else family_in(data_peer_url)
 
-    # The setting decides, unless it is "auto". But a running etcd keeps its family, or the agent could not reach it.
-    is_chosen = setting in list(Family)
+    # An explicit setting decides, with one exception: while etcd runs at an address of the other family, the agent must
+    # keep to that family, or it could not reach its etcd.
+    is_explicit = setting in list(Family)
     fits_the_data = data_family in (None, setting)
-    if is_chosen and (fits_the_data or not runs()):
+    if is_explicit and (fits_the_data or not runs()):
         return RequiredFamily(Family(setting), f'etcd.address_family is "{setting}"')
 
     if data_family is None:

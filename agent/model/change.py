@@ -3,7 +3,7 @@
 Several agents and commands may record the same change. They give it the same subject, so that it is shown only once.
 A subject has one of two forms:
 
-- a topic of the whole cluster, such as `leader` or `hold`;
+- a topic of the whole cluster, such as `leader` or `log archive`;
 - an instance ID, a space and an *aspect* of that instance, such as `i-0abc etcd` or `i-0abc exit`.
 """
 
@@ -26,15 +26,15 @@ HOLD = "hold"  # a hold was set or released
 SNAPSHOT = "snapshot"  # a snapshot was taken
 
 IN_THE_RECORD = (GENERATION, REPLAY, UNUSED_DATA)
-"""The subjects whose changes can be read from a generation's record, so they need not be stored separately."""
+"""The subjects whose changes `history` reads from the generations' records. Agents do not upload these changes."""
 
 # Aspects of an instance
 REMOVAL = "removal"  # its agent removed its own failed member
 REPLACEMENT = "replacement"  # an agent asked Auto Scaling to replace it
 LAST_ERROR = "error"  # the last error of its etcd before such a removal or request
 
-# JSON needs up to 12 bytes for a character. Even then, `MOST_KEPT` changes must fit the limit of a stored document.
-MOST_KEPT = 200
+# The limits of a stored list of changes. Even at 12 bytes of JSON for a character, it must fit `limits.DOCUMENT`.
+MOST_KEPT = 200  # the newest changes; older ones are dropped
 SUBJECT_LENGTH = 40  # in characters
 TEXT_LENGTH = 380  # in characters
 
@@ -82,12 +82,12 @@ class Change:
 
     @property
     def instance(self) -> str:
-        """The first word of the subject. It is an instance ID only if the subject is about an instance."""
+        """The instance ID in a subject such as `i-0abc etcd`. For a topic of the cluster, it is only the first word."""
         return self.subject.partition(" ")[0]
 
     @property
     def aspect(self) -> str:
-        """The rest of the subject after its first word. It is empty for a subject of one word."""
+        """The aspect in a subject such as `i-0abc etcd`: all after the first word. "" for a subject of one word."""
         return self.subject.partition(" ")[2]
 
     @property
@@ -103,6 +103,6 @@ class Change:
 
 
 def changes_in(document: Mapping[str, Any]) -> tuple[Change, ...]:
-    """Return the changes in an agent's file or in its `/history`. Raise ValueError if they are invalid."""
+    """Return the changes in a stored list, or in an agent's `/history`. Raise ValueError if they are invalid."""
     entries = Document(document).sequence("changes", Document.within)
     return tuple(Change(entry.time("at"), entry.text("subject"), entry.text("text")) for entry in entries)

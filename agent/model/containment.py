@@ -1,7 +1,8 @@
 """Limits the effect of an unexpected exception.
 
-Code that can continue after one takes an `OnException` handler. The default, `reraise`, contains nothing, so commands,
-the simulation and tests fail on every bug. Only the daemon passes another handler.
+Code that can continue after one takes an `OnException` handler. The daemon passes a handler that logs the exception,
+so that a bug in one step does not end the agent. Commands, the simulation and tests keep the default, `reraise`, and so
+fail on every bug.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ T = TypeVar("T")
 
 
 class Where(StrEnum):
-    """Where an exception was caught, and with what effect. A metric label, so the set is fixed."""
+    """Where an exception was caught. Each note gives the effect. The values are a metric label, so they are fixed."""
 
     READ = "read"  # that fact is unknown
     RULE = "rule"  # the round changes nothing
@@ -29,7 +30,7 @@ OnException = Callable[[Where, Exception], None]
 
 
 def reraise(_where: Where, error: Exception) -> None:
-    """Raise the exception again, so that nothing is contained."""
+    """The default handler: raise the exception again."""
     raise error
 
 
@@ -43,5 +44,5 @@ def attempt(where: Where, step: Callable[[], T], on_exception: OnException) -> T
 
 
 def describe_exception(error: Exception) -> str:
-    """Describe an exception for a status line. Its message may quote anything, so only the log shows that."""
+    """Describe an exception for a status line by its type. Its message may quote anything, so it is left to the log."""
     return f"an unexpected {type(error).__name__} (the agent's log has the traceback)"

@@ -19,10 +19,10 @@ from agent.model.known import Denial, Unknown, UnknownReason
 T = TypeVar("T")
 
 TRANSIENT_REASONS = frozenset({UnknownReason.OURS, UnknownReason.DENIED})
-"""Reasons that name a fault of this instance or of its permissions, such as a full disk or a denied call.
+"""The failures that last until an operator repairs this instance or its permissions: a full disk, a denied call.
 
-Such a failure says nothing about the data, and ends when an operator repairs its cause. So a recovery alerts without
-a long series of retries. Failures that may pass by themselves, such as timeouts, are not in this set.
+They are transient only for the data, which may be usable after that repair. Retries do not end them, so a recovery
+alerts early. Failures that may pass by themselves, such as timeouts, are not in this set.
 """
 
 

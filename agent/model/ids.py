@@ -16,7 +16,10 @@ def is_instance_id(name: str) -> bool:
 
 
 def is_foreign_name(name: str) -> bool:
-    """Return whether a member has started under a name that no agent gives. Before its first start, its name is ""."""
+    """Return whether a member's name shows that it has no agent: agents name their members by instance ID.
+
+    The name "" shows nothing, because every member has it until its first start.
+    """
     return bool(name) and not is_instance_id(name)
 
 

@@ -14,7 +14,7 @@ T = TypeVar("T")
 
 
 class UnknownReason(StrEnum):
-    """Why a fact is unknown. The values are a released metric label, so they are fixed, even where a name differs."""
+    """Why a fact is unknown. The values are a metric label, so they are fixed."""
 
     NOT_ASKED = "not-asked"  # it was not read in this round
     TIMEOUT = "timeout"  # the deadline passed without an answer
@@ -70,8 +70,10 @@ _CAUSES: dict[str, str] = {
 
 
 def cause_in_words(why: str, detail: str) -> str:
-    """Return why a read failed, for an operator. Some details only name the call, so their reason precedes them."""
+    """Return why a read failed, for an operator. `why` is an `UnknownReason`, or its value as `/status` has it."""
     words = _CAUSES.get(why, why)
+
+    # For these reasons the detail may name only the call, and not what went wrong.
     if detail and why in (UnknownReason.TIMEOUT, UnknownReason.THROTTLED, UnknownReason.DENIED):
         return f"{words}: {detail}"
     return detail or words
