@@ -1,7 +1,10 @@
 """Reads and writes JSON documents. A missing, mistyped or out-of-range field raises a `ValueError` that names it.
 
-Readers ignore unknown fields, so that a newer agent may add some. Guard a field that older agents do not write with
-`has` or `lacks`. Guard a field that every agent writes, but possibly as null, with `is_null`.
+Readers ignore unknown fields, so that a newer agent may add some. Every accessor requires its field, so test an
+optional field first:
+
+- with `has` or `lacks`, if older agents do not write it;
+- with `is_null`, if every agent writes it, but possibly as null. A missing field is then still an error.
 
     the field is   has     lacks   is_null
     missing        False   True    False
@@ -59,7 +62,7 @@ def within_nesting_limit(parse: Callable[[], T]) -> T:
     except RecursionError:
         raise NESTING.exceeded() from None
 
-    # Descend one level at a time, until no list or dict is left. The extra list makes `value` the first child.
+    # Descend one level at a time. `containers` has the lists and dicts of one level; the first is only `value`.
     containers: list[Any] = [[value]]
     for _ in range(NESTING.most + 1):
         contents = (parent.values() if isinstance(parent, dict) else parent for parent in containers)
@@ -186,7 +189,7 @@ class Document:
         """Return a non-empty object, reading its keys and its values with the given accessors."""
         pairs = self.mapping(key).items()
         entries = {read_key(Document({key: name}), key): read(Document({key: value}), key) for name, value in pairs}
-        # Two keys may be read as one, such as the IDs `0a` and `a`.
-        if not 0 < len(entries) == len(pairs):
+        has_duplicates = len(entries) < len(pairs)  # two keys may be read as one, such as the IDs `0a` and `a`
+        if not entries or has_duplicates:
             raise self.wrong(key, "at least one entry, and no duplicates")
         return entries

@@ -18,7 +18,8 @@ OFF_VALUES = frozenset({"off", "false", "no"})
 """Tag values that set no hold."""
 
 UNTIL_ADOPTED = "adopt"
-"""The tag value that holds only while there is no generation, so that the group forms no cluster of its own."""
+"""The tag value for a new group that is to `adopt` another cluster. It holds only while there is no generation, so that
+the group forms no cluster of its own meanwhile."""
 
 STOPS = "stops_generation"
 """The key of `Hold.stops_generation` in `hold.json`."""
@@ -30,10 +31,10 @@ class Hold:
 
     who: str  # the operator, or the tag that sets it
     why: str
-    since: datetime | None = None  # None: set by a tag, which has no time
+    since: datetime | None = None  # None: set by a tag, or by an invalid `hold.json`
     stops_generation: GenerationNumber | None = None
-    """Set by `recover` to end a running quorum: the agents of this generation's raft followers stop their etcd.
-    Older agents ignore it."""
+    """Set by `recover` to end this generation's quorum. The followers' agents stop their etcd. The leader keeps
+    running, so that its agent can ship the last entries to the log archive. Older agents ignore the field."""
 
     @property
     def awaits_adoption(self) -> bool:
@@ -41,7 +42,7 @@ class Hold:
         return self.since is None and self.why.strip().lower() == UNTIL_ADOPTED
 
     def to_json(self) -> str:
-        return _document(True, self)
+        return _document(self, held=True)
 
     @staticmethod
     def from_json(text: str) -> Hold | None:
@@ -75,7 +76,7 @@ def stopped_by(hold: Hold | Unknown | None) -> GenerationNumber | None:
 
 def released(who: str, why: str, when: datetime) -> str:
     """Return the content of `hold.json` for a released hold. It records which operator released it."""
-    return _document(False, Hold(who, why, when))
+    return _document(Hold(who, why, when), held=False)
 
 
 def from_tag(value: str | None, of: str) -> Hold | None:
@@ -85,7 +86,7 @@ def from_tag(value: str | None, of: str) -> Hold | None:
     return Hold(f"the tag {HOLD_TAG} of {of}", value)
 
 
-def _document(held: bool, hold: Hold) -> str:
+def _document(hold: Hold, *, held: bool) -> str:
     """Return the content of `hold.json`. A release keeps the document, and sets `held` to false."""
     assert hold.since is not None, "only a hold from a tag has no time"
     stops = {} if hold.stops_generation is None else {STOPS: hold.stops_generation}

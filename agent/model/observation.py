@@ -1,7 +1,7 @@
 """The Observation: all facts that one round has read, in one frozen value. It is the input of `decide`.
 
 Every field that has to be read may be Unknown. A field that was not due in this round is `NOT_ASKED`. A rule treats
-that like any other Unknown.
+that like any other Unknown. None is an answer: the read has succeeded, and found that the thing does not exist.
 
 A fact that is polled at an interval needs a field here and a row in `agent.loop.facts`. `/status`, the log of outages,
 the count of failed reads and the backoff after throttling then cover it without further code.
@@ -88,9 +88,10 @@ Service = Literal["host", "etcd", "imds", "ec2", "s3", "route53", "elbv2", "ssm"
 
 
 def _from(service: Service, *, keeps_schedule: bool = False) -> Any:
-    """Declare a fact that is read from `service`. Reads of the other agents' ports mostly count as "host".
+    """Declare a fact that is read from `service`. It is `NOT_ASKED` until a round reads it.
 
-    After an action that may change a member, every fact is due again at once. With `keeps_schedule`, this fact is not.
+    Failed reads are reported under that service. A fact that comes only from other agents counts as "host".
+    After an action that may change a member, every fact is due again at once, unless it has `keeps_schedule`.
     """
     return field(default=NOT_ASKED, metadata={"service": service, "keeps_schedule": keeps_schedule})
 
@@ -110,7 +111,9 @@ class Observation:
     # The local disk, and the installed etcd
     disk: Disk | Unknown = _from("host")  # the identity file, and whether there is data
     etcd_version: str | Unknown = _from("host")  # the version of the installed binary
-    installation: Installation | Unknown = _from("host")  # what it has for a restore; only passed on, for `recover`
+    installation: Installation | Unknown = _from("host")
+    """This instance's programs, disk space and settings. The reports and the summary pass them on, so that `recover`
+    and `status` can tell whether this instance could restore a backup."""
     data_version: str | Unknown | None = _from("host")  # the cluster version in the data, read while etcd is stopped
     last_run: str | Unknown | None = _from("host")  # the etcd version that last ran here; None: not recorded
     v2_requests: int | Unknown = _from("host")
@@ -132,17 +135,17 @@ class Observation:
     """The members that the other voters' agents have found to differ. Read before a learner is added, started or
     promoted."""
     other_clusters: Mapping[ClientUrl, ClusterId] | Unknown = _from("etcd")
-    """Where an etcd with another cluster ID answered. Read while the bucket lacks this disk's generation."""
+    """The members' addresses at which another cluster answered. Read while the bucket lacks this disk's generation."""
     metrics: Mapping[MemberId, MemberMetrics | Unknown] | Unknown = _from("etcd", keeps_schedule=True)
-    """etcd's metrics of the leader and of silent voters. While the leader's syncs are slow, of all voters."""
+    """The metrics of the leader and of silent voters. While the leader's disk is slow, those of all voters."""
 
     # The fleet's instances, and what answers on them
     fleet: Fleet | Unknown = _from("ec2", keeps_schedule=True)  # the instances and their Auto Scaling groups
     aws_settings: AwsSettings | Unknown = _from("ec2")
-    """The groups' health checks and refreshes. Read while the group waits for this instance to replace another."""
+    """The groups' health checks and refreshes. Read while this instance launches in place of an unhealthy one."""
     listening: frozenset[InstanceId] | Unknown = _from("etcd")
-    """The instances that accepted a connection on etcd's client port. Read until there is a generation. If there are
-    any, `head` is read again afterwards."""
+    """The instances that accepted a connection on etcd's client port. Read until there is a generation, so that no
+    first cluster forms beside a running etcd. If there are any, `head` is read again afterwards."""
     agent_ports: frozenset[InstanceId] | Unknown = _from("host")
     """The instances that accepted a connection on the agent's port. Read before the first generation of a fleet with
     several groups, and while a member may be moving with its kept volume."""
@@ -150,8 +153,8 @@ class Observation:
     """The instances whose agent gave no status. An instance is asked only if it waits in its terminating hook, and its
     member is silent."""
     terminating_agents: frozenset[InstanceId] | Unknown = _from("host")
-    """The terminating members' instances whose agent gave a status, and so can keep its hook waiting. Read while a
-    quorum answers and the group waits for this instance's launch."""
+    """The terminating instances with a member whose agent gave a status, and so can keep the terminating hook waiting.
+    Read while a quorum answers, and this instance launches in place of an unhealthy one."""
 
     # The bucket and the newest generation
     bucket: BucketVerdict | Unknown = _from("s3", keeps_schedule=True)  # whether the bucket honours conditional writes
@@ -165,9 +168,11 @@ class Observation:
     foreign_reports: tuple[FiledReport, ...] | Unknown = _from("s3", keeps_schedule=True)
     """The reports of agents in another account or region."""
     claim: Claim | Unknown | None = _from("s3")  # this instance's claim in the newest generation; None: it has none
-    reports: tuple[FiledReport, ...] | Unknown = _from("s3")  # about the newest generation, or else generation 1
+    reports: tuple[FiledReport, ...] | Unknown = _from("s3")
+    """The agents' reports about the newest generation. While there is no record, those about generation 1."""
     own_report: Report | Unknown | None = _from("s3")
-    """This instance's last report. Read if its claim is raised: the report may have promised not to use that claim."""
+    """This instance's last report. Read if its claim is raised: an older agent here may have reported that claim as
+    spent, and the member must then never start on it."""
     claims: tuple[Claim, ...] | Unknown = _from("s3")
     """All initial members' claims. Read before a restore, and until a generation that began empty has formed."""
     exclusions: tuple[Exclusion, ...] | Unknown = _from("s3")  # the operator's exclusions in the newest generation
@@ -187,7 +192,8 @@ class Observation:
     """The manifest of `head`'s newest snapshot that a serving member took, as opposed to a rescue or a replay. Its
     member list shows which members had left before the outage. Read with the reports."""
     record_ages: RecordAges | Unknown = _from("s3")
-    """The ages of the record and `formed.json` by S3's dates. Read with the reports if AWS forgot an instance."""
+    """The ages of the record and of `formed.json`, by S3's dates. They prove that an instance which they name is old.
+    Read with the reports, if neither EC2 nor a group remembers such an instance."""
     log_archive: ArchiveEnd | Unknown | None = _from("s3")  # where `head`'s log archive ends; None: it is empty or off
 
     # Quarantined data on a kept volume
@@ -224,7 +230,8 @@ class Observation:
     hold: Hold | Unknown | None = _from("s3", keeps_schedule=True)  # from `hold.json`; the tags' holds are in `fleet`
     handover: Handover | Unknown | None = _from("s3", keeps_schedule=True)  # its last entry; None: there never was one
     restart: RestartRequest | Unknown | None = _from("s3")
-    """The request of the command `restart`, read only when that prompts this agent. None: no request is in force."""
+    """The request of the command `restart`. Read only when that command has notified this agent through its port.
+    None: no request is in force."""
 
     # TLS
     issued: IssuedCertificates | Unknown | None = _from("host")  # this instance's certificates; None: it has none
@@ -314,9 +321,10 @@ class Observation:
 
     @property
     def group_terminates(self) -> bool:
-        """Whether IMDS says in this round that the group terminates this instance, or moves its data to the warm pool.
+        """Whether IMDS says in this round that the group takes this instance out of service.
 
-        An instance without data has nothing to leave: it waits in the warm pool until it is needed.
+        That is a termination, or a return to the warm pool with etcd's data. An instance without data has no member
+        that must leave, so its move to the warm pool does not count.
         """
         empty = isinstance(self.disk, Disk) and self.disk.data is not Data.PRESENT
         return self.lifecycle_target == "Terminated" or (self.in_warm_pool and not empty)
@@ -348,5 +356,7 @@ def is_settled(observed: Observation) -> bool:
         or isinstance(observed.membership, Unknown)
     ):
         return False
-    stage = observed.disk.identity and observed.disk.identity.stage
-    return stage is Stage.MEMBER and observed.local.leader is not None and not observed.local.is_learner
+
+    identity = observed.disk.identity
+    is_member = identity is not None and identity.stage is Stage.MEMBER
+    return is_member and observed.local.leader is not None and not observed.local.is_learner
