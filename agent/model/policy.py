@@ -15,7 +15,8 @@ from agent.model.etcd.cluster import Member
 from agent.model.ids import ClientUrl
 
 DEFAULT_GRACE = timedelta(seconds=30)
-"""The default of `leaderless_grace`. A roll call does not shorten a longer grace: the operator has asked for it."""
+"""The default of `leaderless_grace`. A roll call may end a grace of up to this length early. If the operator has set a
+longer one, the recovery waits for all of it."""
 
 DEFAULT_SNAPSHOT_INTERVAL = timedelta(minutes=5)
 """A longer `snapshot_interval` falls back to this while the log archive does not protect the writes."""
@@ -68,7 +69,7 @@ class Policy:
     defragment_size: int = 100 << 20  # in bytes; a smaller database is never defragmented
     defragment_share: float = 0.5  # the unused share of a database at which it is defragmented
     maintenance_after: timedelta = timedelta(minutes=5)  # how long the cluster must be unchanged before maintenance
-    nospace: bool = False  # whether the agent compacts, defragments and clears the alarm when a database is full
+    nospace: bool = False  # whether the agent frees space in a full database, and clears etcd's NOSPACE alarm
 
     # Clients and scale-in
     drain: timedelta = timedelta(0)  # how long a terminating member keeps serving after /readyz fails
@@ -85,12 +86,15 @@ class Policy:
     # Unhealthy instances
     replace_unhealthy: bool = False  # have Auto Scaling replace an instance on which every member fails
     hung_grace: timedelta | None = None
-    """How long to wait without a quorum before the group may terminate hung instances. 0: for ever. None: 5 minutes
-    with kept volumes, and otherwise for ever."""
+    """How long hung instances may block a recovery before their group may terminate them.
+
+    Zero: the agents never give them up. None, the setting "auto": 5 minutes with kept volumes, and otherwise as zero.
+    """
 
     @property
     def tls_mode(self) -> str:
-        """The setting `tls.mode`. Certificates are also issued if only `tls.also` is "ca", which is not the mode."""
+        """The setting `tls.mode`: "ca", "files" or "off"."""
+        # `issues_certificates` is also set if "ca" is only the other mode of a change.
         if self.issues_certificates and self.tls_also != "ca":
             return "ca"
         return "files" if self.client_scheme == "https" else "off"
@@ -108,7 +112,10 @@ class Policy:
         return ClientUrl(url_of(self.client_scheme, private_ip, self.client_port))
 
     def client_urls(self, private_ip: str) -> tuple[ClientUrl, ...]:
-        """Return every URL at which another member at this address may answer."""
+        """Return every URL at which another member at this address may answer.
+
+        While TLS is being switched on or off, some members answer only in plain text.
+        """
         plain = (ClientUrl(url_of("http", private_ip, self.client_port)),) if self.tls_also == "off" else ()
         return self.client_url(private_ip), *plain
 

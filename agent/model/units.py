@@ -1,5 +1,6 @@
-"""Prints counts, durations, sizes and times for people. Options and settings read the last three back.
+"""Prints counts, durations, sizes and times for people.
 
+A printed duration, size or time is also a valid value of an option or a setting, so keep it readable by those.
 JSON, metrics and stored documents have formats of their own.
 """
 
@@ -47,7 +48,7 @@ def time_argument(moment: datetime, *, exact: bool = False) -> str:
 
 
 def timestamp_in(field: object) -> str:
-    """Return the ISO time in a field of a JSON document as `timestamp` prints it, or the field as it is if no time."""
+    """Return a JSON field's ISO time as `timestamp` prints it. A field that is no time is returned as its text."""
     try:
         return timestamp(datetime.fromisoformat(str(field)))
     except (ValueError, OverflowError):

@@ -36,7 +36,7 @@ class Blocker(StrEnum):
 class Reason(StrEnum):
     """Why the operator is alerted. The values are a metric label, so they are fixed."""
 
-    UNSOUND_BUCKET = "unsound-bucket"  # the bucket ignores preconditions, or its rules prevent a first cluster
+    UNSOUND_BUCKET = "unsound-bucket"  # the bucket ignores conditional writes, or its lifecycle rules endanger records
     MALFORMED_RECORD = "garbled-record"  # a document in the bucket is invalid
     DATA_WITHOUT_IDENTITY = "unsigned-data"  # etcd's data has no valid identity file
     FOREIGN_CLUSTER = "foreign-cluster"  # the data belongs to a cluster with another name
@@ -44,7 +44,7 @@ class Reason(StrEnum):
     SHARED_BUCKET = "shared-bucket"  # agents in another account or region use the same bucket, prefix and name
     COPIED_DISK = "copied-disk"  # the data comes from an instance that may still run the same member
     VOLUME_MISSING = "volume-missing"  # the quorum is lost, and a kept volume has found no instance
-    HUNG_INSTANCES = "hung-instances"  # they block a recovery or a join, and their group ends them only after a launch
+    HUNG_INSTANCES = "hung-instances"  # hung instances block a recovery or a join, and the agents may not end that
     BUCKET_BEHIND_DISK = "bucket-behind-disk"  # the identity file names a generation that the bucket lacks
     RECORDS_MISSING = "records-missing"  # snapshots or data exist, but no generation record
     CLUSTER_ELSEWHERE = "cluster-elsewhere"  # the bucket has no generation, but an etcd runs in the fleet
