@@ -51,9 +51,10 @@ def read_duration(text: str, bare_unit: str = "") -> timedelta:
     if len(parts) > 1:
         bare_unit = ""
     elif Fraction(parts[0][1]) == 0:
-        bare_unit = "s"
+        bare_unit = "s"  # zero is the same in every unit
 
-    length = sum(Fraction(part[1]) * _unit_length(part[1], part[2] or bare_unit) for part in parts)
+    numbers_and_units = (part.groups() for part in parts)
+    length = sum(Fraction(number) * _unit_length(number, unit or bare_unit) for number, unit in numbers_and_units)
     try:
         return timedelta(microseconds=round(-length if text.startswith("-") else length))
     except OverflowError:
@@ -97,7 +98,8 @@ def read_size(text: str) -> int:
         raise NotAQuantity(_cause_if_comma(text))
 
     number, unit = parts.groups()
-    if unit.lower() + "b" in _BYTES and len(unit) == 1:
+    is_bare_prefix = len(unit) == 1 and unit.lower() + "b" in _BYTES  # as in "8G"
+    if is_bare_prefix:
         spelled = number + unit.upper()
         raise NotAQuantity(f'"{unit}" can mean a power of 1000 or of 1024: write "{spelled}B" or "{spelled}iB"')
     if unit.lower() not in _BYTES:

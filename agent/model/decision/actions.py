@@ -39,7 +39,7 @@ class Outcome(StrEnum):
 class Pause:
     """How long a rule waits before it tries an action again, and after which outcomes.
 
-    If `after` lacks DONE, a successful attempt ends the pause that an earlier failure began.
+    A success always ends the pause of an earlier failure. It begins a new pause only if `after` has DONE.
     """
 
     duration: timedelta
@@ -49,8 +49,7 @@ class Pause:
 class ActionTraits:
     """How the loop treats an action. Each action overrides what differs.
 
-    By default, a hold suspends the action, and the facts are read again after it. The extra reads before an action,
-    `relies_on_voters` and `needs_fresh_groups`, are made only for an action that asks for them.
+    By default, a hold suspends the action, the facts are read again after it, and no extra read precedes it.
     """
 
     __slots__ = ()
@@ -60,9 +59,11 @@ class ActionTraits:
     changes_member: ClassVar[bool] = True
     """Whether it may change the state of a member. The next round then reads the facts again, due or not."""
     pause: ClassVar[Pause | None] = None
-    """For `Situation.may_try`. Without a pause, a failed action is tried again in the next round."""
+    """The pause between two attempts, which rules ask for with `Situation.may_try`. None: a failed action is tried
+    again in the next round."""
     tracked_by_value: ClassVar[bool] = False
-    """Whether attempts with different fields are remembered separately."""
+    """Whether attempts with different fields are remembered separately, so that each target group has its own pause,
+    for example."""
 
     def is_held_back(self, _disk: Disk, /) -> bool:
         """Return whether a hold suspends this action."""
@@ -216,11 +217,11 @@ class StampIdentity(ActionTraits):
     identity: Identity
     prepare: bool = False  # also create the empty data directory
     ends: bool = False
-    """Whether this fences a terminating instance's data because a snapshot has saved it. No newer generation forces
-    that fence, so a hold suspends it."""
+    """Whether the instance is terminating, and this fences its data because a snapshot has saved it. A hold suspends
+    such a fence, unlike one that a newer generation or a removal forces."""
 
     def is_held_back(self, _disk: Disk, /) -> bool:
-        # The other stages are steps of a first start or a join.
+        # The stages other than MEMBER and FENCED are steps of a first start or a join, which a hold suspends.
         return self.ends or self.identity.stage not in (Stage.MEMBER, Stage.FENCED)
 
 
@@ -234,8 +235,8 @@ class Launch:
     token: str  # etcd's --initial-cluster-token
     initial_cluster: tuple[tuple[str, PeerUrl], ...]  # member names and peer URLs; etcd uses them only without data
     compare: bool = False
-    """Whether etcd compares its data with its peers' before it serves. Off if the peers may be starting, too: each
-    would wait 5 s plus two election timeouts per peer, and compare nothing."""
+    """Whether etcd compares its data with its peers' before it serves. It is off if the peers may be starting too. They
+    would not answer, and etcd would wait in vain for 5 s plus two election timeouts for each."""
     known_at: PeerUrl | None = None  # the old peer URL that the peers still use; etcd listens on both
 
 
@@ -246,7 +247,7 @@ class StartEtcd(ActionTraits):
     launch: Launch
 
     def is_held_back(self, disk: Disk, /) -> bool:
-        return disk.data is not Data.PRESENT  # the first start of an initial member or a learner
+        return disk.data is not Data.PRESENT  # a hold suspends a member's first start, but no restart
 
 
 class StopReason(StrEnum):
@@ -258,7 +259,7 @@ class StopReason(StrEnum):
     MOVE = "move"  # the instance is terminating, and its kept volume moves on with the member
     HOLD = "hold"  # `recover` ends the quorum before it replaces the generation
     RESTART = "restart"  # an operator has asked for it; the next round starts etcd again
-    PUBLISH = "publish"  # a new learner missed the raft entry that lets it serve; the next round starts etcd again
+    PUBLISH = "publish"  # a new learner serves sooner after a restart (`agent.decide.membership.publication`)
 
 
 @dataclass(frozen=True, slots=True)
@@ -279,7 +280,7 @@ class Quarantine(ActionTraits):
     """Move the data directory and the identity file to quarantine. Nothing is deleted."""
 
     why: str  # becomes part of the folder's name
-    may_expire: bool = False  # also note what the data holds; without that note only an operator deletes it
+    may_expire: bool = False  # describe the data in a note, which lets `ExpireCopies` delete the folder later
 
     runs_on_hold = True
 
@@ -417,7 +418,7 @@ class AbandonLaunch(ActionTraits):
 
 @dataclass(frozen=True, slots=True)
 class LetGroupReplace(ActionTraits):
-    """Complete the launching hook without a member. Auto Scaling then terminates an instance that is unhealthy."""
+    """Complete this instance's launching hook without a member, so that Auto Scaling terminates a hung instance."""
 
     hung: tuple[InstanceId, ...]  # the unhealthy instances that may have data
     # The safety check reads no policy, so the action carries the settings that it needs to judge the wait.
@@ -524,7 +525,8 @@ class BeginTask(ActionTraits):
     def relies_on_voters(self) -> bool:
         return isinstance(self.task, Defragment)
 
-    needs_fresh_groups = relies_on_voters  # both hold for a defragmentation, during which the member answers nothing
+    def needs_fresh_groups(self) -> bool:
+        return isinstance(self.task, Defragment)  # the member answers nothing meanwhile
 
 
 @dataclass(frozen=True, slots=True)
@@ -593,7 +595,8 @@ class ReloadEtcd(ActionTraits):
     def relies_on_voters(self) -> bool:
         return True
 
-    needs_fresh_groups = relies_on_voters  # both hold, because the member is down until its restart
+    def needs_fresh_groups(self) -> bool:
+        return True
 
 
 Idle = NoAction | Wait | AlertOperator

@@ -59,8 +59,8 @@ class Step:
     only_if: str = ""  # a condition that only the operator can judge
     may_lose_writes: bool = False
     has_deadline: bool = False
-    """Whether the step states or extends the time until AWS deletes a member's disk with its instance. `status` does
-    not leave such a step out to save space."""
+    """Whether the step is about the deadline at which AWS deletes a member's disk with its instance. `status` shows
+    such a step even when it leaves out others to save space."""
 
     def __str__(self) -> str:
         return self.sentence()
@@ -110,7 +110,7 @@ def start(*instances: str) -> Step:
 
 
 def terminate(*instances: str, effect: str = "", only_if: str = "", may_lose_writes: bool = False) -> Step:
-    return Step(Do.TERMINATE, effect, instances, only_if=only_if, may_lose_writes=may_lose_writes)
+    return Step(Do.TERMINATE, what=effect, instances=instances, only_if=only_if, may_lose_writes=may_lose_writes)
 
 
 def terminate_hung(*instances: str, effect: str, only_if: str = "", may_lose_writes: bool = False) -> Step:
@@ -129,8 +129,9 @@ def launch(zone: str, effect: str = "") -> Step:
 
 
 def run(command: str, *on: str, effect: str = "", only_if: str = "", may_lose_writes: bool = False) -> Step:
-    """Return the step that runs a command. Its words are separated by spaces, and are not quoted."""
-    return Step(Do.RUN, effect, on, command=tuple(command.split()), only_if=only_if, may_lose_writes=may_lose_writes)
+    """Return the step that runs a command on the instances `on`. It is split at spaces, without any quoting."""
+    words = tuple(command.split())
+    return Step(Do.RUN, what=effect, instances=on, command=words, only_if=only_if, may_lose_writes=may_lose_writes)
 
 
 def exclusion(names: Iterable[str], effect: str = "", only_if: str = "", on: Iterable[str] = ()) -> Step:
