@@ -1,8 +1,8 @@
 """Names the cause after this instance's learner has kept crashing, and spaces out further tries to join.
 
 Each try copies the database, blocks etcd's only learner slot, and leaves a folder in quarantine. So the pause doubles
-with each such folder since etcd last served here. Another etcd version, another generation or a restart of the agent
-ends it.
+with each such folder since etcd last served here. The pause ends early when the memory forgets `failed_join`: with
+another etcd version, another generation, or a restart of the agent.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ def alert_on_failed_join(s: Situation) -> Decision | None:
     if failed is None or s.running or s.holds_data:
         return None
 
-    # Each try has left its data in quarantine, at a time in `broken_at`. Those times and `stable_at` are wall times.
+    # Count the tries since etcd last served. `broken_at` has the wall time at which each one's data was quarantined.
     stable_at = s.memory.etcd.stable_at
     tries = sum(stable_at is None or at > stable_at for at in s.disk.broken_at)
     doublings = min(max(0, tries - 1), MOST_DOUBLINGS)

@@ -1,9 +1,11 @@
 """Keeps the data of a member that differs from the majority from spreading, and from becoming the only copy.
 
 A member differs if it has another revision than the majority at the same raft index. A learner copies the leader's
-database, so a leader that differs would pass its wrong data on. The learner's new agent has compared nothing yet, and
-of two voters it could not tell which is wrong. So the voters' agents are asked for their findings before each step
-that admits a learner. `Situation.differing` has those findings and this agent's own.
+database, so a leader that differs would pass its wrong data on.
+
+The learner's own agent is new, and may be unable to find the difference: if only two voters are left, there is no
+majority that shows which is wrong. So the voters' agents are asked for their earlier findings before each step that
+admits a learner. `Situation.differing` has those findings and this agent's own.
 """
 
 from __future__ import annotations
@@ -20,7 +22,8 @@ from agent.model.etcd.comparison import at_a_glance
 def admits_a_learner(action: Action) -> bool:
     """Return whether the action adds a learner, starts it for the first time, or promotes it."""
     if isinstance(action, StartEtcd):
-        names_its_peers = len(action.launch.initial_cluster) > 1  # a restart finds them in its data
+        # A learner's first start names all its peers. A restart names only its own member.
+        names_its_peers = len(action.launch.initial_cluster) > 1
         return action.launch.state == "existing" and names_its_peers
     return isinstance(action, AddLearner | PromoteMember)
 
@@ -50,7 +53,7 @@ def withhold_vote(s: Situation, learner: Member, membership: Membership) -> Deci
         return None
 
     # The learner may have copied an earlier, wrong leader so recently that no agent has compared it yet.
-    # So compare its revision with the sound voters' in this round's answers. A suspicion is enough to wait.
+    # So compare its revision with the sound voters' now. One round's answers prove nothing, but are enough to wait.
     sound = [
         voter for voter in membership.voters if voter.id not in s.differing and s.observed.answers.answered(voter.id)
     ]

@@ -2,7 +2,7 @@
 
 Each member gets a `Grade`. From best to worst: FIT, LAGS, AWAITS_HOOK (its instance waits at a lifecycle hook), GOES
 (it may stop at any moment), STALLED, SILENT. Each step that pauses or removes a member has a `Purpose`, which says
-which members need which grade.
+which members need which grade. A lower grade is a better one, so `grade <= worst` means "good enough".
 """
 
 from __future__ import annotations
@@ -33,7 +33,8 @@ class Purpose:
 
     worst: Grade  # the worst grade with which a member still counts
     among: Among
-    enough: Callable[[int], int]  # given the number of all voters, how many other voters must exist to spare a voter
+    enough: Callable[[int], int]
+    """From the number of all voters, the number of other voters that the step needs. With `quorum_of`, 2 of 3."""
 
 
 def _quorum_after_removal(voters: int) -> int:
@@ -74,7 +75,10 @@ REMOVE_DEAD = Purpose(Grade.STALLED, Among.ENOUGH_VOTERS, enough=_quorum_after_r
 
 
 def reasons_to_keep(own: Standing | None, others: Sequence[Standing], purpose: Purpose) -> list[str]:
-    """Return each reason why the cluster cannot spare the member `own` now. With None, only the others are judged."""
+    """Return each reason why the cluster cannot spare a member now. An empty list means that it can.
+
+    `own` is the standing of that member. With None, no member is singled out, and only `others` are judged.
+    """
     # Are there enough other voters, whatever their grades?
     voters = [standing for standing in others if standing.votes]
     needed = purpose.enough(len(voters) + 1) if own and own.votes else 0
@@ -96,7 +100,9 @@ class Fitness:
     """The members, and what is known about their health and their instances."""
 
     membership: Membership
-    statuses: Mapping[MemberId, MemberStatus]  # of the members that answer; before a change, from after a probe
+    statuses: Mapping[
+        MemberId, MemberStatus
+    ]  # of the members that answer; if the round has probed them, from after that
     fleet: FleetDescription | None  # None: EC2 did not answer
     spot_interrupted: frozenset[MemberId] = frozenset()
     """The members whose agents report a spot interruption notice. Only commands ask for that; rules do not see it."""
@@ -122,7 +128,7 @@ class Fitness:
 
     def why_needed(self, member: Member | None, purpose: Purpose) -> list[str]:
         """Return each reason why the cluster cannot spare this member. With None, all members are judged as others."""
-        # Without the leader's commit index, no member is known to be fit.
+        # A member is fit only if it is close to the leader's commit index. Without a leader, that cannot be measured.
         if purpose.worst is Grade.FIT and self.leader is None:
             return ["the leader does not answer, or an election is under way"]
 
@@ -134,7 +140,7 @@ class Fitness:
         return "is a learner" if member.is_learner else self.standing(member).why
 
     def next_leader(self, voters: Iterable[Member], worst: Grade = Grade.FIT) -> Member | None:
-        """Return the voter of this grade or a better one that has applied the most.
+        """Return the voter of grade `worst` or better that has applied the most. The lowest member ID wins a tie.
 
         It is never one that differs, because a leader copies its data to each member that joins.
         """
@@ -143,7 +149,7 @@ class Fitness:
 
     def standing(self, member: Member) -> Standing:
         """Return the member's standing. Its grade is the worse of its etcd's and its instance's."""
-        grade, why = max(self._health(member), self._outlook(member))
+        grade, why = max(self._health(member), self._outlook(member))  # the higher grade is the worse one
         return Standing(name=str(member), votes=not member.is_learner, grade=grade, why=why)
 
     def _health(self, member: Member) -> tuple[Grade, str]:

@@ -11,10 +11,12 @@ Not suspended:
 
 The hold of `recover` also stops etcd, and keeps it stopped (see `agent.decide.recovery.write_stop`).
 
-An agent that cannot reach the bucket acts on its last answer, "held" or "not held". An agent that never had an answer
-(it has just started, and S3 or EC2 is down) waits as if held; etcd keeps running meanwhile, and an initial member
-starts without EC2. `agent.loop.rounds` reads `hold.json` again right before each action that a hold suspends. So once
-`hold on` has returned, no agent that reaches the bucket starts such an action.
+An agent that cannot reach the bucket acts on its last answer, "held" or "not held". An agent that has just started
+while S3 or EC2 is down has no such answer, and waits as if held. Its etcd keeps running meanwhile. `may_start_unread`
+and `reason_to_pause` each have one exception to that wait.
+
+`agent.loop.rounds` reads `hold.json` again right before each action that a hold suspends. So once `hold on` has
+returned, no agent that reaches the bucket starts such an action.
 """
 
 from __future__ import annotations
@@ -42,7 +44,8 @@ TAGS_UNREAD = Unknown(UnknownReason.FAILED, "EC2 does not describe this instance
 def current_hold(observed: Observation, memory: Memory) -> Hold | Unknown | None:
     """Return the last known hold from the bucket, a group's tag or this instance's tag.
 
-    None: none of them is known to set one. The rules ask `reason_to_pause`, which also waits for unread tags.
+    Unknown: `hold.json` or this instance's tags could not be read yet. None: no hold is known. That includes the case
+    that EC2 has never answered, so ask `reason_to_pause` before an action.
     """
     in_bucket = memory.bucket.hold if isinstance(observed.hold, Unknown) else observed.hold
     if isinstance(in_bucket, Hold):
@@ -108,10 +111,10 @@ def _hold_from_tags(
 
 
 def first_allowed(hold: Hold | Unknown, decisions: Iterator[Decision], disk: Disk, exempt: str | None) -> Decision:
-    """Return the first decision that the hold allows. If it does nothing, return a wait that names what is suspended.
+    """Return the first decision that the hold allows. If that is to do nothing, return a wait that names the hold.
 
-    `decisions` are those of the rules that apply, in order. If the first is of the rule `exempt`, it is allowed
-    whatever its action: the caller exempts an initial member's start, if `may_start_unread`.
+    `decisions` are those of the rules that apply, in order. `exempt` names a rule whose decision is allowed if it comes
+    first. The caller passes the rule that starts an initial member, if `may_start_unread`.
     """
     first = next(decisions)
     if not first.action.is_held_back(disk) or first.rule == exempt:

@@ -9,11 +9,12 @@ from agent.model.aws.fleet import Transition
 from agent.model.decision.actions import Action, CompleteHook, LetRootBeReplaced, Outcome
 
 COMPLETE_EVERY = timedelta(seconds=20)
-"""How often a hook is completed again. IMDS reports a termination before the hook waits, and until then it cannot be
-completed. Like the heartbeat interval, this is below Auto Scaling's shortest timeout."""
+"""How often the agent repeats the completion of a hook. IMDS reports a termination before Auto Scaling begins to wait
+at the hook, and a completion before that has no effect. This is below a hook's shortest timeout, 30 s."""
 
 HANDOVER_TIMEOUT = timedelta(minutes=1)
-"""How long the agent keeps the terminating hook waiting for a kept volume to be detached (`HandOverVolume`)."""
+"""How long the agent keeps the terminating hook waiting for a kept volume to be detached (`HandOverVolume`). It has
+nothing to do with the handover of `adopt` or `release`."""
 
 
 def hook_is_due(s: Situation) -> bool:

@@ -17,7 +17,8 @@ from agent.model.observation import Observation
 from agent.model.policy import Policy
 
 RECENT = timedelta(minutes=5)
-"""How long a successful issue counts as proof. Voters reboot one at a time, and one that waits longer issues again."""
+"""How long new certificates count as proof. Voters reboot one at a time, so a voter that waits longer for its turn
+issues certificates again."""
 
 UNREADABLE_FOR = timedelta(minutes=5)
 """Certificates that cannot be read for this long are lost already, and the new root volume may be the repair."""
@@ -33,8 +34,8 @@ def must_issue_before_replacement(observed: Observation, memory: Memory, policy:
         failed_reads = memory.outages.certificates
         return failed_reads is None or failed_reads.last_at - failed_reads.first_at < UNREADABLE_FOR
 
-    # The certificates also count as not issued if the operator's CA bundles have changed. A running etcd still uses
-    # their keys then. Only a stopped one has nothing to lose.
+    # None does not always mean that there are no keys: it is also read after the operator's CA bundles have changed.
+    # A running etcd still uses the old keys then, so only a stopped one has nothing to lose.
     if observed.issued is None:
         return not isinstance(observed.process, EtcdStopped)
 

@@ -11,7 +11,10 @@ from agent.model.observation import Observation, is_settled
 
 
 def remaining_voters(membership: Membership, fleet: FleetDescription) -> list[Member]:
-    """Return the fleet's voters that are not terminating or moving to the warm pool. Those are replaced early."""
+    """Return the fleet's voters that are not terminating or moving to the warm pool.
+
+    The others still vote. Leaving them out lets a learner be promoted in their place before they have gone.
+    """
     return [
         voter
         for voter in membership.managed_voters
@@ -26,8 +29,9 @@ def voters_wanted(membership: Membership, fleet: FleetDescription) -> int:
         return voter_target(fleet.desired_capacity)
 
     # The desired capacity counts weights, vCPUs or memory. The largest of three estimates takes its place.
-    # 1. Keep the present size. Terminating voters are still listed, and an even number includes a replacement: 4 means
-    #    3. But of two voters, one may be terminating and a third one gone already.
+
+    # 1. Keep the present size. 4 voters mean a size of 3: a terminating voter is still listed beside its replacement.
+    #    2 voters mean 3 as well, because the third may have gone already.
     voters = len(membership.managed_voters)
     odd_voters = voters if voters % 2 else voters - 1
     present_size = 3 if voters == 2 else odd_voters
@@ -45,7 +49,7 @@ def voters_wanted(membership: Membership, fleet: FleetDescription) -> int:
 
 
 def has_enough_voters(membership: Membership, fleet: FleetDescription) -> bool:
-    """Return whether enough voters remain, or no other fits. Any learner is then a standby learner."""
+    """Return whether enough voters remain, or there is no room for another. Any learner is then a standby learner."""
     return has_no_room(membership) or len(remaining_voters(membership, fleet)) >= voters_wanted(membership, fleet)
 
 

@@ -25,7 +25,8 @@ class TakeSnapshot:
 
     generation: GenerationNumber
     origin: Origin = Origin.SCHEDULE
-    rescued: Rescued | None = None  # set for a rescue without a stop: the member serves everything in its raft log
+    rescued: Rescued | None = None
+    """Set if this snapshot is a rescue. That needs no stop of etcd if the member has applied its whole raft log."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +34,7 @@ class RescueLog:
     """Copy the data of the stopped etcd, run the copy alone on loopback with its whole raft log, and snapshot it."""
 
     generation: GenerationNumber
-    rescued: Rescued
+    rescued: Rescued  # which member's raft log this is, and where it ends
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +47,7 @@ class PrepareRescue:
 
     generation: GenerationNumber
     rescued: Rescued
-    is_applied: bool  # etcd serves everything in its raft log, so it can stream the snapshot
+    is_applied: bool  # etcd has applied its whole raft log, so it can stream the snapshot, and no copy is needed
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +56,8 @@ class ReplayArchive:
 
     end: ChunkHeader | UnreadEnd  # the last chunk to replay
     newest: SnapshotName
-    """The best snapshot when the replay was chosen. If that turns out to be bad, another replay may give more."""
+    """The best snapshot when the replay was chosen. If the replay fails for good, it is not repeated for the same
+    `end` while this snapshot stays valid."""
 
 
 @dataclass(frozen=True, slots=True)
