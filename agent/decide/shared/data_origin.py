@@ -6,8 +6,9 @@
     another volume            any                a copy: it may lack entries that its member has acknowledged
     no volume                 another            a copy if this volume is kept, because that cannot be ruled out
 
-An instance without `volumes.kept` does not know its volume. There, data that another instance wrote on a kept volume
-is a copy. If neither side has a kept volume, `agent.decide.alerts.copied_disk` judges the data instead.
+Only an instance with `volumes.kept` knows its volume's ID. So if an instance without it finds another instance's data
+that names a volume, that data counts as a copy too. If neither the identity file nor this instance names a volume,
+`agent.decide.alerts.copied_disk` judges the data instead.
 """
 
 from __future__ import annotations
@@ -26,7 +27,8 @@ def is_copy(s: Situation) -> bool:
     if identity is None or identity.volume == volume:
         return False
 
-    # The volumes differ, or only one side names a volume. In the latter case, this instance's own data is no copy.
+    # If only one side names a volume, the data may still be on its first volume. It is a copy then only if another
+    # instance wrote it.
     from_another_instance = identity.instance != s.me.instance
     both_volumes_are_known = identity.volume is not None and volume is not None
     return from_another_instance or both_volumes_are_known
@@ -69,8 +71,9 @@ def why_it_needs_no_quorum(s: Situation) -> str | None:
 
     # If at least half of the voters are unmanaged, this member can make a quorum with them: they have kept their
     # addresses, so it finds them. The fleet alone has no quorum then, so no proof of loss depends on this start.
-    # That share must hold in the applied member list, and in the list that raft may use after a restart.
-    for members in (files.members, files.restart_members or files.members):
+    # That share must hold in the applied member list, and also in the list that raft may use after a restart.
+    member_lists = (files.members, files.restart_members or files.members)
+    for members in member_lists:
         voters = [member for member in members if not member.is_learner]
         of_the_fleet = [voter.id for voter in voters if not is_unmanaged(voter, handover)]
         if files.member_id not in of_the_fleet or len(of_the_fleet) >= quorum_of(len(voters)):

@@ -19,7 +19,7 @@ STAND_IN_AFTER = timedelta(seconds=20)
 """How long the responsible agent has for its work before another agent does it."""
 
 CHECK_SECONDS = 15
-"""How often a follower's agent polls the other members' status. While one is unhealthy, it polls in every round."""
+"""The seconds between two polls of the other members' status by a follower's agent, while all members are healthy."""
 
 
 def _is_overdue(since: datetime | None, observed: Observation) -> bool:
@@ -28,8 +28,8 @@ def _is_overdue(since: datetime | None, observed: Observation) -> bool:
 
 def may_stand_in(since: datetime | None, observed: Observation) -> bool:
     """Return whether this agent may do the work that another agent has left undone since that time."""
-    # The responsible agent may have paused for a hold that this one has not seen. So a remembered "not held" is not
-    # enough, and a failed read forbids the action. NOT_ASKED may pass: the loop then reads the hold, and decides again.
+    # The responsible agent may have paused for a new hold, which this agent has not seen. So a failed read of the hold
+    # forbids the action. If the hold was merely not due in this round, the loop reads it and decides again.
     hold_read_failed = isinstance(observed.hold, Unknown) and observed.hold != NOT_ASKED
     return _is_overdue(since, observed) and not hold_read_failed
 
@@ -40,7 +40,8 @@ def polls_other_members(observed: Observation, memory: Memory) -> bool:
 
     # In every round while a member is silent or applies nothing, or while a learner made no progress in the last round.
     member_is_unwell = bool(memory.cluster.silent_since or memory.health.standstills)
-    learner_stalls = any(progress.since < last_round_at for progress in memory.cluster.learners.values())
+    last_advances = (progress.since for progress in memory.cluster.learners.values())
+    learner_stalls = any(advanced_at < last_round_at for advanced_at in last_advances)
 
     # Otherwise in the first round of each period of `CHECK_SECONDS`.
     period_has_begun = observed.now.timestamp() // CHECK_SECONDS != last_round_at.timestamp() // CHECK_SECONDS

@@ -23,7 +23,8 @@ QUEUE_FRONT = 3
 """The number of agents at the front of a queue that run rounds at the normal rate and read the reports in each."""
 
 REPORTS_SKIPPED = Unknown(UnknownReason.NOT_ASKED, "in a large fleet other agents read them")
-"""Stands for reports that were skipped. It is unequal to `NOT_ASKED`, so `file_report` still files this agent's own."""
+"""Stands for the other agents' reports if this agent has skipped them. Unlike `NOT_ASKED`, it shows that reports were
+due in this round, so `file_report` still files this agent's own."""
 
 
 def queue_position(observed: Observation, memory: Memory) -> int | None:
@@ -33,10 +34,14 @@ def queue_position(observed: Observation, memory: Memory) -> int | None:
     agent. So does each lifecycle state, because launching hooks are completed one at a time in the same order.
     """
     fleet = memory.ec2.known_fleet
-    if fleet is None or len(fleet.instances) <= SMALL_FLEET or len(up := fleet.up_with_agent) <= SMALL_FLEET:
+    if fleet is None or len(fleet.instances) <= SMALL_FLEET:
+        return None
+    up = fleet.up_with_agent
+    if len(up) <= SMALL_FLEET:
         return None
 
     # An agent is not slowed down if its instance has or is starting a member, or if that cannot be ruled out.
+    # The stage ADDING does not count as a start, because the instance may still be waiting for the learner slot.
     own_instance = fleet.find(observed.me.instance)
     if own_instance is None or not isinstance(observed.disk, Disk) or observed.disk.data is Data.PRESENT:
         return 0
@@ -54,7 +59,8 @@ def queue_position(observed: Observation, memory: Memory) -> int | None:
 def min_fleet_interval(observed: Observation, memory: Memory, policy: Policy) -> timedelta:
     """Return the minimum time between two reads of the fleet, whatever is in progress.
 
-    With the defaults it is 2 s at the front of the queue, and 5 s for each place behind it, up to 5 minutes.
+    With the defaults it is 2 s at the front of the queue, and 5 s for each place behind it, up to 5 minutes. These are
+    `trouble_interval`, `patient_interval` and `head_interval`.
     """
     place = queue_position(observed, memory)
     if place is None:

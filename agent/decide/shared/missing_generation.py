@@ -9,11 +9,12 @@ reports are asked instead:
     a report has another cluster ID, for this generation              stays down
     a report or a snapshot has a newer generation                     stays down
     a quorum of this data's cluster answers                           starts: it adds no second cluster
-    no such quorum, and every instance has reported or had time to    starts, as while S3 is unreadable
+    no such quorum, and every instance has reported or had time to    starts: nothing shows a successor
 
-One case is stricter: the bucket has the record of an older generation, and no snapshot of this one. That record may
-belong to a new cluster, which formed after the bucket was emptied. Its agents see nothing wrong, and file no reports.
-So the wait for reports has no time limit then, and a report of an older generation's data keeps etcd down too.
+One case is stricter (`_may_have_begun_anew`). Say that this disk has generation 3, and the bucket has only the record
+of generation 1, and no snapshot of generation 3. That record may belong to a new cluster, which formed after the bucket
+was emptied. Its agents see nothing wrong, and file no reports. So the wait for reports has no time limit then, and a
+report of an older generation's data keeps etcd down too.
 """
 
 from __future__ import annotations
@@ -85,9 +86,11 @@ def _sign_of_another_cluster(s: Situation, identity: Identity) -> str | None:
         if not is_predecessor and report.cluster_id not in (None, identity.cluster_id):
             return f"{report.instance} reports data of cluster {report.cluster_id}"
 
-    # 4. What is left in the bucket.
+    # 4. A snapshot of a newer generation.
     if (newest := _newest_saved_generation(s)) > identity.generation:
         return f"the bucket has a snapshot of generation {newest}"
+
+    # 5. A contradiction: `formed` belongs to the bucket's older record, but each generation has its own cluster ID.
     formed = s.memory.bucket.formed
     if formed is not None and formed.cluster_id == identity.cluster_id:
         return "the bucket has this cluster ID in another generation"
@@ -101,12 +104,14 @@ def _open_question(s: Situation, identity: Identity) -> str | None:
     if isinstance(s.observed.other_clusters, Unknown):
         return "the members have not been asked yet"
 
-    # 1. Beside its own quorum the member adds no second cluster. With an older record, it starts at once.
+    # 1. Beside its own quorum, the member adds no second cluster. If the bucket has an older record, that is enough. If
+    #    it has none, the start still waits for step 2 or 3.
     if s.record is not None and has_quorum:
         return None
 
     # 2. The time limit. A successor may be out of reach, and its agents report only once they read the records again,
-    #    which takes up to `head_interval`.
+    #    which takes up to `head_interval`. The time counts from when the bucket was first seen without a record. If it
+    #    has an older record, the time counts from the loss of the quorum.
     fleet = s.recent_fleet
     since = s.memory.bucket.no_generation_since or s.memory.cluster.no_quorum_since
     time_limit = s.policy.leaderless_grace + (timedelta(0) if has_quorum else s.policy.head_interval)
@@ -116,19 +121,21 @@ def _open_question(s: Situation, identity: Identity) -> str | None:
     # 3. Until then the reports must have been read, so that `_sign_of_another_cluster` has seen them.
     if fleet is None or isinstance(s.observed.reports, Unknown):
         return "the fleet or its reports have not been read yet"
+    if has_quorum:
+        return None
 
     # 4. Without a quorum, every other instance must have reported. A stopped one cannot, so it is awaited only if it
     #    may belong to a new cluster.
     reports = fresh_reports(s.observed.reports, s.policy.report_max_age)
-    cleared = {s.me.instance, *(report.instance for report in reports if _clears(s, identity, report))}
+    cleared = {s.me.instance, *(report.instance for report in reports if _starts_no_other_cluster(s, identity, report))}
     others = fleet.live if _may_have_begun_anew(s, identity) else fleet.up
     awaited = ", ".join(
         instance.id for instance in others if instance.id not in cleared and instance.group not in fleet.agentless
     )
-    return f"{awaited} may yet report another cluster" if awaited and not has_quorum else None
+    return f"{awaited} may yet report another cluster" if awaited else None
 
 
-def _clears(s: Situation, identity: Identity, report: Report) -> bool:
+def _starts_no_other_cluster(s: Situation, identity: Identity, report: Report) -> bool:
     """Return whether the report shows that its instance is not about to start another cluster."""
     if report.generation == identity.generation:
         return True
