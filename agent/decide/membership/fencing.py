@@ -62,11 +62,15 @@ def fence_removed_member(s: Situation) -> Decision | None:
 
 
 def _missed_its_removal(s: Situation) -> bool:
-    """Return whether the local etcd follows no leader's log, and the member list has not changed for `EXIT_GRACE`."""
+    """Return whether the running etcd of a removed member will not exit by itself.
+
+    That is assumed if it follows no leader, and has had `EXIT_GRACE` since the member list last changed.
+    """
     since = s.memory.cluster.members_since
     local = s.observed.local
 
-    # An etcd whose disk hangs still names a leader. So it must also have applied what was committed a while ago.
+    # An etcd whose disk hangs still names a leader. So it must also have applied `due_index`, which was committed
+    # seconds ago.
     due_index = s.memory.health.due_index
     follows = isinstance(local, MemberStatus) and local.sees_a_leader and local.with_due(due_index).works
     return not follows and since is not None and s.observed.now - since >= EXIT_GRACE
@@ -98,8 +102,9 @@ def quarantine_fenced_data(s: Situation) -> Decision | None:
     if s.identity is None or s.identity.stage is not Stage.FENCED:
         return None
 
-    # The folder's name marks the data of a crashing etcd as broken, so that a failing instance does not join again and
-    # again. Only sound data on its own kept volume may expire later (`agent.decide.volumes.copy_expiry`).
+    # The folder's name marks the data of a crashing etcd as broken. `crash_loop` and `failed_join` count such folders,
+    # so that a failing instance does not join again and again. Only sound data that was written on this kept volume may
+    # expire later (`agent.decide.volumes.copy_expiry`).
     why = f"fenced: member {s.identity.member_id or 'unknown'} of generation {s.identity.generation}"
     crashing = s.memory.etcd.quick_exits >= CRASH_LOOP_EXITS
     is_kept = s.disk.volume is not None and s.identity.volume == s.disk.volume

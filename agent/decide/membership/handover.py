@@ -1,12 +1,14 @@
 """Keeps an instance out of the cluster while a handover needs that.
 
 In a handover, `adopt` takes over a cluster that runs without agents, or `release` gives this one away. The command
-writes its phase as an entry in the bucket. `adopt` first writes a generation record, which is called adopted.
-handover                               an instance without a member
-an adopted record, and no entry yet    waits: the snapshot from before any change is not stored yet
-handing over, or handed over           waits, and removes its own learner if that was added too late
-a release with enough voters           waits: as a standby learner it would take the new members' only slot
-any other                              joins as usual
+writes its phase as an entry in the bucket. Before its first entry, `adopt` writes a generation record that is marked
+as adopted.
+
+    the handover                           an instance without a member
+    an adopted record, and no entry yet    waits: `adopt` stores a snapshot before any member changes
+    handing over, or handed over           waits, and removes its own learner if it has added one meanwhile
+    a release, and no voter is missing     waits: the unmanaged members join through etcd's only learner slot
+    any other                              joins as usual
 """
 
 from __future__ import annotations
@@ -33,8 +35,8 @@ def stay_out(s: Situation) -> Decision | None:
     if why is None:
         return None
 
-    # An open handover blocks the proof of a loss, which may need an alert. Once the cluster is handed over, it is no
-    # longer for the agents to recover.
+    # An open handover blocks the proof of a loss, so without a quorum the operator may be needed. A cluster that has
+    # been handed over needs no such alert, because the agents do not recover it any more.
     may_recover = handover is not None and handover.phase is not Phase.HANDED_OVER
     return (alert_if_it_blocks_recovery(s) if may_recover else None) or wait(Blocker.HANDOVER, f"not joining: {why}")
 

@@ -1,9 +1,9 @@
 """Tells when a member needs one more entry in the raft log, which an idle cluster would never commit.
 
 etcd does not raise its applied index when it installs the leader's snapshot, only with the next entry. Until then it
-looks stalled. More than 5,000 entries behind, it also refuses every proposal: writes, logins, a probe and, from 3.6 on,
-the publication of its own member, before which it answers nothing. After a restore, every new member is that far
-behind.
+looks stalled. If it seems more than 5,000 entries behind, it also refuses every proposal: writes, logins and probes.
+From 3.6 on, that includes the entry that publishes its own member, so it does not even begin to answer. After a restore
+at a raised raft index, every new member seems that far behind.
 
 So after its action, a round commits an entry that changes nothing, if one of these functions says that a member may
 be waiting for it.
@@ -44,7 +44,8 @@ def initial_member_may_await_an_entry(observed: Observation, memory: Memory, pol
     cluster = memory.cluster
     silent = {voter.id for voter in observed.membership.managed_voters if voter.id in cluster.silent_since}
 
-    # To a restarted agent, a dead voter looks the same. Without a time limit, each round would add an entry for ever.
+    # A restarted agent has never had an answer of a dead voter either. Without a time limit, each round would add an
+    # entry for that voter for ever.
     return any(
         observed.now - cluster.seen_since.get(member_id, observed.now) < policy.join_timeout
         for member_id in silent - cluster.have_answered

@@ -1,8 +1,8 @@
 """Gives up the slot of an initial member that cannot start, so that a proof of loss does not wait for it.
 
-A claim permits a start only together with an identity file that has its nonce and the stage STARTING. It is written
-once. So a claim whose identity file is at the stage ADDING can never be used, and blocks any other claim: it is spent.
-The instance can still join as a new member.
+A claim permits a start only together with an identity file that has its nonce and the stage STARTING. Each initial
+member's claim can be written only once. So this module writes the claim for an identity file at the stage ADDING, or
+replaces the file of an existing claim. Either way the claim is spent. The instance can still join as a new member.
 """
 
 from __future__ import annotations
@@ -37,7 +37,8 @@ def give_up_initial_slot(s: Situation) -> Decision | None:
     if s.observed.claim is not None:
         return _invalidate_claim(s.observed.claim, s, because)
 
-    # 2. Otherwise write an identity file at the stage ADDING: a new one, or the present one with a new nonce.
+    # 2. Otherwise write an identity file at the stage ADDING. A disk that is not prepared for this generation gets a
+    #    new file and an empty data directory. A prepared one keeps its file, with a new nonce.
     if identity is None or identity.generation != record.generation or s.disk.data is not Data.EMPTY:
         fresh = Identity(
             s.policy.cluster, s.me.instance, record.generation, Stage.ADDING, s.observed.nonce, s.me.peer_url
@@ -60,7 +61,7 @@ def _why_it_cannot_start(s: Situation, record: GenerationRecord) -> str | None:
     if record.founders[s.me.instance] != s.me.peer_url:
         return f"the peer URL has changed: generation {record.generation} expects {record.founders[s.me.instance]}"
 
-    # A proof of loss may rely on that report, so this instance must keep to it.
+    # An older agent here may have reported the claim as spent, and a proof of loss may rely on that report.
     if was_reported_as_spent(s) is True:
         return f"this instance has reported that it does not start generation {record.generation}"
 

@@ -30,7 +30,7 @@ def promotable_learners(s: Situation, membership: Membership) -> list[Member]:
 
 
 def may_promote(s: Situation, learner: Member, membership: Membership) -> bool:
-    """Return whether the agents may promote this learner as far as a handover is concerned. Without one, they may."""
+    """Return False if a handover keeps the agents from promoting this learner. Without a handover, it is True."""
     is_barred = s.handover is not None and s.handover.bars_agents
     return not (learner.is_unmanaged or has_no_room(membership) or is_barred)
 
@@ -47,6 +47,7 @@ def promote_local_learner(s: Situation) -> Decision | None:
     entry = s.own_entry(membership)
     if entry is None or not entry.is_learner:
         return None
+    # A handover may forbid the promotion. `may_promote` covers both cases, but the first has a message of its own.
     if has_no_room(membership):
         return do(NoAction(), f"standby learner: the cluster has {MOST_VOTERS} voters until an unmanaged one leaves")
     if not may_promote(s, entry, membership):
@@ -100,8 +101,8 @@ def _has_served_for_long(s: Situation, learner: Member) -> bool:
     """
     tracks = s.memory.cluster.tracks
     since = tracks[learner.id].answers_since if learner.id in tracks else None
-    is_watched = since is not None and s.observed.now - since >= STABLE_AFTER
-    return is_watched and why_not_serving(learner.id, s.observed.answers, tracks) is None
+    has_answered_for_long = since is not None and s.observed.now - since >= STABLE_AFTER
+    return has_answered_for_long and why_not_serving(learner.id, s.observed.answers, tracks) is None
 
 
 def _cached_listing(s: Situation) -> FleetDescription | None:
