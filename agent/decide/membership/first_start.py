@@ -85,7 +85,8 @@ def _restore(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> 
     # The last step comes first: the data is restored, and only has to be moved into place. Do not start if this
     # instance may have reported that it never will, because a proof of loss may rely on that report.
     if identity.nonce in s.disk.restored:
-        if was_reported_as_spent(s) is not False:  # it is True or Unknown
+        reported_as_spent = was_reported_as_spent(s)
+        if isinstance(reported_as_spent, Unknown) or reported_as_spent:
             return wait(
                 Blocker.UNKNOWN_FACT, f"this instance's last report may forbid a start: it is {s.observed.own_report}"
             )
@@ -113,12 +114,14 @@ def _restore(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> 
             why = f"source snapshot {source.manifest} is from a newer etcd than {s.observed.etcd_version}"
             return do(actions.AlertOperator(hint, Reason.NEWER_SNAPSHOT), why)
 
-    # 4. Settle the raft index with the other initial members. Until that is done, this is a decision and no index.
+    # 4. Agree on the raft index with the other initial members. While their claims leave it open, the result is the
+    #    next step towards that agreement.
     index = index_to_restore_at(s, record, describe_outage(s))
     if isinstance(index, actions.Decision):
         return index
 
-    # 5. Restore. At the plain index, etcd lets a client with an older login token hang, so the message warns of that.
+    # 5. Restore. An index of 0 is not raised. etcd then lets a client with an older login token hang, so the message
+    #    warns of that.
     task = RestoreSource(
         seed=source,
         nonce=identity.nonce,
@@ -172,12 +175,13 @@ def _fetch(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> ac
     if isinstance(manifest, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"the manifest of source snapshot {source.manifest} is {manifest}")
 
+    # The agent reads a manifest only once, so it sees a repaired one only after its restart.
     if manifest.sha256 == source.sha256:
-        refused = _refusal(s, FetchSource(manifest))
+        corruption = _corruption_found(s, FetchSource(manifest))
     else:
-        refused = "its digest differs (restart the agent once the manifest is restored)"
-    if refused is not None:
-        why = f"source snapshot {source.manifest} does not match the record: {refused}"
+        corruption = "its digest differs (restart the agent once the manifest is restored)"
+    if corruption is not None:
+        why = f"source snapshot {source.manifest} does not match the record: {corruption}"
         return _alert_on_bad_source(s, record, why)
 
     if not s.task_is_due:
@@ -188,7 +192,7 @@ def _fetch(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> ac
     return do(actions.BeginTask(FetchSource(manifest)), f"fetch and verify source snapshot {source.manifest}")
 
 
-def _refusal(s: Situation, task: FetchSource) -> str | None:
+def _corruption_found(s: Situation, task: FetchSource) -> str | None:
     """Return why the last download found the snapshot corrupt. None if it did not, or if the next try is due."""
     work = s.observed.work
     if isinstance(work, TaskEnded):

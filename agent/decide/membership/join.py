@@ -4,7 +4,8 @@
   a request whose reply was lost, and this instance uses it.
 - Any other entry of this instance has lost its disk. It is removed, because a member ID that raft has heard from must
   not return with an empty log.
-- An initial member that never started writes its claim before it joins, so that it can never use its slot later.
+- An initial member that joins instead of starting first spends its claim. Otherwise it could lose its disk later, and
+  then start under its unused initial member ID.
 """
 
 from __future__ import annotations
@@ -71,8 +72,8 @@ def join(s: Situation) -> Decision | None:
 
 def _join(s: Situation, record: GenerationRecord, membership: Membership) -> Decision:
     """Return the next step of the join: stamp `adding`, add a learner, stamp `joining`, and start etcd."""
-    # The cluster may belong to another account or region, and then this instance must stay out. If the bucket cannot
-    # say where it runs, a member that EC2 knows here rules that out.
+    # This instance must stay out of a cluster in another account or region. If the bucket cannot say where the cluster
+    # runs, it is enough that this account's EC2 knows one of the members.
     if "location" in s.observed.failed_reads() and not ec2_knows_a_member(s.memory.ec2.known_fleet, membership):
         return wait(
             Blocker.UNKNOWN_FACT, f"EC2 knows no member, and the cluster's account and region are {s.observed.location}"
@@ -116,8 +117,8 @@ def _start_joined(s: Situation, identity: Identity, membership: Membership) -> D
     if entry.started:
         return _remove_entry(s, entry, "it has run, and its disk is gone")
 
-    # Cancelling the downgrade does not undo it: etcd does not raise the cluster's version while an entry is unstarted,
-    # as this one is, or while a member runs the older minor version.
+    # etcd lets no member join during a downgrade, so cancel that. The cluster's version stays low all the same: etcd
+    # does not raise it while an entry is unstarted, as this one is, or while a member runs the older minor version.
     if _is_downgrading(s):
         return do(EndDowngrade(), "etcd lets no member join while its downgrade is enabled")
 
@@ -132,13 +133,14 @@ def _start_joined(s: Situation, identity: Identity, membership: Membership) -> D
         if member != entry
         for url in member.peer_urls
     ]
-    launch = Launch(s.me.instance, s.me.peer_url, "existing", "", ((s.me.instance, s.me.peer_url), *peers))
+    initial_cluster = ((s.me.instance, s.me.peer_url), *peers)
+    launch = Launch(s.me.instance, s.me.peer_url, state="existing", token="", initial_cluster=initial_cluster)
     because = f"the member list has the entry {entry.id} for this instance"
     return await_sound_leader(s, membership) or do(StartEtcd(launch), because)
 
 
 def _is_downgrading(s: Situation) -> bool:
-    """Return whether a member with a leader reports a downgrade. A cut-off one would report a cancelled one forever."""
+    """Return whether a member reports a downgrade. One without a leader does not count: it may have missed its end."""
     statuses = (status for status in s.observed.answers.of.values() if isinstance(status, MemberStatus))
     return any(status.downgrade_to and status.sees_a_leader for status in statuses)
 
@@ -167,7 +169,8 @@ def _add(s: Situation, identity: Identity, membership: Membership) -> Decision:
 def _lets_others_go_first(s: Situation, membership: Membership) -> bool:
     """Return whether to leave the learner slot free for a while, because this instance's learner was just removed.
 
-    A stalled learner's agent is often the first to see the slot free. It could keep a healthy instance out each time.
+    The agent of a removed learner is often the first to see that the slot is free. If it took the slot back at once and
+    stalled again, a healthy instance would never get to join.
     """
     cluster = s.memory.cluster
     fleet = s.memory.ec2.known_fleet

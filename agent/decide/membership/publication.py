@@ -16,9 +16,9 @@ from agent.model.host.disk import Disk, Stage
 from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory
 
-RESTART_PAYS_FOR = timedelta(seconds=3.5)
-"""For how long after etcd's start a restart is quicker than waiting. It is half of etcd's usual wait, because the
-restart loads the database again, which can take as long as the first start has."""
+RESTART_WINDOW = timedelta(seconds=3.5)
+"""For how long after etcd's start a restart is quicker than waiting. Without one, etcd serves after about 7 s.
+A restart may take as long as the first start has taken so far, so it gains time only in the first half of that."""
 
 STARTING = Unknown(UnknownReason.NOT_ASKED, "it is still starting")
 """What the loop records as the local etcd's status if `cannot_answer_yet`, instead of asking for it."""
@@ -29,7 +29,7 @@ def has_just_started(disk: Disk | Unknown, now: datetime, memory: Memory) -> boo
     identity = disk.identity if isinstance(disk, Disk) else None
     started_at = memory.attempts.last_at(StartEtcd)
     is_joining = identity is not None and identity.stage is Stage.JOINING
-    return is_joining and started_at is not None and now - started_at < RESTART_PAYS_FOR
+    return is_joining and started_at is not None and now - started_at < RESTART_WINDOW
 
 
 def cannot_answer_yet(startup: Startup | Unknown) -> bool:
@@ -38,6 +38,8 @@ def cannot_answer_yet(startup: Startup | Unknown) -> bool:
     # closed, the client port may already accept a connection, and leave it waiting.
     if isinstance(startup, Unknown):
         return startup.why is UnknownReason.UNREACHABLE
+
+    # etcd serves only once it has applied something, and its own proposal, the publication, is no longer pending.
     return not startup.applied_index or startup.pending_proposals > 0
 
 
@@ -71,6 +73,6 @@ def _was_stopped_in_this_join(s: Situation) -> bool:
 
 
 def continues_first_start(s: Situation) -> bool:
-    """Return whether etcd was stopped only to publish its member. Its data has just come from the leader."""
+    """Return whether `restart_unpublished_learner` has stopped etcd, so that its next start is part of the join."""
     last = s.memory.attempts.last(StartEtcd | StopEtcd)
     return last is not None and last.done and last.action == StopEtcd(StopReason.PUBLISH)
