@@ -21,7 +21,8 @@ from agent.model.memory.cluster import Progress
 from agent.model.observation import is_settled
 
 SLOWEST_TRANSFER_BYTES_PER_SECOND = 10_000_000
-"""A learner does not answer while it receives the database. At this rate it does not yet count as stalled."""
+"""The slowest rate at which a learner is expected to receive the database. It does not answer meanwhile, so that time
+is added to its timeout."""
 
 
 def remove_terminated_member(s: Situation) -> Decision | None:
@@ -66,12 +67,12 @@ def _may_judge(s: Situation, learner: Member, membership: Membership, progress: 
     if not membership.managed_voters:
         return overdue and _is_other_member_of_own_cluster(s, learner, membership)
 
-    # That a learner has never started is in the quorum's member list, so any running member's agent can tell.
+    # The quorum's member list shows that a learner has never started, so any running member's agent can rely on it.
     if not learner.started:
         return s.running and _stands_in(s, learner, membership)
 
-    # That a started learner does not answer is not enough: this agent may be the one that is partitioned. The learner
-    # must answer without progress, or EC2 must say that its instance is stopped.
+    # A started learner's silence is not enough, because this agent may be the one that is cut off. The learner must
+    # answer without progress, or EC2 must say that its instance is stopped.
     listing = described(s.observed.fleet)
     instance = None if listing is None else listing.find(InstanceId(learner.name))
     stopped = instance is not None and instance.state is InstanceState.STOPPED
@@ -98,6 +99,7 @@ def _is_other_member_of_own_cluster(s: Situation, member: Member, membership: Me
 
 def learner_timeout(s: Situation) -> timedelta:
     """Return `join_timeout` plus the time to transfer the database over a slow network."""
+    # The size is that of the local database, or the largest of the others if the local etcd does not answer.
     statuses = s.observed.answers.of.values() if isinstance(s.observed.local, Unknown) else [s.observed.local]
     size = max((status.db_size_bytes for status in statuses if isinstance(status, MemberStatus)), default=0)
     return s.policy.join_timeout + timedelta(seconds=size / SLOWEST_TRANSFER_BYTES_PER_SECOND)

@@ -85,7 +85,7 @@ def correct_own_address(s: Situation) -> Decision | None:
     listens_at = s.process.peer_urls if isinstance(s.process, EtcdRunning) else ()
     entry = s.own_entry(membership)
     if not listens_at or entry is None or entry.is_learner:
-        return None
+        return None  # etcd before 3.5.31 would promote a learner whose URL is updated
 
     # etcd may listen on both an old and a new port. The configured one is preferred then.
     own_url = s.me.peer_url if s.me.peer_url in listens_at else listens_at[0]
@@ -100,7 +100,7 @@ def correct_own_address(s: Situation) -> Decision | None:
 
 
 def clear_inherited_alarm(s: Situation) -> Decision | None:
-    """On the leader, disarm a NOSPACE alarm that no member of this cluster has raised.
+    """On the leader, disarm a NOSPACE alarm that a restore has inherited, or that `recover` has left behind.
 
     A CORRUPT alarm is always left to the operator.
     """

@@ -15,17 +15,18 @@ win no election: they only lag, and receive the leader's snapshot.
 So the claims decide. This agent marks its claims as `raised`, and an older agent's are plain. Each claim is written
 once, so every agent finds the same answer. With three initial members:
 
-    the claims                                  example              the restore
-    a quorum is plain                           2 plain              plain
-    the members not `raised` are no quorum      2 raised             raised
-    neither, and fewer than a quorum exist      1 raised             waits for more claims
-    neither, although a quorum has claims       1 raised, 1 plain    waits, and in the end spends the missing claim
+    the claims                                   example              the restore
+    a quorum is plain                            2 plain              plain
+    a plain quorum is no longer possible         2 raised             raised
+    still open, and less than a quorum exist     1 raised             waits for more claims
+    still open, although a quorum has claims     1 raised, 1 plain    waits, and in the end spends the missing claim
 
 To spend a claim, this agent writes it as `raised`, with a nonce that the missing member does not have. That settles the
 index, and the missing instance can only join as a new member.
 
-An older agent cannot start on a `raised` claim, and reports it as spent. A proof of loss may rely on that report, so a
-newer agent on the same instance keeps to it (`agent.decide.membership.initial_slot`).
+An instance may go back to an older agent after it has written a `raised` claim. That agent cannot start on the claim,
+and reports it as spent. A proof of loss may rely on that report, so a newer agent must not use the claim afterwards
+(`agent.decide.membership.initial_slot`).
 """
 
 from __future__ import annotations
@@ -59,8 +60,8 @@ def index_to_restore_at(s: Situation, record: GenerationRecord, outage: str) -> 
     if len(record.founders) - raised < quorum:
         return record.start_index
 
-    # 2. Plain, if a quorum is. A generation that has formed without either result has had claims deleted, so the index
-    #    of its members is unknown. Plain is safe then too: at worst this member lags.
+    # 2. Plain, if a quorum's claims are plain. If the generation has formed although the claims leave the index open,
+    #    some were deleted, and its members' index is unknown. Plain is safe then too: at worst this member lags.
     plain = len(claims) - raised
     has_formed = isinstance(s.observed.formed, Formed) or isinstance(s.observed.membership, Membership)
     if plain >= quorum or has_formed:

@@ -56,7 +56,7 @@ def may_make_backups(s: Situation, record: GenerationRecord) -> bool:
 
 
 def backup_turn(observed: Observation, memory: Memory) -> int | None:
-    """Return this member's position among the voters that make backups, counted from 0, or None if it makes none."""
+    """Return `snapshot_turn` among the voters that make backups, which are those that do not differ."""
     return snapshot_turn(observed.membership, observed.local, without=memory.cluster.differing)
 
 
@@ -65,7 +65,7 @@ def snapshot_turn(
 ) -> int | None:
     """Return this member's position in the order of the fleet's voters, counted from 0, or None if it has none.
 
-    The voters in `without` are skipped. The rules for backups use `backup_turn`, which skips those that differ.
+    The voters in `without` are skipped. The order is by member ID, with the leader last.
     """
     if isinstance(membership, Unknown) or isinstance(local, Unknown) or local.is_learner:
         return None
@@ -113,9 +113,10 @@ def turn_length(size_bytes: int, policy: Policy) -> timedelta:
 
 
 def interval_in_force(observed: Observation, memory: Memory, policy: Policy, delay: timedelta) -> timedelta:
-    """Return the configured interval, or at most the default once the log archive has been overdue for `delay`.
+    """Return the snapshot interval that applies now. It is at most the default while the log archive is overdue.
 
-    Without that delay, an archive that fails late in a long interval would make all voters stream at once.
+    `delay` is this voter's wait for its turn, and also delays the shorter interval. Otherwise all voters would stream
+    at once when the archive fails late in a long interval.
     """
     protected_at = memory.snapshots.archive_protected_at
     if protected_at is None or observed.now - protected_at <= policy.archive_overdue_after + delay:
