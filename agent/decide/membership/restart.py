@@ -1,7 +1,7 @@
 """Restarts a stopped etcd on its own data, whatever the other members do, so a fleet that reboots loses nothing.
 
-Only a changed address comes first. The peer URL is updated through the running quorum before etcd starts, because the
-other members cannot reach it at its old address. In this module, a member has "moved" if its address has changed.
+If the member's address has changed, its peer URL is first updated through the running quorum, because the other members
+cannot reach it at the old address. In this module, a member has "moved" if its address has changed.
 """
 
 from __future__ import annotations
@@ -63,12 +63,13 @@ def update_moved_peer_url(s: Situation) -> Decision | None:
     if identity is None or not s.holds_data or s.running or identity.peer_url == s.me.peer_url:
         return None
 
-    # An identity file that has no cluster ID yet fits any member list.
+    # Only a quorum of this member's own cluster can update the URL. Without a recorded cluster ID, any quorum counts.
     moved = f"this member moved from {identity.peer_url} to {s.me.peer_url}"
     if isinstance(membership, Unknown) or membership.cluster_id != (identity.cluster_id or membership.cluster_id):
         return _wait_for_quorum_after_move(s, moved)
 
-    # Only its peer URL ties a voter without a name to its instance, so that URL must not change.
+    # A voter that has never served has no name in the member list. Only its peer URL ties it to this instance, so that
+    # URL must not change.
     entry = s.own_entry(membership)
     if entry is None or entry.is_unnamed_voter:
         return None
@@ -119,8 +120,16 @@ def restart_in_place(s: Situation) -> Decision | None:
     # Otherwise the members of a fleet that reboots with a new port would never find each other.
     known_at = identity.peer_url if _differ_in_the_port(identity.peer_url, s.me.peer_url) else None
 
-    alone = ((s.me.instance, s.me.peer_url),)
-    launch = Launch(s.me.instance, s.me.peer_url, "existing", "", alone, compare=compare, known_at=known_at)
+    # etcd reads its peers and its token from its data, so the flags name only this member.
+    launch = Launch(
+        s.me.instance,
+        s.me.peer_url,
+        state="existing",
+        token="",
+        initial_cluster=((s.me.instance, s.me.peer_url),),
+        compare=compare,
+        known_at=known_at,
+    )
 
     how_it_ended = f"etcd {s.process.ending}; " if isinstance(s.process, EtcdStopped) and s.process.was_killed else ""
     newest = f"the newest is {s.observed.head}" if isinstance(s.observed.head, Unknown) else "which is the newest"

@@ -14,9 +14,10 @@
 etcd reads its certificate for each handshake, but its trusted CAs only when it starts. So a change of
 CAs needs a restart. Members restart one at a time, by member ID, the leader last. Each agent waits until:
 
-- The members before it have reloaded. For `ca` their handshakes show that. For an operator's bundles their agents say
-  it, because a handshake shows only names. An agent that notices its change later still waits for `HEALTHY_FOR`.
-- Every member has answered and had a leader for `HEALTHY_FOR`, and none is about to stop.
+- The members before it have reloaded. With the agents' CAs, their handshakes show that. With an operator's bundles,
+  their agents are asked, because a handshake shows only the CAs' names.
+- Every member has answered and had a leader for `HEALTHY_FOR` since this agent noticed the change, and none is about to
+  stop.
 - A handshake with the new files succeeds on every other member's peer port. A restart ends the old connections, and the
   quorum may have no others.
 - The installed etcd is of the minor version that runs. Only an operator begins an upgrade, and its checks could keep
@@ -110,8 +111,10 @@ def _without_an_authority(s: Situation, issued: IssuedCertificates | None) -> De
 
     # 3. A running cluster changes to the mode `ca`. Every other member must be known to trust no CA of the agents.
     trust = _trust_of_members(s)
-    if s.policy.tls_also and not s.without_a_cluster and not any(trust):  # each is an empty set, or unknown
-        if None in trust or _failed_recently(s, issued):
+    a_member_trusts_one = any(trust)
+    if s.policy.tls_also and not s.without_a_cluster and not a_member_trusts_one:
+        has_asked_all = None not in trust
+        if not has_asked_all or _failed_recently(s, issued):
             return None
         return do(CreateAuthority(), "the TLS mode changes, and no member trusts a CA of the cluster yet")
 
@@ -147,7 +150,10 @@ def alert_on_missing_authority(s: Situation) -> Decision | None:
 
 
 def alert_on_missing_authority_without_quorum(s: Situation) -> Decision | None:
-    """Raise the same alert while no quorum answers: with expired certificates, the later rule is never reached."""
+    """Raise the alert of `alert_on_missing_authority` while no quorum answers.
+
+    Expired certificates end the quorum. An earlier rule then decides each round, and that alert would never be reached.
+    """
     return alert_on_missing_authority(s) if s.running and isinstance(s.observed.membership, Unknown) else None
 
 
@@ -179,15 +185,18 @@ def _why_issue(s: Situation, authorities: Authorities, issued: IssuedCertificate
 
 def _unusable_file(s: Situation) -> str:
     """Return why a file that the agent has written cannot be used, or "" if it is fine or was just issued."""
-    # The files may also be the operator's if `ca` is only the other mode. And new files may not help, so pause.
+    # New certificates mend a file only in the mode `ca`. While `ca` is only `tls.also`, the file may be the operator's.
+    # If new ones do not help, the pause keeps this rule from deciding every round.
     tried_at = s.memory.attempts.last_at(IssueCertificates)
     is_due = s.policy.tls_mode == "ca" and (tried_at is None or s.observed.now - tried_at >= ISSUE_RETRY_INTERVAL)
     return s.observed.tls.files.unusable if is_due and isinstance(s.observed.tls, LocalTls) else ""
 
 
 def _failed_recently(s: Situation, issued: IssuedCertificates | None) -> bool:
-    """Return whether issuing failed recently. The pause keeps a failing store from starving all other rules."""
+    """Return whether issuing failed recently. The pause lets other rules act while the attempts keep failing."""
     failed_at = s.memory.attempts.failed_at(CreateAuthority | IssueCertificates)
+
+    # An instance without any certificates cannot start etcd, so it tries again sooner.
     pause = s.policy.patient_interval if issued is None else ISSUE_RETRY_INTERVAL
     return failed_at is not None and s.observed.now - failed_at < pause
 
@@ -339,7 +348,7 @@ def _has_reloaded(observed: Observation, member: Member) -> bool:
             return False
 
     # With the operator's bundles, only its agent knows. An unmanaged member has no agent that would restart it.
-    uses_bundles = observed.tls.bundles_changed != NOT_ASKED
+    uses_bundles = observed.tls.bundles_changed != NOT_ASKED  # it is read only if there are such bundles
     if not uses_bundles or member.is_unmanaged:
         return True
     peer = known_or(observed.peers_tls, {}).get(member.id)
