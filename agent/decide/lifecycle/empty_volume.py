@@ -7,9 +7,9 @@ to be replaced.
 That must not repeat for ever, as it could if the volume was deleted. So an instance asks only if its agent saw another
 instance alive that has since ended. The replacement boots after that end, so it never asks for the same reason.
 
-- If the volume is in this zone, that instance must be the volume's own.
-- If it is in another zone, it may be any instance of that zone. But this zone must have at least two instances more,
-  so that the group puts the replacement into an emptier zone.
+- If the volume is in this instance's zone, the instance that ended must be the one that had the volume.
+- If the volume is in another zone, it may be any instance of that zone. This instance's zone must then have at least
+  two instances more than the volume's, so that the group puts the replacement into an emptier zone.
 """
 
 from __future__ import annotations
@@ -52,7 +52,10 @@ def make_way_for_volume(s: Situation) -> Decision | None:
 
 
 def _came_too_early(s: Situation, fleet: Fleet, volume: VolumeEntry) -> bool:
-    """Return whether a replacement of this instance could take the volume, by one of the module's two cases."""
+    """Return whether this instance booted before the volume could be taken, so that a replacement may do better.
+
+    The module lists the two cases.
+    """
     seen_live = s.memory.ec2.seen_live
     if volume.zone == s.me.zone:
         return volume.instance in seen_live
@@ -67,5 +70,5 @@ def _came_too_early(s: Situation, fleet: Fleet, volume: VolumeEntry) -> bool:
 
 
 def _is_proven_gone(s: Situation, instance: InstanceId) -> bool:
-    """Return whether AWS says that the instance has ended. It is no proof here if EC2 merely does not know it."""
+    """Return whether AWS says that the instance has ended. With `is_old` off, EC2's not knowing it is no proof."""
     return s.proof_that_instance_ended(instance, answers=False, is_old=False) is not None

@@ -18,8 +18,8 @@ FIRST_HEARTBEAT = timedelta(seconds=1)
 know when the last one was sent. A full interval could let a short hook time out."""
 
 ANSWERED = (Outcome.DONE, Outcome.REFUSED)
-"""The outcomes after which the next heartbeat waits the full interval. After a refusal it would be refused, too. A
-heartbeat without a reply may have been lost, and is repeated sooner."""
+"""The outcomes after which the next heartbeat waits the full interval. After a refusal, an earlier one would be refused
+too. But a heartbeat without a reply may have been lost, and is repeated sooner."""
 
 
 def send_hook_heartbeat(s: Situation) -> Decision | None:
@@ -29,12 +29,13 @@ def send_hook_heartbeat(s: Situation) -> Decision | None:
     if since is None:
         return _heartbeat_launching_hook(s)
 
+    # Once the agent has completed the hook for this termination, nothing needs more time.
     hook = pending_hook(s)
     hook_completed_at = completed_at(s, hook)
     if hook_completed_at is not None and hook_completed_at > since:
         return None
 
-    # A heartbeat from before the termination was for the launching hook.
+    # A heartbeat from before the termination was for the launching hook, so the first one for this hook is still due.
     due = since + FIRST_HEARTBEAT if sent_at is None or sent_at < since else sent_at + HEARTBEAT_EVERY
     if s.observed.now < due or not s.may_try(HeartbeatHook):
         return None

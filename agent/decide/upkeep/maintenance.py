@@ -54,7 +54,7 @@ WORTH_ANOTHER_TRY = 0.05
 before the compaction had ended."""
 
 BEGIN_AGAIN_AFTER = timedelta(minutes=1)
-"""The pause before another snapshot, after all steps have freed too little."""
+"""The pause before another snapshot: after all steps have freed too little, or while the last one is not listed yet."""
 
 FAILURES_BEFORE_ALERT = 3
 """How many snapshots or defragmentations must fail in a row before the operator is alerted."""
@@ -89,7 +89,7 @@ def handle_full_database(s: Situation) -> Decision | None:
         upgrade = repair("install etcd's latest patch release, or raise etcd.quota_backend_bytes and disarm the alarm")
         return do(AlertOperator.advising(Reason.DATABASE_FULL, upgrade), f"{why}; {unsafe}")
 
-    # Alert only between the retries, so that these go on.
+    # An alert would decide the round instead of the next try. So alert only during the backoff after a failure.
     failure = _failure(s)
     if failure is not None and s.memory.tasks.failures >= FAILURES_BEFORE_ALERT and not s.task_is_due:
         mend = repair("fix that cause, and the agent goes on; or free space by hand, as the runbook shows")
@@ -103,7 +103,11 @@ def handle_full_database(s: Situation) -> Decision | None:
 
 
 def _make_room(s: Situation, membership: Membership, full: list[Alarm], why: str) -> Decision:
-    """Return the next of the module's four steps. The caller has checked that every member answers."""
+    """Return the next of the module's four steps. The caller has checked that every member answers.
+
+    For example, the database became full at revision 900 (`full_at`), and deletions have since led to 950 (`revision`).
+    The newest snapshot has 800 (`saved`), so step 1 takes one at 950. Step 2 compacts to 950 (`compacted`).
+    """
     statuses = Fitness.seen_in(s).statuses
 
     # A snapshot above every member's revision may be of a history that a rollback has undone, so it does not count.
@@ -119,16 +123,18 @@ def _make_room(s: Situation, membership: Membership, full: list[Alarm], why: str
     if saved < full_at and _failure(s) is None:
         return _snapshot(s, newest.name.generation, saved, why)
 
-    # 2. Compact, unless this agent has done so. A compaction above `revision` was of the history before a restore.
+    # 2. Compact, unless this agent has done so since the database became full, or as far as the snapshot allows.
+    #    A remembered compaction above `revision` belongs to the history before a restore, and does not count.
     compacted = s.memory.attempts.compacted_revision or 0
     compact = do(Compact(saved), f"{why}; what came before revision {saved} is in {newest.name}")
     has_compacted = min(saved, full_at) <= compacted <= revision
     if not has_compacted:
         return compact
 
-    # 3. Defragment each voter. Each compaction clears the times of the earlier tries.
+    # 3. Defragment each voter. `tried_at` has only the tries since the last compaction.
+    #    The quota is this leader's. The command `restart` restarts the leader last, so a new quota applies here last.
     tried_at = s.memory.tasks.defragmented
-    quota_bytes = s.observed.quota_in_force(s.policy)  # the leader's, which `restart` changes last
+    quota_bytes = s.observed.quota_in_force(s.policy)
     too_big = [member for member in membership.members if statuses[member.id].db_size_bytes >= ROOM * quota_bytes]
     for member in _leader_last(membership, statuses):
         needs_another_try = member in too_big and _has_unused(statuses[member.id], WORTH_ANOTHER_TRY)
@@ -188,6 +194,7 @@ def defragment(s: Situation) -> Decision | None:
     if _reason_to_wait(s, membership) is not None:
         return None
 
+    # Leave the databases alone while a member reports an error, such as a CORRUPT alarm.
     statuses = Fitness.seen_in(s).statuses
     if any(status.errors for status in statuses.values()):
         return None
@@ -260,11 +267,11 @@ def _fleet_change(fleet: Fleet | None, membership: Membership) -> str | None:
 
     # With all voters and a standby learner, an instance without a member is not joining: it only waits for a slot.
     names = {member.name for member in membership.members}
-    has_no_slot = bool(membership.learners) and has_enough_voters(membership, fleet)
+    is_complete = bool(membership.learners) and has_enough_voters(membership, fleet)
     changing = [
         instance.id
         for instance in fleet.up_with_agent
-        if instance.terminating_or_in_warm_pool or (instance.id not in names and not has_no_slot)
+        if instance.terminating_or_in_warm_pool or (instance.id not in names and not is_complete)
     ]
     return f"{', '.join(changing)} is joining or terminating" if changing else None
 

@@ -35,7 +35,7 @@ def run_restore_test(s: Situation) -> Decision | None:
     if record is None or listed is None or not every or not _may_test_restore(s, record):
         return None
 
-    # The time comes from the result that this round has read, or from a later test that failed permanently here.
+    # This is the time of the last result in the bucket. A later test that has failed here for good counts too.
     tested_at = s.memory.snapshots.restore_test_at
     if tested_at is not None and s.observed.now - tested_at < every:
         return None
@@ -54,6 +54,7 @@ def run_restore_test(s: Situation) -> Decision | None:
 
 def _may_test_restore(s: Situation, record: GenerationRecord) -> bool:
     """Return whether this member is first in turn, is free for a task, and knows when the last restore test ran."""
+    # `task_is_due` overlooks a running restore test, which blocks no other task. But a second test must not begin.
     if not may_make_backups(s, record) or not s.task_is_due or isinstance(s.observed.work, TaskRunning):
         return False
     if restore_test_pauses(s.memory, s.observed.now, s.policy):

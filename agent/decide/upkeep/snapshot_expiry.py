@@ -31,8 +31,8 @@ def expire_snapshots(s: Situation) -> Decision | None:
     if is_snapshot_due(s, record, listed, turn=0):
         return None
 
-    # `recover` has stopped the puts. It puts its record into `hold.json` before it writes it to `generations/`, so it
-    # may already have chosen one of these snapshots as its source.
+    # A `recover` is under way, and has stopped the clients' writes. Its record is in `hold.json` before it appears in
+    # `generations/`, so it may already have chosen one of these snapshots as its source.
     if isinstance(s.observed.local, MemberStatus) and s.observed.local.refuses_puts_for_recovery:
         return None
 

@@ -77,7 +77,7 @@ def take_snapshot(s: Situation) -> Decision | None:
     if turn is None or not is_snapshot_due(s, record, listed, turn):
         return None
 
-    # Wait for a new learner's name, but not if there is no snapshot yet, or if the log archive is useless without one.
+    # Let a new learner start first. That wait is skipped if the writes have no backup until this snapshot is stored.
     has_a_snapshot = last_snapshot_age(record, listed) is not None
     if has_a_snapshot and _awaits_a_learner(s) and not archive_needs_snapshot(s.observed, s.observed.manifest):
         return None
@@ -202,8 +202,8 @@ def looks_rolled_back(
     undone = undone_by(comparison, local, listed, record.generation)
     lacks_revisions = memory.tasks.failures < TRIES_OUT_OF_TURN and bool(undone)
 
-    # The leader also acts if the snapshot only has more raft entries. But the new snapshot must become the newest:
-    # if the old one kept a higher revision and were not marked, the leader would take snapshots without end.
+    # The leader also acts if the snapshot has no higher revision, but a higher raft index. It does so only if its new
+    # snapshot replaces the old one as the newest. Otherwise it would take snapshots without end.
     if local.leads:
         can_be_replaced = bool(undone) or manifest.name.revision <= local.revision
         lacks_entries = is_ahead(manifest, local) and can_be_replaced
@@ -239,8 +239,8 @@ def archive_needs_snapshot(observed: Observation, newest: Manifest | Unknown | N
     if header is None or observed.shipping.state is not ShippingState.SHIPPING or not isinstance(newest, Manifest):
         return False
 
-    # A series continues no snapshot that is dated before its rollback. While this instance's clock is behind that
-    # time, a new snapshot would not help.
+    # A series that began after a rollback continues only snapshots that are dated after that rollback. While this
+    # instance's clock is behind that time, a new snapshot would get too early a date, and would not help.
     rolled_back_at = header.series.rolled_back_at
     clock_is_behind = rolled_back_at is not None and observed.wall < rolled_back_at
     return not header.series.continues(newest) and not clock_is_behind
@@ -257,7 +257,8 @@ def _replaces_a_differing_snapshot(
         return False
     assert isinstance(s.observed.local, MemberStatus), "only a member with a turn asks"
 
-    # If its revision is too high, it stays the newest after another was stored. One replacement is enough.
+    # One replacement is enough. The differing snapshot may stay the newest, if its revision is too high. So test
+    # whether it is also the last one that was stored.
     age = timedelta(seconds=newest.age_seconds)
     none_has_followed = age == last_snapshot_age(record, listed)
 
