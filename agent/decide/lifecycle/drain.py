@@ -33,9 +33,10 @@ def drain_clients(s: Situation) -> Decision | None:
     if s.time_left is not None and s.time_left < LEAVE_NOW_BELOW:
         return None
 
-    # In the first round `draining_for` is zero. That round always waits, even if `timing.drain` is zero too.
+    # The first round always waits, even if `timing.drain` is zero.
     draining_for = s.observed.now - since
-    if draining_for and draining_for >= s.policy.drain:
+    is_first_round = draining_for == timedelta(0)
+    if not is_first_round and draining_for >= s.policy.drain:
         return None
 
     return wait(

@@ -20,10 +20,11 @@ from agent.model.policy import Policy
 
 
 def assignment(observed: Observation, memory: Memory, policy: Policy, before: Assignment | None) -> Assignment | None:
-    """Return the member whose log may be shipped: a voter of the newest generation that has been seen working.
+    """Return the shipper's assignment for this round. `before` is that of the last round.
 
-    None: this member must not be shipped. If the round cannot tell, the assignment `before` stays, and is marked as not
-    current. So it outlasts a loss of the quorum, because what the member has applied is still committed.
+    A member is shipped once it has been seen as a working voter of the newest generation. None: it must not be shipped.
+    If this round cannot tell, as without a quorum, the last assignment stays, with `is_current` off. That is safe,
+    because the entries that the member has applied are committed.
     """
     head = memory.bucket.head
     formed = memory.bucket.formed
@@ -31,15 +32,16 @@ def assignment(observed: Observation, memory: Memory, policy: Policy, before: As
     if isinstance(observed.disk, Unknown):
         return unconfirmed
 
-    # 1. What rules the member out. One that differs has the right entries, but each chunk also states the member's
-    #    revision. A replay would not reach that revision, and would fail.
+    # 1. Ship nothing of another generation, cluster or site, of a stopped etcd, or of a member that differs. That
+    #    member has the right entries, but each chunk also states its revision, which no replay would reach.
     identity = _generation_and_cluster_id(observed.disk)
     if head is None or formed is None or identity != (head.generation, formed.cluster_id) or observed.is_foreign:
         return None
     if isinstance(observed.process, EtcdStopped) or memory.cluster.local_differs(observed):
         return None
 
-    # 2. What leaves it unconfirmed: no answer of the local etcd, or no quorum that lists it as a working voter.
+    # 2. Keep the last assignment if the local etcd does not answer, or no quorum lists it as a working voter. If etcd
+    #    does answer, only the applied index is updated.
     local = observed.local
     if not isinstance(local, MemberStatus) or local.cluster_id != formed.cluster_id:
         return unconfirmed
@@ -75,7 +77,8 @@ def with_begun_snapshot(job: Assignment | None, action: Action, observed: Observ
     The archive can then continue from that point at once. Otherwise the writes during a generation's first snapshot
     would be in no backup when that snapshot is stored.
     """
-    if job is None or not isinstance(action, BeginTask) or action.task != TakeSnapshot(job.generation):
+    scheduled_snapshot = None if job is None else BeginTask(TakeSnapshot(job.generation))  # and so no rescue
+    if job is None or action != scheduled_snapshot:
         return job
     return replace(job, begun=SnapshotStart(job.applied_index, observed.wall, job.etcd_version))
 

@@ -83,6 +83,6 @@ MUTANTS = (
         "a-member-leaves-before-draining",
         "A member removes itself in the round that announces its termination, while clients still use it.",
         "tests/decide/lifecycle/test_drain.py",
-        replaces("drain_clients", "draining_for and ...", "..."),
+        replaces("drain_clients", "not is_first_round and ...", "..."),
     ),
 )
