@@ -78,7 +78,7 @@ def why_launch_is_delayed(s: Situation) -> str | None:
     if (alert_on_wrong_settings(s) or alert_on_skipped_tls_step(s)) is not None:
         return "its settings do not fit"
     if s.policy.tls_also and s.observed.issued is None:
-        return "the TLS mode changes, and it has no certificates yet"
+        return "the TLS mode changes, and it has no certificates yet"  # their CA may not have been created yet
 
     if isinstance(s.observed.membership, Unknown):
         return "no quorum answers" if since is None or s.observed.now - since < LAUNCH_TIMEOUT else None
@@ -97,14 +97,15 @@ def _launch_hangs(s: Situation) -> bool:
     since = s.memory.lifecycle.launching_since
     etcd = s.memory.etcd
 
-    # `unexplained_exits` is zero if the cause of the earlier exits was found on the host, or the version has changed.
+    # Earlier exits are forgiven once their cause has been found, and etcd has run for a while since.
+    # `unexplained_exits` is zero after a cause on the host was found, or the version has changed.
     is_repaired = not etcd.unexplained_exits and s.observed.now - (etcd.running_since or s.observed.now) >= STABLE_AFTER
     keeps_exiting = etcd.quick_exits > 0 and not is_repaired
     return keeps_exiting or (since is not None and s.observed.now - since >= LAUNCH_TIMEOUT)
 
 
 def _complete_warm_pool_hook(s: Situation, state: str) -> Decision | None:
-    """Complete the hook of a warm pool instance at once: it has no data."""
+    """Complete the hook of an instance without data that enters the warm pool, or is terminated there."""
     if phase_of(state) is LifecyclePhase.WARMED:
         return do(CompleteHook(pending_hook(s)), "this instance is moving to the warm pool, and does not join yet")
     if was_just_completed(s, Transition.TERMINATING):
@@ -139,6 +140,7 @@ def _blocking_standby(s: Situation, membership: Membership) -> Member | None:
         instance.id for instance in up if instance.lifecycle == "Pending:Wait" and not membership.named(instance.id)
     ]
     in_service = [instance for instance in up if instance.lifecycle in LAUNCHED]
+    # If the desired capacity is no number of instances, the number of members stands in for it.
     wanted = fleet.desired_capacity if fleet.uncounted is None else len(membership.members)
     is_next = waiting[:1] == [s.me.instance] and len(in_service) <= wanted
     return learners[0] if is_next else None

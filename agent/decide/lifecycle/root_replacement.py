@@ -1,7 +1,8 @@
 """Handles a root volume replacement: the member stays in the cluster, and is down only while the instance reboots.
 
-An instance refresh with the strategy ReplaceRootVolume does this after the terminating hook. The instance ID, address
-and all other volumes stay. If etcd's data is on the root volume, this is an ordinary termination (see `termination`).
+An instance refresh with the strategy ReplaceRootVolume replaces the volume after the terminating hook. The instance ID,
+address and all other volumes stay. If etcd's data is on the root volume, it is lost, so the member leaves as in an
+ordinary termination (see `termination`).
 
     this member        condition                                          action
     any                AWS reclaims this spot instance                    none: it leaves for good (see `termination`)
@@ -10,7 +11,7 @@ and all other volumes stay. If etcd's data is on the root volume, this is an ord
     leader             a remaining voter works                            transfer leadership
     leader             all other voters are about to go down too          wait until they are back
     voter              it works, but its peer certificate is not valid    wait until it is renewed
-    voter              it has not just issued its own certificates        wait until it has: its keys will be lost
+    voter              it has not proven that it can get certificates     wait: the replacement deletes its keys
     voter              another voter does not work, or is about to stop   wait until it is back or removed
     voter              another voter's root volume is replaced first      wait until it is back
     voter              fewer voters than wanted                           wait for another voter, as before a removal
@@ -79,7 +80,11 @@ def _next_step(s: Situation) -> Decision | None:
 
 
 def _must_start_first(s: Situation, membership: Membership) -> bool:
-    """Return whether this is an initial member that has not started, or a voter that lost its disk. Others await it."""
+    """Return whether this instance has no data, but the cluster counts on its vote.
+
+    It is an initial member that has not started, or a voter that has lost its disk. It starts or rejoins before it
+    reboots.
+    """
     starts = s.identity is not None and s.identity.stage is Stage.STARTING
     entry = s.entry_of(s.me.instance, membership)
     return starts or (entry is not None and not entry.is_learner)
