@@ -1,19 +1,25 @@
-"""Ends the deadlocks of hung instances and a group that launches first.
+"""Ends the deadlock between a hung instance and a group that launches a replacement before it terminates an instance.
 
 Such a group terminates an unhealthy instance only once its replacement is in service. But the replacement's launching
 hook waits until it is a member, and it cannot become one while that instance hangs. So the replacement completes its
 hook without a member, and the group carries out its own decision. No agent marks or terminates an instance here.
+This rule runs on the replacement: "this instance" is the one that launches.
 
-An instance is *hung* if it is in service, files no report, and its group lists it as unhealthy. The group *may take
-more* if the completed launch could also make it terminate an instance whose data is needed.
+An instance is *hung* if it is in service, files no report, and its group lists it as unhealthy.
+
+The agent cannot choose which instance the group terminates after the launch. The group *may take more* if it could also
+terminate an instance whose data is needed: in an instance refresh, for example, or because that one is unhealthy too.
 
 **With a quorum**, etcd adds no member while a voter is silent, so the replacement cannot join. It completes its hook at
 once if the working members are a quorum: they have every write. If the group may take more, it tries to join instead,
 and alerts once etcd keeps refusing.
 
 **Without a quorum**, the recovery waits for the hung instances' termination. There is a deadlock if this instance's
-launching hook waits, its group has an unhealthy instance in service, and the loss would be proven but for hung
+launching hook waits, its group has an unhealthy instance in service, and only these block the proof of loss: hung
 instances, silent instances that are being terminated, and kept volumes that no instance reports.
+
+Members that are only cut off from this instance look hung too, but they go on storing backups. So a hang is believed
+only once their next backup is overdue. The first row that applies decides:
 
     in a deadlock                                             action
     a hold, or an agent elsewhere has a quorum                none
@@ -22,9 +28,9 @@ instances, silent instances that are being terminated, and kept volumes that no 
     only a snapshot is left                                   fetch and verify it first
     `autoscaling.hung_grace` is off                           alert, with the command that ends the deadlock
     the group may take more                                   alert, with that command
-    the next backup is not overdue within an hour             alert, with that command
+    it takes over an hour until the next backup is overdue    alert, with that command
     a fact is unknown, or the grace has not passed            wait
-    the next backup is not overdue yet                        wait: the members may only be cut off from here
+    the next backup is not overdue yet                        wait
     otherwise                                                 complete the hook
 
 The grace begins when this agent first sees the last hung instance listed as unhealthy. It begins again after a hold,
@@ -33,11 +39,11 @@ and whenever a hung instance writes to the bucket.
 The agent can be wrong: a member may wake up later, or may still serve although its backups have just begun to fail.
 That member's data is not lost, because its terminating hook waits for its own agent.
 
-The group goes on listing a member that woke up as unhealthy. Its termination does not count as taking more if its agent
-keeps its terminating hook waiting, and:
+**A member that wakes up** is still listed as unhealthy, so the group may terminate it after the launch. That does not
+count as taking more if its agent keeps its terminating hook waiting, and one of these holds:
 
-- it is terminating already, so this launch changes nothing for it; or
-- there is no quorum, and the grace would let the group terminate it if it still hung. With a quorum this does not
+- It is terminating already, so this launch changes nothing for it.
+- There is no quorum, and the settings would let the group terminate it if it still hung. With a quorum this does not
   apply, because the member may be the clients' last target.
 
 Such a member may hang again, so it does not count as something to recover from.
@@ -162,15 +168,15 @@ def let_group_replace(s: Situation) -> actions.Decision | None:
     if deadlock is None:
         return None
 
-    # A member that serves elsewhere shows that this instance is only cut off. And if this instance is itself in the way
-    # of a kept volume, it has itself replaced instead.
+    # A member that serves elsewhere shows that this instance is only cut off. And if this instance has an empty volume
+    # where the recovery needs a kept one, `make_way_for_volume` has it replaced instead.
     if known_or(s.observed.serving, ()) or make_way_for_volume(s) is not None:
         return None
     if deadlock.hung:
         return _end_hung_instances(s, deadlock)
 
-    # The unhealthy instance has reported, so it does not hang, and the recovery only lacks a kept volume. An empty
-    # instance marks itself unhealthy to make way for one (`empty_volume`). Its termination needs no grace.
+    # No instance hangs: the unhealthy one has reported. It is an empty instance that has marked itself unhealthy to
+    # make way for a kept volume (`empty_volume`). Its termination needs no grace.
     danger = _why_group_may_take_more(s, deadlock.fleet, _survivors_at_risk(s, deadlock))
     if danger is not None or not _has_fresh_facts(s):
         return None
@@ -238,12 +244,13 @@ def _end_silent_members(s: Situation, membership: Membership) -> actions.Decisio
 def _alert_on_refused_join(s: Situation, silent: Sequence[str], danger: str) -> actions.Decision | None:
     """Alert once etcd has kept this instance out for `REFUSED_FOR`. None lets the rule `join` try again.
 
-    The agent has to try, because only etcd knows whether a silent voter is still connected, and so allows a join.
+    The agent has to try, because etcd allows a join if it is still connected to the silent voter. Only etcd knows that.
     """
     kept_out_at = _last_kept_out(s) if silent else None
-    # A join begins by writing the identity file.
-    began = s.memory.attempts.last_at(actions.StampIdentity) or s.memory.lifecycle.launching_since
-    if kept_out_at is None or began is None or kept_out_at - began < REFUSED_FOR:
+
+    # The tries began when `join` wrote the identity file. If this agent has not done that, the launch's start counts.
+    tries_began_at = s.memory.attempts.last_at(actions.StampIdentity) or s.memory.lifecycle.launching_since
+    if kept_out_at is None or tries_began_at is None or kept_out_at - tries_began_at < REFUSED_FOR:
         return None
 
     names = " and ".join(silent)
@@ -256,7 +263,10 @@ def _alert_on_refused_join(s: Situation, silent: Sequence[str], danger: str) -> 
 
 
 def _last_kept_out(s: Situation) -> datetime | None:
-    """Return when etcd last refused this instance, or now if another learner has the slot. None: it is time to try."""
+    """Return when etcd last refused to add this instance's learner. While another learner has the slot, return now.
+
+    None: `join` should run, because it has another step to take first, or the last refusal is `JOIN_PAUSE` old.
+    """
     tried = s.memory.attempts.last(actions.AddLearner)
     members = s.observed.membership
 
@@ -375,6 +385,7 @@ def _secure_source(s: Situation, deadlock: _Deadlock) -> actions.Decision | None
     if snapshot.sha256 not in s.disk.seeds:
         return fetch_snapshot(s, snapshot)
     if is_newer_minor(needed := version_in_file(s, snapshot), installed):
+        # The advice is to bring the hung instances back. "That is impossible" refers to that first step.
         install = repair(f"install etcd {needed} or later here", s.me.instance, only_if="that is impossible")
         alert = actions.AlertOperator.advising(Reason.HUNG_INSTANCES, _bring_back(deadlock.hung), install)
         return do(alert, f"{deadlock}; etcd {installed} cannot read the snapshot")
@@ -477,7 +488,8 @@ def _dangers_in_listing(fleet: Fleet, needed: Sequence[str], me: InstanceId) -> 
         if in_force(instance.hold, has_generation=True):
             yield f"{instance.id} has a hold tag"
 
-    # A group whose capacity is no number of instances counts as wanting none, so it is always a danger.
+    # A group with more instances than it wants terminates one of its own choice. If its capacity is no number of
+    # instances, that cannot be ruled out, so it counts as wanting none.
     own_group = next(instance.group for instance in fleet.instances if instance.id == me)
     in_own_group = (instance for instance in fleet.live if instance.group == own_group)
     staying = [instance for instance in in_own_group if not instance.terminating_or_in_warm_pool]
@@ -524,15 +536,18 @@ def _hung_for(s: Situation, deadlock: _Deadlock) -> timedelta | Unknown:
     if isinstance(observed.snapshots, Unknown):
         return observed.snapshots
 
-    # The ages, in seconds, of all that restarts the grace: each instance's first listing as unhealthy, and its report.
+    # Collect the ages, in seconds, of all that restarts the grace. The youngest is the result.
+    # 1. Each hung instance's first listing as unhealthy, and its last report.
     unhealthy_since = s.memory.hung.unhealthy_since
     ages = [(observed.now - unhealthy_since.get(name, observed.now)).total_seconds() for name in hung]
     ages += [filed.age_seconds for filed in known_or(observed.reports, ()) if filed.report.instance in hung]
 
-    # The last chunk counts too, unless it is known to come from an instance that does not hang. The snapshots count
-    # whichever instance took them, unless the newest is a rescue or a replay.
+    # 2. The last chunk, unless its header names an instance that does not hang.
     if archive is not None and (archive.header is None or archive.header.instance in hung):
         ages.append(archive.newest.age_seconds)
+
+    # 3. The snapshots, whichever instance took them. They are skipped if the newest is a rescue or a replay, which is
+    #    no sign of a serving member.
     if not isinstance(manifest, Manifest) or manifest.is_of_a_running_member:
         ages += [snapshot.age_seconds for snapshot in observed.snapshots]
 
@@ -542,7 +557,8 @@ def _hung_for(s: Situation, deadlock: _Deadlock) -> timedelta | Unknown:
 def longest_backup_gap(policy: Policy, size_bytes: int, *, archives: bool) -> timedelta:
     """Return the time within which members that accept writes store their next backup, even if two voters fail to.
 
-    The configured interval counts also while the archive fails: agents up to 0.5.0 fall back to no shorter one.
+    `archives`: the backup is a chunk of the log archive. Otherwise it is a snapshot, at the configured interval. Newer
+    agents shorten that interval while the archive fails, but the members' agents may be of release 0.5.0 or older.
     """
     if archives:
         # If the shipping agent fails, the next voter's agent takes over after a wait, and the third after another.
@@ -566,9 +582,11 @@ def _backup_overdue_in(s: Situation) -> timedelta:
     size_bytes = manifest.size_bytes if isinstance(manifest, Manifest) else s.policy.quota_bytes
     gap = longest_backup_gap(s.policy, size_bytes, archives=archive is not None)
 
+    # The youngest backup leaves the most time. Without any backup, none is left.
     snapshots = known_or(s.observed.snapshots, ())
     ages = [snapshot.age_seconds for snapshot in snapshots] if archive is None else [archive.newest.age_seconds]
-    return max([timedelta(0), *(gap - timedelta(seconds=age) for age in ages)])
+    times_left = [gap - timedelta(seconds=age) for age in ages]
+    return max([timedelta(0), *times_left])
 
 
 def _archive_in_use(s: Situation) -> ArchiveEnd | None:

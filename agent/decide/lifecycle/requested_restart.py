@@ -1,7 +1,8 @@
 """Restarts the local etcd at an operator's request (`agent.model.bucket.restart_request`).
 
 The rule only stops etcd, and the next round starts it as after any exit. A leader first transfers its leadership.
-The rule never waits, because the later rules may be what mends the cluster. `restart` shows its reasons instead.
+While the restart is not safe, the rule does not apply. A wait would block the later rules, which may be what mends the
+cluster. The command `restart` shows the operator why it is delayed: `why_it_would_stay_down` and `why_not_now`.
 """
 
 from __future__ import annotations
@@ -75,6 +76,8 @@ def what_it_would_apply(observed: Observation) -> tuple[str, ...] | None:
     changes = list(observed.process.settings.outdated)
     if observed.process.peer_urls and observed.me.peer_url not in observed.process.peer_urls:
         changes.append("listen-peer-urls")
+
+    # Another version is listed only if a restart could start it. `why_it_would_stay_down` rules out another minor one.
     has_other_version = isinstance(observed.local, MemberStatus) and observed.local.version != observed.etcd_version
     if has_other_version and not why_it_would_stay_down(observed):
         changes.append(f"version ({observed.etcd_version})")
@@ -85,7 +88,8 @@ def why_not_now(s: Situation) -> str:
     """Return what a requested restart waits for, or ""."""
     if isinstance(s.observed.membership, Unknown) or isinstance(s.observed.local, Unknown):
         return "its etcd or the quorum does not answer"
-    if s.observed.local.leader is None or (s.observed.local.leads and not s.observed.local_is_leader):
+    is_deposed_leader = s.observed.local.leads and not s.observed.local_is_leader
+    if s.observed.local.leader is None or is_deposed_leader:
         return "its etcd does not know the leader"
     if not s.holds_data or s.identity is None or s.identity.member_id != s.observed.local.member_id:
         return "its disk does not show the data of the member that runs"

@@ -28,7 +28,7 @@ from agent.model.known import Unknown
 from agent.model.memory import Memory
 
 SILENT_FOR = timedelta(seconds=10)
-"""A single late answer is no failure, and no reason to call AWS."""
+"""How long a voter must be silent before it counts as not serving. One late answer is no reason to call AWS."""
 
 
 def update_protection(s: Situation) -> Decision | None:
@@ -52,9 +52,10 @@ def update_protection(s: Situation) -> Decision | None:
 
 def may_be_protected(memory: Memory) -> bool:
     """Return whether this instance is or may be protected. After a request without a reply, only a listing can tell."""
-    tried_at = memory.attempts.failed_at(ProtectFromScaleIn)
+    failed_at = memory.attempts.failed_at(ProtectFromScaleIn)
     read_at = memory.ec2.fleet_read_at
-    return bool(memory.lifecycle.protected) or (tried_at is not None and read_at is not None and read_at <= tried_at)
+    unread_since_the_failure = failed_at is not None and read_at is not None and read_at <= failed_at
+    return bool(memory.lifecycle.protected) or unread_since_the_failure
 
 
 def _should_protect(s: Situation, fleet: Fleet) -> bool | None:
