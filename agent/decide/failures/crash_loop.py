@@ -10,7 +10,7 @@ been found since, and the installed version has not changed (`agent.model.memory
     2 or more              failing or read-only disk               quorum without it   ask for a new instance
     2 or more              damaged data files                      quorum without it   remove this member
     2 or more              etcd reports damage or lost entries     quorum without it   remove this member
-    as the 2 rows above    and again within RECENT_QUARANTINE      quorum without it   ask for a new instance
+    2 or more              damage, again within RECENT_QUARANTINE  quorum without it   ask for a new instance
     `LEARNER_EXITS`        none on the host, and it is a learner   quorum              remove it; see `failed_join`
     2 or more              etcd reports data of the v2 API         -                   alert, and keep restarting
     `EXITS_BEFORE_ALERT`   none                                    -                   alert, and keep restarting
@@ -18,7 +18,7 @@ been found since, and the installed version has not changed (`agent.model.memory
     2 or more              bad data, and no member ID is recorded  quorum              alert
     any                    -                                       no such quorum, or  back off, restart: the data
                                                                    unknown             may be needed
-    any                    a handover names this member            -                   as above, but no removal
+    any                    a handover names this member            -                   never remove it
 
 These rules only remove the member. The fencing and joining rules do the rest, as for any member removed while
 down. A member ID must never return with an empty or older raft log, so the other members' quorum removes the old ID
@@ -86,7 +86,8 @@ def remove_own_crashing_learner(s: Situation) -> Decision | None:
     if isinstance(s.process, EtcdStopped) and s.process.ended_on_purpose:
         return None
 
-    # The host must have been checked, and found to be fine. Otherwise the next learner here would fail too.
+    # The host must have been checked, and found to be fine: `obstacle` is then None, and not Unknown. If the host is at
+    # fault, the next learner here would fail too.
     if s.memory.etcd.unexplained_exits < LEARNER_EXITS or s.observed.obstacle is not None or find_start_failure(s):
         return None
 
@@ -132,8 +133,8 @@ def alert_on_start_failure(s: Situation) -> Decision | None:
 
 def alert_on_crashes(s: Situation) -> Decision | None:
     """Alert the operator, with etcd's last words, when it keeps exiting and neither data nor host is found at fault."""
-    # Known damage is not an unknown cause. The memory also has damage that `_why_data_is_broken` does not count, such
-    # as a damaged page while no quorum answers.
+    # This alert is for an unknown cause, so any known damage rules it out. The memory knows of more damage than
+    # `_why_data_is_broken`, such as a damaged page that was found while no quorum answered.
     if not isinstance(s.process, EtcdStopped) or s.memory.etcd.damage or _why_data_is_broken(s) is not None:
         return None
     if s.memory.etcd.unexplained_exits < (CRASH_LOOP_EXITS if s.process.met_v2_data else EXITS_BEFORE_ALERT):

@@ -4,11 +4,12 @@ A stopped or hung instance cannot complete its hook. Meanwhile its vote is missi
 Any other agent may act, because a second completion does nothing. All of these must hold:
 
 - `autoscaling.replace_unhealthy` is on, and there is no hold and no handover.
-- A replacement runs. Until then the disk is in nothing's way, and may still be of use.
+- A replacement runs. Until then an earlier termination gains nothing, and the disk may still be of use.
 - This round's listing shows the instance in `Terminating:Wait`. So its termination is decided, and only delayed.
 - Its agent does not answer. Its etcd has not answered for `LONG_SILENT`, or EC2 says that the instance is stopped.
 - After a probe, the other voters that are fit and listed as healthy are a quorum of all voters. They have every write.
-- Its data is on no kept volume, and its group does not retain instances: CONTINUE would defeat that policy.
+- Its data is on no kept volume. Its group does not retain an instance whose hook times out, because completing the hook
+  would defeat that policy.
 
 Without a quorum no agent does this. A silent majority may only be cut off, and its hooks then protect its writes.
 """
@@ -66,13 +67,18 @@ def complete_hook_of_silent_member(s: Situation) -> Decision | None:
 
 
 def _may_act(s: Situation, membership: Membership, fleet: Fleet) -> bool:
-    """Return whether this instance stays in this cluster, the groups were just read, and no operator is at work."""
+    """Return whether this agent may complete another instance's hook at all."""
+    # This instance belongs to the cluster that answers, and is not leaving it.
     formed = s.memory.bucket.formed
     is_this_cluster = formed is not None and formed.cluster_id == membership.cluster_id
     stays = not s.terminating and any(instance.id == s.me.instance for instance in fleet.staying_with_agent)
+
+    # No operator is at work. A hold tag on any instance counts: an operator may be examining the silent one's disk.
     in_handover = membership.has_unmanaged or (s.handover is not None and s.handover.is_open)
     has_hold_tag = bool(in_force(*(instance.hold for instance in fleet.live), has_generation=True))
     may_be_held = s.observed.hold is not None or isinstance(s.observed.handover, Unknown)
+
+    # The lifecycle states are of this round.
     has_read_groups = s.memory.ec2.groups_read_at == s.observed.now
     return is_this_cluster and stays and has_read_groups and not (in_handover or has_hold_tag or may_be_held)
 
@@ -96,7 +102,8 @@ def _stays_silent(s: Situation, member: Member, instance: Instance) -> bool:
 def _others_are_a_quorum(s: Situation, membership: Membership, fleet: Fleet) -> bool:
     """Return whether the fit voters on healthy instances are a quorum of all voters.
 
-    A voter that is terminating or unhealthy does not count: its group terminates it next.
+    A voter that is terminating or unhealthy does not count: its group terminates it next. An instance outside any group
+    has no health status, and counts.
     """
     fitness = Fitness.seen_in(s)
     healthy = {str(instance.id) for instance in fleet.instances if instance.healthy or instance.group is None}

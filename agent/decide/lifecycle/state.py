@@ -38,8 +38,8 @@ def must_read_own_group(observed: Observation, memory: Memory, policy: Policy) -
     """Return whether this round needs an extra read of the groups for this instance's lifecycle state."""
     is_unconfirmed = observed.lifecycle_target == TERMINATED and memory.lifecycle.group_terminates_since is None
 
-    # 1. IMDS reports a termination that the memory has not accepted yet. Lifecycle states come from the groups, and a
-    #    listing reads those only when they are due. So read them now, unless EC2 has just failed.
+    # 1. IMDS reports a termination that the memory has not accepted yet. Only the groups can confirm it, and the
+    #    regular read of the fleet leaves them out unless they are due. So read them now, unless EC2 has just failed.
     if is_unconfirmed and not groups_are_due(memory, observed.now, policy):
         return observed.fleet == NOT_ASKED or isinstance(observed.fleet, Fleet)
 
@@ -79,6 +79,7 @@ def end_is_outdated(observed: Observation, memory: Memory) -> bool:
     if memory.lifecycle.termination_outdated:
         return True
 
+    # The answer first becomes outdated in a round that has itself read that the instance is launching.
     return phase is LifecyclePhase.LAUNCHING and observed.fleet != NOT_ASKED and _listing_is_current(observed, memory)
 
 
@@ -91,7 +92,8 @@ def with_lifecycle_from_group(observed: Observation, memory: Memory) -> Observat
     if phase is LifecyclePhase.REPLACING:
         return replace(observed, lifecycle_target=TERMINATED)
 
-    # A listing from before IMDS reported the termination contradicts nothing, unless that report is known as outdated.
+    # The group contradicts a termination if it lists the instance as launching or in service. A listing that is not
+    # current may just predate the termination, so it counts only if `Terminated` is already known to be left over.
     contradicted = phase in LAUNCHING_OR_IN_SERVICE and (
         memory.lifecycle.termination_outdated or _listing_is_current(observed, memory)
     )
