@@ -11,22 +11,23 @@ silent, so a step that cannot be undone needs `s.imds_reports_termination`. `s.t
 
     this member             condition                         action
     learner                 a quorum answers                  remove it
-    voter                   all other voters' data differs    wait for another voter, which copies this member's
+    voter                   all other voters' data differs    wait for a new voter, which copies this member's data
     leader                  a quorum, and a voter remains     transfer leadership to the one with the highest index
     leader                  all other voters terminate too    wait until they have left
     voter                   a standby learner is in sync      promote it, if fewer voters would remain than wanted
-    voter                   two fewer voters than wanted      wait for another voter, up to REPLACEMENT_TIMEOUT
+    voter                   two voters would be missing       wait for a new voter, up to REPLACEMENT_TIMEOUT
     voter                   a quorum without it               remove it
     voter                   no quorum without it              wait: the quorum lasts as long as this member does
     only voter              a standby learner is in sync      promote it
-    only voter              desired capacity above 0          wait for another voter; with LAST_SAVE left, as for 0
-    only voter              desired capacity 0                stop etcd, save its whole raft log as a snapshot
+    only voter              desired capacity above 0          wait for a new voter, until a spot notice runs short
+    only voter              desired capacity 0, or no time    stop etcd, save its whole raft log as a snapshot
     raft log is saved       no quorum                         fence the disk: the next instance restores the snapshot
     known to be removed     desired capacity 0                fence the disk, even if the last voter has stopped
     behind a snapshot       the generation is proven lost     complete the hook, if no instance remains to recover
     fenced, never joined    -                                 complete the hook
 
-The row "behind a snapshot" is decided in `agent.decide.recovery.next_generation`.
+"Behind a snapshot" means that a snapshot is a better source than this disk. That row is decided in
+`agent.decide.recovery.next_generation`.
 
 One voter may always be missing, because a group that terminates first launches the replacement only afterwards. The
 next voter waits until the count is restored; otherwise new writes could exist on a single disk. It waits only while a
@@ -98,8 +99,8 @@ PROMOTION_TIME = timedelta(seconds=10)
 """How long one promotion and one more round take. With less time left, the agent no longer waits for other members."""
 
 LAST_SAVE = timedelta(seconds=45)
-"""The time for each GB, and at least for one, to stop etcd, turn its raft log into a snapshot and upload it. etcd alone
-takes 11 to 14 s to start with 1 GB."""
+"""The time that the only voter needs to stop etcd, turn its raft log into a snapshot and upload it. This is for up to
+1 GB, and grows in proportion above that. etcd alone takes 11 to 14 s to start with 1 GB."""
 
 EARLIEST_SAVE = timedelta(seconds=100)
 """However large the database is, the only voter serves until this much time is left. So a standby learner has the first
@@ -333,7 +334,7 @@ def _promote_standby(s: Situation, standby: Member) -> actions.Decision:
 
 def _leave_as_only_voter(s: Situation, membership: Membership) -> actions.Decision:
     """Promote a standby or wait for another voter. Stop etcd to save its data if no other voter can come in time."""
-    standby = None if scales_to_zero(s) or _was_refused_for_long(s) else standby_in_sync(s, membership)
+    standby = None if scales_to_zero(s) or _gives_up_on_promotion(s) else standby_in_sync(s, membership)
     if standby is not None:
         return _promote_standby(s, standby)  # however little time is left: this is faster than saving the raft log
 
@@ -355,11 +356,11 @@ def _leave_as_only_voter(s: Situation, membership: Membership) -> actions.Decisi
     return do(stop, "the fleet scales to zero: stopping the last voter for its final snapshot")
 
 
-def _was_refused_for_long(s: Situation) -> bool:
-    """Return whether to give up promoting the standby learner, because a spot notice's last seconds go to the save.
+def _gives_up_on_promotion(s: Situation) -> bool:
+    """Return whether the only voter stops trying to promote the standby learner, and saves its raft log instead.
 
-    This goes by the clock alone, and not by the attempts: the termination began at least `PROMOTION_TIME` ago, at most
-    35 s are left, and this member is still the only voter.
+    etcd may keep refusing the promotion, and the spot instance would then end with nothing saved. So the tries end
+    once they have had `PROMOTION_TIME`, and the save is overdue by as much. With 1 GB, that is at 35 s left.
     """
     since = s.memory.lifecycle.terminating_since
     if s.time_left is None or since is None:
@@ -390,9 +391,10 @@ def best_next_leader(s: Situation, others: list[Member]) -> Member | None:
 
 
 def voters_to_keep(s: Situation, membership: Membership) -> int:
-    """Return the voters wanted by the last listing, however old: a needless wait or an extra voter does no harm.
+    """Return how many voters the fleet should have, by the last listing. 0: there is none, or no member may join.
 
-    During a handover it is no more than can join. It is 0 if there is no listing, or if no member may join.
+    The listing may be old, because a needless wait or an extra voter does no harm. During a handover, the unmanaged
+    voters take up some of the `MOST_VOTERS` places.
     """
     fleet = s.recent_listing or s.memory.ec2.fleet
     if fleet is None or (s.handover is not None and s.handover.bars_agents):
@@ -419,14 +421,14 @@ def count_voters_ahead(s: Situation, entry: Member, others: list[Member]) -> int
     if fleet is None:
         return 0
 
-    comes_back = _reboots(fleet, entry)
+    own_reboots = _reboots(fleet, entry)
 
     def goes_first(other: Member) -> bool:
         has_lower_id = other.id < entry.id
         if _reboots(fleet, other):
-            is_past_its_hook = fleet.lifecycle_of(other.name) == "ReplacingRootVolume:Proceed"
-            return has_lower_id or not comes_back or is_past_its_hook
-        return _leaves(fleet, other) and has_lower_id and not comes_back
+            is_past_its_hook = fleet.lifecycle_of(other.name) == "ReplacingRootVolume:Proceed"  # it waits for nothing
+            return has_lower_id or not own_reboots or is_past_its_hook
+        return _leaves(fleet, other) and has_lower_id and not own_reboots
 
     return sum(goes_first(member) for member in others if member.id != leader)
 
@@ -441,7 +443,7 @@ def can_promote(s: Situation) -> bool:
 
 
 def has_time_for_replacement(s: Situation) -> bool:
-    """Return whether this terminating instance may still wait for something, such as a new voter."""
+    """Return whether this terminating instance may still wait, for a new voter or for any other member's step."""
     since = s.memory.lifecycle.terminating_since
     if since is None or (s.time_left is not None and s.time_left < LEAVE_NOW_BELOW):
         return False

@@ -131,7 +131,7 @@ MUTANTS = (
         "a-refused-promotion-has-time",
         "AWS reclaims the only voter while etcd refuses to promote the standby learner, and nothing is saved.",
         "test_the_only_voter_is_saved_where_no_standby_takes_its_vote",
-        never("_leave_as_only_voter", "_was_refused_for_long"),
+        never("_leave_as_only_voter", "_gives_up_on_promotion"),
     ),
     Mutant(
         "the-only-voter-keeps-its-vote",
