@@ -3,10 +3,10 @@
     the instance   a quorum of the newest generation           action
     stays          can do without this disk                    ask for a new instance, if that is configured; alert
     stays          may need it, or does not answer             alert
-    terminates     lists this member, and survives without it  remove the member, so that it does not move on
+    terminates     lists this member, and survives without it  remove the member, instead of moving it with its volume
     terminates     does not need this disk                     retire a kept volume, then complete the hook
 
-A full disk only alerts: space can be freed. A kept volume that the quorum may need moves on like any other.
+A full disk only alerts: space can be freed. A kept volume that the quorum may need goes to the next instance.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from agent.model.host.disk import StartFailure, StartFailureKind
 from agent.model.known import Unknown
 
 RETRY_AFTER = timedelta(minutes=1)
-"""After a failed write, the alert lasts this long unless the disk works again. Then the other rules get a round."""
+"""How long the alert decides the rounds after a failed write. The other rules then get a round, and retry the write."""
 
 
 def complete_hook_for_failed_disk(s: Situation) -> Decision | None:
@@ -83,9 +83,9 @@ def _has_no_hold(s: Situation) -> bool:
 
 
 def _dispensable_member(s: Situation) -> Member | None:
-    """Return this disk's member if the others have a quorum without it, and this is its only disk.
+    """Return this disk's member if it may be removed: the others have a quorum without it, and this disk is its own.
 
-    The member of a clone must not be removed, because its original may still be sound.
+    A clone's member must not be removed, because the original disk may still be sound.
     """
     entry = removable_entry(s)
     recorded = own_ledger_entry(s)
@@ -98,7 +98,10 @@ def _dispensable_member(s: Situation) -> Member | None:
 
 
 def _is_unneeded(s: Situation) -> bool:
-    """Return whether this disk is of an older generation, or a quorum answers and it has no member's data."""
+    """Return whether the cluster cannot need this disk.
+
+    That is so if the disk is of an older generation, or if a quorum answers and the disk has no member's data.
+    """
     membership = s.observed.membership
     identity = s.identity
     record = s.record

@@ -37,8 +37,8 @@ Statuses = Mapping[str, MemberStatus | None]
 """By member name. None: the member did not answer."""
 
 FRESH_INTERVALS = 2
-"""A fresh snapshot's maximum age, in snapshot intervals. If the first voter takes none after one interval, the next
-voter does within one and a half."""
+"""A fresh snapshot's maximum age, in snapshot intervals. That is enough even if the first voter misses its turn,
+because the second takes a snapshot after about one and a half."""
 
 COMPACTED_AFTER = 200
 """After this many applied entries, a new member is sure not to replay the raft log from its start. etcd 3.6 drops that
@@ -128,7 +128,10 @@ def v2_data_in_the_files(version: str, whose: str, found: V2Data, policy: Policy
 
 
 def v2_requests_in_the_log(version: str, count: int | Unknown, whose: str = "this instance") -> Iterator[Problem]:
-    """Check a member that restarts on its data. `count` is the number of v2 requests after its last disk snapshot."""
+    """Check a member that restarts on its data. `count` is the number of v2 requests after its last disk snapshot.
+
+    Early releases of etcd 3.7 panic on such requests, which etcd 3.5 has left in the raft log.
+    """
     if panics_on_v2_requests(version) and count != 0:
         content = f"is unknown ({count.detail})" if isinstance(count, Unknown) else f"holds {count}"
         fact = f"etcd {version} panics on requests of 3.5, and {whose}'s raft log {content}"
@@ -195,6 +198,9 @@ def snapshot_problems(
 
 
 def is_ready_for(older: Minor, status: MemberStatus) -> bool:
-    """Return whether this member runs the older line, or runs the next one with its data in the older line's format."""
+    """Return whether a downgrade to the line `older` can go on with this member.
+
+    It must run that line already, or run the next one and have converted its data to the older format.
+    """
     line = minor_of(status.version)
     return line == older or (line == next_minor(older) and minor_of(status.storage_version) == older)

@@ -59,7 +59,7 @@ def may_expire_copies(observed: Observation, policy: Policy) -> bool:
     if not policy.expire_quarantine or not isinstance(observed.disk, Disk) or observed.disk.volume is None:
         return False
 
-    # The newest copy always stays, so there must be two with a note that lets them expire.
+    # A copy can expire only if its folder has a note of what it holds. The newest always stays, so two are needed.
     is_member = observed.disk.identity is not None and observed.disk.identity.stage is Stage.MEMBER
     has_leader = not isinstance(observed.local, Unknown) and observed.local.leader is not None
     return is_member and observed.disk.noted_copies > 1 and has_leader
@@ -135,8 +135,8 @@ def _contains(manifest: Manifest, copy: QuarantinedCopy) -> bool:
     if (manifest.name.generation, manifest.cluster_id) != (copy.generation, copy.cluster_id):
         return False
 
-    # A snapshot that is no rescue must equal the copy. It is chosen if it is ahead of every volume, which may mean that
-    # the volumes were rolled back, and went on with another history.
+    # A snapshot that is no rescue must equal the copy. A recovery chooses such a snapshot if it is ahead of every
+    # volume. But the volumes may then have been rolled back, and have other writes, so being ahead proves nothing.
     own = copy.position
     if manifest.rescued is None:
         return (manifest.end, manifest.name.revision) == (own.end, copy.revision)

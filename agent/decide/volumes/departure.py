@@ -11,7 +11,8 @@ rules do not apply, and the member *leaves* as it would without a kept volume (`
     any           no leader for `leaderless_grace`                        stop etcd: the volume is needed elsewhere
     learner       -                                                       leave
     voter         it has no name in the member list yet                   leave: no other instance would find it
-    voter         fewer than three voters, or more than wanted            leave: a move would cost the quorum
+    voter         fewer than three voters                                 leave: a move would cost the quorum
+    voter         more voters than wanted                                 leave: the cluster does not need it
     voter         AWS reclaims this spot instance                         leave: others may have a notice too
     voter         a standby learner can take its place                    leave: the cluster keeps all its voters
     voter         it is stalled, or has never answered here               leave: the volume may be what hangs
@@ -50,9 +51,9 @@ def hand_over_volume(s: Situation) -> Decision | None:
     if not s.holds_data:
         return retire_own_volume(s)
 
-    # The volume may go if `stop_for_move` has stopped its member, if that never started here, or if no quorum needs it.
-    # After any other stop, other rules go on: a crashed etcd restarts and awaits its turn, and an only voter saves its
-    # raft log.
+    # The volume may go in three cases: `stop_for_move` has stopped its member, that member never started here, or the
+    # quorum does not matter. After any other stop, the later rules decide: a crashed etcd restarts and awaits its turn,
+    # and an only voter saves its raft log.
     last = s.memory.attempts.last(StartEtcd | StopEtcd)
     was_stopped = last is not None and last.action == StopEtcd(StopReason.MOVE)
     if not _keeps_its_data(s) or not (was_stopped or is_from_elsewhere(s) or _why_quorum_does_not_matter(s)):
@@ -77,7 +78,8 @@ def stop_for_move(s: Situation) -> Decision | None:
     if not s.running or not s.holds_data or not s.imds_reports_termination or not _keeps_its_data(s):
         return None
 
-    # A quorum that answers has a leader. So with a member list, the reason is that the fleet scales to zero.
+    # The quorum does not matter if there is no leader, or if the fleet scales to zero. With a member list there is a
+    # leader, so it is the latter.
     why = _why_quorum_does_not_matter(s)
     membership = s.observed.membership
     if why is not None:
@@ -132,7 +134,7 @@ def _stop_after_differing_members(s: Situation, membership: Membership, because:
 
 
 def _keeps_its_data(s: Situation) -> bool:
-    """Return whether the data outlives this instance. One that enters the warm pool takes its volume along."""
+    """Return whether the data is on a kept volume that can move on. An instance that enters a warm pool keeps it."""
     return s.disk.volume is not None and s.identity is not None and s.identity.volume is not None and not s.in_warm_pool
 
 

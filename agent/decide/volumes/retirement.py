@@ -31,8 +31,8 @@ from agent.model.known import Unknown
 from agent.model.units import duration
 
 RECORDED_WITHIN = timedelta(seconds=20)
-"""How long a new agent takes to append its kept volume to the ledger. It starts only after its disk is mounted. So if
-it has run for longer without appending the awaited volume, its instance has another disk."""
+"""The time that a new agent needs to record its kept volume in the ledger. An agent starts only after its disk is
+mounted. So if it has run for longer and has not recorded the awaited volume, its instance has another disk."""
 
 
 def retire_volume(s: Situation) -> Decision | None:
@@ -64,7 +64,7 @@ def _why_to_retire(
     if entry.generation > record.generation or any(s.observed.answers.answered(member.id) for member in its_members):
         return None
 
-    # If EC2 does not know an instance, that is a proof only for an old instance. It is at least as old as its entry.
+    # That EC2 does not know an instance is proof only if the instance is old. Its ledger entry gives its minimum age.
     is_old = entry.age_seconds >= TERMINATED_LISTED_FOR.total_seconds()
     proof = s.proof_that_instance_ended(entry.instance, answers=False, is_old=is_old)
     voter = next((member for member in its_members if not member.is_learner), None)

@@ -42,7 +42,7 @@ from agent.model.host.disk import Identity, Stage
 from agent.model.known import Unknown
 
 RESTART_UNRECORDED_FOR = timedelta(minutes=1)
-"""After a failed write to the ledger, for this long a member restarts in place without another try."""
+"""For this long after a failed write to the ledger, the write is not repeated before a restart in place."""
 
 
 def fence_copied_or_retired(s: Situation) -> Decision | None:
@@ -149,10 +149,11 @@ def take_over_member(s: Situation) -> Decision | None:
     moved = f"this member moved here from {identity.instance} with {identity.volume}"
     membership = _own_quorum(s, identity)
     if membership is None:
-        # This rule decides every round of a parked member, so it asks `let_group_replace` itself. The recovery may need
-        # another volume, and the group may launch an instance for that only when this one is in service.
+        # While the member is parked, this rule decides every round, and `let_group_replace` would never be reached. But
+        # the recovery may need another volume, and the group may launch an instance for it only after this launch.
         return _take_over_without_quorum(s, identity, moved) or let_group_replace(s) or _stay_parked(s, moved)
 
+    # A voter without a name is tied to its instance only by its peer URL, so it cannot move.
     entry = s.own_entry(membership)
     if entry is None or entry.is_unnamed_voter:
         return _fence(identity, f"{moved} before it had a name in the member list")
