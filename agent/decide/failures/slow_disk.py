@@ -3,7 +3,7 @@
     voter      condition                                             agent                    action
     leader     its syncs stay slow, and another voter's are fast     its own                  transfer leadership
     leader     stalled                                               any other voter's        transfer leadership
-    follower   stalled for as long as a learner may be               the leader's, then any   mark it unhealthy
+    follower   stalled for longer than `learner_timeout`             the leader's, then any   mark it unhealthy
 
 A leader whose raft log hangs sends no heartbeats, so the others elect another. One whose database hangs keeps leading.
 A stalled voter's agent may hang on the same disk, so other agents act for it. They remove no member: Auto Scaling
@@ -36,8 +36,8 @@ TRANSFER_EVERY = timedelta(minutes=5)
 """The shortest time between two transfers by one agent. Each fails the writes that are in flight."""
 
 CHANGING = (LifecyclePhase.LAUNCHING, LifecyclePhase.TERMINATING, LifecyclePhase.REPLACING)
-"""The phases of an instance that is being replaced or restarted. No stalled voter is replaced meanwhile, except
-beside a working voter that waits at its hook."""
+"""The phases of an instance that is being replaced or restarted. While any instance is in one, no stalled voter is
+replaced. `_waits_as_working_voter` has the exception."""
 
 
 def move_lead_from_sick_disk(s: Situation) -> Decision | None:
@@ -106,7 +106,8 @@ def replace_stalled_voter(s: Situation) -> Decision | None:
     stalled = s.memory.health.stalled_since(s.observed.now)
     held = {str(instance.id) for instance in fleet.instances if in_force(instance.hold, has_generation=True)}
     in_service = (member for member in membership.voters if fleet.lifecycle_of(member.name) == "InService")
-    for voter in (member for member in in_service if member.id in stalled and member.name not in held):
+    candidates = (member for member in in_service if member.id in stalled and member.name not in held)
+    for voter in candidates:
         if voter.name == s.me.instance or why_needed(s, voter, STOP):
             continue
 
