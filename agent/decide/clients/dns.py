@@ -32,10 +32,11 @@ from agent.model.observation import Observation
 from agent.model.units import counted
 
 SILENT_FOR = timedelta(seconds=10)
-"""A voter that misses one or two answers should not flap in and out of DNS."""
+"""How long a silent voter stays in DNS. One that misses an answer or two should not flap in and out."""
 
 BETWEEN_FOLLOWERS = timedelta(seconds=10)
-"""An UPSERT replaces all addresses, so followers take turns to read and write."""
+"""The time between two followers' turns to check the records. A write replaces all addresses, so two at once could undo
+each other's."""
 
 
 def publish_dns_records(s: Situation) -> Decision | None:
@@ -92,7 +93,7 @@ def _publish_as_leader(s: Situation) -> Decision | None:
     if not endpoints:
         return None
 
-    # Only the records that say who serves are read and compared. The name of a single host never changes.
+    # Compare only the records that say who serves. Each host also has a name of its own, but that never changes.
     wanted = names.of(endpoints)
     compared = frozenset(record_set for record_set in wanted if (record_set.name, record_set.type) in names.watched)
     if compared.issubset(published):

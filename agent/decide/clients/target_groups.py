@@ -12,7 +12,7 @@
     any of the last four             no           -                        none
     any                              never read   -                        none
 
-This is for target groups that are not attached to the Auto Scaling group, which registers its instances itself.
+This is for target groups that are not attached to the Auto Scaling group. Auto Scaling itself keeps the attached ones.
 
 - Brief outages are left to the health checks, which poll `/readyz`. A Network Load Balancer takes minutes to register a
   target, which is too long to repeat at every election.
@@ -37,7 +37,8 @@ from agent.model.etcd.cluster import Membership
 from agent.model.known import Unknown
 
 NO_MEMBER_TIMEOUT = timedelta(minutes=5)
-"""A member that rejoins is back within seconds. An instance that waits for a learner slot may do so for days."""
+"""How long an instance stays registered without a member. A member that rejoins is back within seconds, but an instance
+may wait for the learner slot for days."""
 
 
 def deregister(s: Situation) -> Decision | None:
@@ -90,7 +91,7 @@ def _why_deregister(s: Situation) -> str | None:
 
 
 def _has_no_member(s: Situation, membership: Membership) -> bool:
-    """Return whether this instance is without a member, and is terminating or has been so for `NO_MEMBER_TIMEOUT`."""
+    """Return whether this instance has had no member for `NO_MEMBER_TIMEOUT`, or has none and is terminating."""
     waits_since = s.memory.etcd.unsettled_since
     if s.running or s.holds_data or membership.named(s.me.instance) or waits_since is None:
         return False

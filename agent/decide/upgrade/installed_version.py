@@ -100,6 +100,7 @@ def _cannot_run_on_data(
 ) -> Iterator[Problem]:
     """Yield what would make the installed etcd fail on this data, or damage it."""
     version = str(observed.etcd_version)
+    # Only the data's own version counts here. If it names none, `cluster_minor` is merely what the other members run.
     if installed_minor < cluster_minor and _data_version(observed) is not None:
         yield _too_old(version, cluster_minor, suffix="; this data stays as it is")
     yield from _too_new(version, installed_minor, cluster_minor)
@@ -164,25 +165,29 @@ def _join_problems(s: Situation) -> Iterator[Problem]:
 
 
 def _effective_version(members_minor: Minor, voters: Statuses) -> Minor:
-    """Return the cluster's version, which during a downgrade is one below the line that the members run."""
+    """Return the line that the members run, or the one below it if they are being downgraded to that."""
     older = (members_minor[0], members_minor[1] - 1)
-    goes_back = (
+
+    # A voter shows a downgrade by naming its target, or by having its data in the older line's format.
+    shows_downgrade = (
         minor_of(status.downgrade_to) == older or checks.is_ready_for(older, status)
         for status in checks.answering(voters)
     )
-    return older if any(goes_back) else members_minor
+    return older if any(shows_downgrade) else members_minor
 
 
 # Checks of an upgrade or downgrade
 
 
 def _upgrade_problems(s: Situation, version: str, cluster_minor: Minor) -> Iterator[Problem]:
-    """Check an upgrade. Only the first member on the newer line waits for a snapshot, if another member can take it."""
+    """Yield what speaks against starting the next newer line here."""
     others = _others(s, learners_too=True)
     yield from checks.old_patch(version)
     yield from checks.old_members(version, cluster_minor, others)
     yield from checks.lost_flags(cluster_minor, next_minor(cluster_minor), s.policy)
 
+    # Only the first member on the newer line waits for a snapshot, which is the way back. It needs another member
+    # that answers, and so can take one.
     if checks.lines_of(others) == {cluster_minor}:
         # An alarm delays only a new member, and not if the agents clear NOSPACE themselves. They do that only when
         # every member works and no instance is joining, so they would wait for this one while it waits for them.
@@ -194,7 +199,8 @@ def _upgrade_problems(s: Situation, version: str, cluster_minor: Minor) -> Itera
 def _older_member_problems(
     version: str, installed_minor: Minor, cluster_minor: Minor, voters: Statuses
 ) -> Iterator[Problem]:
-    """Allow the join once a downgrade has converted every voter's data. An unreachable voter may run the older line."""
+    """Yield what keeps an older etcd from joining. It may join once a downgrade has converted every voter's data."""
+    # A silent voter may already run the older line. So wait for its answer instead of alerting on this version.
     yield from checks.unhealthy_members(voters)
     replies = checks.answering(voters)
     if all(checks.is_ready_for(installed_minor, status) for status in replies):

@@ -28,14 +28,15 @@ class BucketMemory:
     location: Location | None = None  # of `head`; also written once
     head_unread: Unknown | None = None  # why the last read of the newest generation, or of its location, failed
     no_generation_since: datetime | None = None  # since when the bucket has had no record; a failed read keeps it
-    foreign_reports: tuple[FiledReport, ...] = ()  # kept only by the leader's agent
+    foreign_reports: tuple[FiledReport, ...] = ()  # only the leader's agent reads and keeps them
     reports_without_record: tuple[FiledReport, ...] = ()  # the last answer, while the bucket lacks the disk's record
-    hold: Hold | Unknown | None = NOT_ASKED  # the last answer, however old; Unknown: none yet
+    hold: Hold | Unknown | None = NOT_ASKED  # the last answer, however old; None: not held; Unknown: no answer yet
     handover: Handover | None = None  # the last answer, however old; it is read with the hold
     volumes: Ledger = ()  # the last answer, however old
     stopped: GenerationNumber | None = None
-    """The generation that a hold stops. It outlasts that hold until a later round has read the newest generation:
-    a round reads the hold last, so it can see the release and miss the record that was written just before."""
+    """The generation whose etcd a hold of `recover` keeps stopped. It outlasts the hold until a later round has read
+    the newest generation. A round reads the hold after the records. So it could see the release, miss the new record
+    that `recover` wrote just before, and restart a replaced member."""
 
     def after(self, observed: Observation) -> BucketMemory:
         """Return the memory after this round. A document that was not read keeps its last value.
@@ -58,7 +59,8 @@ class BucketMemory:
         lacks_own_record = no_generation_since is not None or _may_be_behind_disk(head, observed.disk)
         reports = known_or(observed.reports, self.reports_without_record)
 
-        # A stop counts if this round's hold or the last one has it, and after that until the records have been read.
+        # The stop lasts while this round's hold has it, and for one more round: `self.hold` is the previous answer.
+        # After that, the first round that reads the newest generation ends it.
         unsettled_stop = self.stopped if isinstance(observed.head, Unknown) else None
         stopped = stopped_by(observed.hold) or stopped_by(self.hold) or unsettled_stop
 
