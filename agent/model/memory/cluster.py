@@ -54,7 +54,8 @@ class ClusterMemory:
     seen_since: Mapping[MemberId, datetime] = field(default_factory=dict)
     """Since when each member has been in every member list that this agent read: a lower bound on its age."""
     silent_since: Mapping[MemberId, datetime] = field(default_factory=dict)
-    """Since when each member has not answered Status. A round that has a member list but does not ask clears it."""
+    """Since when each member has not answered Status. A member is dropped in a round that has a member list, but does
+    not ask it."""
     have_answered: frozenset[MemberId] = frozenset()  # the members whose status was in any observation so far
     all_answer_since: datetime | None = None  # since when every member has answered, with a leader, whenever asked
 
@@ -71,6 +72,7 @@ class ClusterMemory:
     """Since when each instance's agent has accepted a connection whenever that was tried."""
 
     def after(self, observed: Observation, reload_became_due: bool) -> ClusterMemory:
+        """Return the memory after this round. `reload_became_due`: etcd was just found to trust outdated CAs."""
         if isinstance(observed.membership, Unknown):
             updated = replace(self, no_quorum_since=self.no_quorum_since or observed.now)
         else:
@@ -158,18 +160,19 @@ def _crashed_member(observed: Observation) -> MemberId | None:
 def _progress(before: Progress | None, learner: MemberId, observed: Observation) -> Progress:
     """Return a learner's progress. It makes progress while it applies entries, or has none left to apply.
 
-    Silence counts against it only if it was asked: its time does not run in an agent that never asks, or cannot.
+    Its silence counts against it only if it was asked, and this agent's own TLS fault does not explain that silence.
     """
     status = observed.answers.of.get(learner)
     now = observed.now
-    if status is None:
-        return Progress(0 if before is None else before.applied_index, now, now)
+    if status is None:  # it was not asked
+        return Progress(0 if before is None else before.applied_index, since=now, looked_at=now)
     if isinstance(status, Unknown):
         silence_counts_for = timedelta(0) if observed.cannot_ask(learner) else LONGEST_ROUND
         return _no_progress(before, now, silence_counts_for)
+
     moved = before is None or status.applied_index > before.applied_index
     in_sync = status.works and status.applied_index >= status.committed_index
-    return Progress(status.applied_index, now, now) if moved or in_sync else _no_progress(before, now)
+    return Progress(status.applied_index, since=now, looked_at=now) if moved or in_sync else _no_progress(before, now)
 
 
 def _no_progress(before: Progress | None, now: datetime, at_most: timedelta = LONGEST_ROUND) -> Progress:
@@ -179,6 +182,6 @@ def _no_progress(before: Progress | None, now: datetime, at_most: timedelta = LO
     an agent whose machine was paused for minutes would remove a healthy learner at the first lost reply.
     """
     if before is None:
-        return Progress(0, now, now)
+        return Progress(0, since=now, looked_at=now)
     unseen = timedelta(0) if before.looked_at is None else max(timedelta(0), now - before.looked_at - at_most)
-    return Progress(before.applied_index, before.since + unseen, now)
+    return Progress(before.applied_index, since=before.since + unseen, looked_at=now)
