@@ -37,8 +37,10 @@ class Ec2Memory:
     """When each instance was first seen terminating, for messages. One that already was at its first listing is left
     out, because its time is not known."""
     listed_at: tuple[datetime, ...] = ()
-    """When EC2 answered in the last five minutes, while it does not know some instance. For the safety checks."""
-    seen_live: frozenset[InstanceId] = frozenset()  # those of the last listing that this agent has ever seen live
+    """The times of the listings of the last five minutes. They are kept only while EC2 does not know some instance. The
+    safety checks believe that it is gone only if there was a listing in each of those minutes."""
+    seen_live: frozenset[InstanceId] = frozenset()
+    """The listed instances that this agent has seen alive, even if they have ended since."""
 
     @property
     def known_fleet(self) -> FleetDescription | None:
@@ -80,7 +82,8 @@ class Ec2Memory:
         unknown = fleet.unheard_of.union(only_in_groups)
         ended = sorted(terminated | fleet.ended_by_group | unknown)
 
-        # If nothing but EC2's silence says that an instance has ended, its time starts again after a gap.
+        # `unproven` are the instances whose end only EC2's silence shows. After a gap between two listings, their time
+        # starts again.
         unproven = unknown - fleet.ended_by_group
         unbroken = self.fleet_read_at is not None and observed.now - self.fleet_read_at <= LONGEST_EC2_GAP
         continued = {name: since for name, since in self.ended_since.items() if unbroken or name not in unproven}

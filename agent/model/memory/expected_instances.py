@@ -2,8 +2,10 @@
 
 An instance may hold data that no report or manifest mentions, such as a member that joined after the last snapshot.
 Then only AWS knows that it exists, and one incomplete listing must not cause its data to be abandoned. So while no
-quorum answers, the agent remembers every instance that it has seen, and asks EC2 for the omitted ones by ID. Its
-reports name those that have not reported, for agents that start later or get different listings.
+quorum answers, the agent remembers every instance that it has seen, and asks EC2 for the omitted ones by ID.
+
+The agent's own report names the expected instances that have not reported. So an agent that starts later, or gets
+different listings, waits for them too.
 """
 
 from __future__ import annotations
@@ -112,7 +114,9 @@ def missing(
     """
 
     def is_forgotten(name: InstanceId) -> bool:
-        old = expected[name].standing is Standing.IN_A_GROUP or now - expected[name].since >= TERMINATED_LISTED_FOR
-        return old and now - unknown_since.get(name, now) >= UNKNOWN_FOR
+        is_old_enough = (
+            expected[name].standing is Standing.IN_A_GROUP or now - expected[name].since >= TERMINATED_LISTED_FOR
+        )
+        return is_old_enough and now - unknown_since.get(name, now) >= UNKNOWN_FOR
 
     return [name for name in unlisted(expected, fleet) if not is_forgotten(name)]

@@ -19,9 +19,10 @@ from agent.model.observation import Observation
 
 @dataclass(frozen=True)
 class HungMemory:
-    """A quorum, a leader, a hold or a new generation resets the times. A failed listing changes nothing."""
+    """Since when instances have been unhealthy. A quorum, a leader, a hold or a new generation resets the times."""
 
-    unhealthy_since: Mapping[InstanceId, datetime] = field(default_factory=dict)  # in every complete listing
+    unhealthy_since: Mapping[InstanceId, datetime] = field(default_factory=dict)
+    """Since when every complete listing has shown the instance as unhealthy. A failed listing changes nothing."""
     aws_settings: AwsSettings | Unknown = NOT_ASKED  # the last read: enough for a wait or an alert, but not to act
 
     def after(self, observed: Observation) -> HungMemory:

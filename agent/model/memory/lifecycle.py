@@ -21,7 +21,7 @@ class LifecycleMemory:
     """This instance's lifecycle. A failed read changes nothing here but `spot_unread`."""
 
     state: str | None = None  # the last lifecycle state in its group; a listing that omits the instance keeps it
-    launching_since: datetime | None = None  # by the listings; a launching hook may be waiting
+    launching_since: datetime | None = None  # since when its group has listed it as launching
     group_terminates_since: datetime | None = None
     """Since when Auto Scaling has been terminating this instance, or returning it to the warm pool with its data."""
     termination_confirmed: bool = False
@@ -85,7 +85,8 @@ class LifecycleMemory:
             return observed.now
 
         # The target is unknown if IMDS does not answer, or if the group contradicts it. The last answer then stays,
-        # unless only IMDS had reported the termination, and the group lists the instance as launching or in service.
+        # unless the group refutes it: only IMDS had reported the termination, and the group lists the instance as
+        # launching or in service. A return to the warm pool is never refuted in this way.
         if isinstance(observed.lifecycle_target, Unknown):
             refuted = phase in LAUNCHING_OR_IN_SERVICE and not self.termination_confirmed and not self.in_warm_pool
             return None if refuted else self.group_terminates_since

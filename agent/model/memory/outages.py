@@ -43,7 +43,8 @@ class OutageMemory:
 
 def _after(before: FailedReads | None, fact: object, now: datetime) -> FailedReads | None:
     """Return the series of failures after this round's read of the fact."""
-    if not isinstance(fact, Unknown) or isinstance(fact, Unlisted):  # EC2 answers while a zone is impaired
+    # `Unlisted` is an Unknown, but no outage: EC2 has answered, and only could not list an impaired zone.
+    if not isinstance(fact, Unknown) or isinstance(fact, Unlisted):
         return None
     if fact == NOT_ASKED:
         return before

@@ -36,7 +36,8 @@ class RecoveryMemory:
     # The evidence
     leaderless_since: datetime | None = None  # since when this agent has seen no leader; kept while that is unknown
     named_since: Mapping[InstanceId, datetime] = field(default_factory=dict)
-    """Since when each instance has been named by the newest generation's documents or reports. EC2 is asked by ID."""
+    """Since when this agent has known each instance from the newest generation's documents or reports. It asks EC2 for
+    these instances by ID, in case a listing omits them."""
     claimed_since: datetime | None = None  # since when this initial member has had its claim to the newest generation
     expected: Expected = field(default_factory=dict)  # the instances seen in listings and reports
     roll_call: str = ""  # the digest of the last listing and the last reports; "": there is no roll call
@@ -71,8 +72,8 @@ class RecoveryMemory:
         if not isinstance(observed.membership, Unknown):
             return replace(updated, leaderless_since=None, named_since={}, proven_lost=None, proven_lost_at=None)
 
-        # Collect the named instances even if a leader is seen: it may serve no reads. `status` would otherwise wait for
-        # instances about which EC2 was never asked.
+        # Collect the named instances even if a leader is seen, because that leader may serve no reads. EC2 would
+        # otherwise never be asked about them, and `status` would say that the recovery waits for them.
         named_now = named_instances(
             bucket.head, bucket.formed, known_or(observed.reports, ()), manifest, observed.served_manifest
         )
@@ -119,7 +120,10 @@ class RecoveryMemory:
         return replace(self, roll_call=digest, roll_call_since=observed.now if digest else None)
 
     def after_rule(self, rule: str, head: GenerationRecord | None, began: datetime, now: datetime) -> RecoveryMemory:
-        """Record that the generation is lost if the rule that decided this round relies on that."""
+        """Record that the generation is lost if the rule that decided this round relies on that.
+
+        `began` is the start of the round, and `now` the end of its action.
+        """
         if head is None:
             return self
         lost = rule == RECOVER_RULE or (rule == AWAIT_COPY_RULE and self.proven_lost == head.generation)

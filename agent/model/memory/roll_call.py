@@ -1,9 +1,14 @@
-"""The roll call, by which agents show that they were all without a leader at one moment, with no need to wait.
+"""The roll call, by which agents show that they were all without a leader at one moment. A proof of loss needs that.
 
-Reports are written at different times, so together they need not describe any one moment. For example, A reports no
-leader, and is then elected with the vote of B, which loses its data and only then reports. Waiting for
-`leaderless_grace` rules that out, because the grace is longer than a fresh report's age. A roll call rules it out
-without the wait, by the order of reads and writes:
+Reports are written at different times, so together they need not describe any one moment. For example:
+
+- A reports that it sees no leader.
+- A is then elected, with the vote of B.
+- B loses its data, and only then reports.
+
+Both reports are true, but they hide that there was a leader in between. Waiting for `leaderless_grace` rules that out,
+because the grace is longer than a fresh report's age. A roll call rules it out without that wait, by the order of reads
+and writes:
 
 1. An agent lists the fleet, and finds a report of every instance that is not terminated. Each says since when its
    agent has seen no leader. The roll call is a digest of these instances and times.
@@ -13,7 +18,7 @@ If every report has the digest of the present listing and reports, each describe
 after every other agent had lost its leader. An agent that has seen a leader since has a new time, and so a new digest.
 The times are only compared for equality, so clocks may differ.
 
-A listing that omits an instance gives another digest, so one agent's complete listing is enough to stop a roll call.
+A listing that omits an instance gives another digest. So if even one agent lists that instance, the digests differ.
 There is no roll call while a group has fewer instances than it wants: the listing may have omitted one that has data.
 """
 
