@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
+from typing import NamedTuple
 
 from agent.model.etcd.cluster import Member, MemberMetrics, Membership, MemberStatus
 from agent.model.ids import ClusterId, MemberId, PeerUrl
@@ -37,7 +38,7 @@ class Standstill:
 
     applied_index: int
     since: datetime
-    peer_urls: tuple[PeerUrl, ...]  # a member that moves with its kept volume begins again
+    peer_urls: tuple[PeerUrl, ...]  # when they change, the member has moved with its kept volume, and its time restarts
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +57,13 @@ class Syncs:
         return Syncs(metrics, (*self.means, mean)[-KEPT_MEANS:])
 
 
+class Commit(NamedTuple):
+    """The cluster's commit index, and when this agent saw it."""
+
+    committed_index: int
+    seen_at: datetime
+
+
 @dataclass(frozen=True)
 class HealthMemory:
     """The progress of one cluster's members. It lasts only while a quorum answers."""
@@ -63,7 +71,7 @@ class HealthMemory:
     cluster_id: ClusterId | None = None
     quorum_at: datetime | None = None  # the last round with a quorum
     due_index: int = 0  # a member must have applied this index to count as working
-    next_due: tuple[int, datetime] | None = None  # the commit index that becomes due next, and when it was seen
+    next_due: Commit | None = None  # it becomes `due_index` once it is `TIME_TO_APPLY` old
     standstills: Mapping[MemberId, Standstill] = field(default_factory=dict)
     syncs: Mapping[MemberId, Syncs] = field(default_factory=dict)  # kept only by the leader's agent
     unrecovered: frozenset[MemberId] = frozenset()  # they were stalled and have not worked since, but may be silent
@@ -77,13 +85,16 @@ class HealthMemory:
         }
 
     def is_slow(self, member: MemberId, reads: int) -> bool:
-        """Return whether the member has `reads` means of its sync time, and the latest that many are all slow."""
+        """Return whether the member's last `reads` mean sync times are all slow. False if it has fewer of them."""
         means = self.syncs[member].means[-reads:] if member in self.syncs else ()
         return len(means) == reads and min(means) >= SLOW_SYNC
 
     def due_in(self, observed: Observation) -> int:
         """Return the raft index that is due in this round, before any probe. It is 0 if the memory does not apply."""
-        return self._due_after(observed)[0] if self._applies_to(observed) else 0
+        if not self._applies_to(observed):
+            return 0
+        due_index, _ = self._due_after(observed)
+        return due_index
 
     def after(self, observed: Observation) -> HealthMemory:
         """Return the memory after this round. A member is not blamed for a time in which no quorum was seen."""
@@ -123,7 +134,7 @@ class HealthMemory:
         is_same = isinstance(observed.membership, Membership) and observed.membership.cluster_id == self.cluster_id
         return is_same and self._is_recent(observed)
 
-    def _due_after(self, observed: Observation) -> tuple[int, tuple[int, datetime] | None]:
+    def _due_after(self, observed: Observation) -> tuple[int, Commit | None]:
         """Return `due_index` and `next_due` after this round."""
         statuses = observed.statuses
         if not statuses:
@@ -133,14 +144,14 @@ class HealthMemory:
         committed = max(status.committed_index for status in statuses)
         due = max(self.due_index, *(status.due_index for status in statuses))
 
-        # What is due never exceeds the commit index, which a rollback of all disks lowers.
-        if self.next_due is not None:
-            next_index, seen_at = self.next_due
-            if observed.now - seen_at < TIME_TO_APPLY:
-                return min(due, committed), self.next_due
-            due = max(due, next_index)
+        # Until `next_due` is old enough, it stays. It then becomes due, and the present commit index is the next.
+        next_due = self.next_due
+        if next_due is None or observed.now - next_due.seen_at >= TIME_TO_APPLY:
+            due = due if next_due is None else max(due, next_due.committed_index)
+            next_due = Commit(committed, observed.now)
 
-        return min(due, committed), (committed, observed.now)
+        # What is due never exceeds the commit index, which a rollback of all disks lowers.
+        return min(due, committed), next_due
 
     def _standstill(self, member: Member, due_index: int, observed: Observation) -> Standstill | None:
         """Return the member's standstill, or None if it is not known to be stuck below `due_index`."""

@@ -4,9 +4,9 @@ The rules recognise a crash loop by a series of *quick exits*: exits without a s
 after a long run counts too, as number 1. The count begins again whenever the earlier exits no longer predict another:
 
 - etcd stays up;
-- etcd gets its data, after it has exited without any;
+- the disk has data, and the earlier exits happened without any, as in a join that failed at first;
 - the agent stops a running etcd on purpose;
-- the data is set aside.
+- the data goes to the quarantine, or the disk is prepared for a new member.
 """
 
 from __future__ import annotations
@@ -29,7 +29,8 @@ STABLE_AFTER = timedelta(seconds=30)
 """An etcd that has run for this long, and answers, ends a series of quick exits."""
 
 STABLE_UNANSWERED_AFTER = timedelta(minutes=10)
-"""The same without an answer. etcd gives none before it has a quorum, and may load a large database, then crash."""
+"""An etcd that does not answer must run for this long to end the series. It answers nothing without a quorum, so an
+answer cannot be required. But it may also load a large database for minutes, and then crash."""
 
 CRASH_LOOP_EXITS = 2
 """After this many quick exits of etcd in a row, the agent looks for the cause."""
@@ -61,7 +62,8 @@ class LocalEtcdMemory:
     """How many of those exits came after the last start failure or change of version, so that a fix gets a new try."""
     exited_without_data: bool = False  # at its last exit the disk had no data, so it had not become a member yet
     stable_at: datetime | None = None  # when it last answered after a run of `STABLE_AFTER`, by the wall clock
-    failed_join: FailedJoin | None = None  # kept until etcd runs without a series of exits, or the cause may be fixed
+    failed_join: FailedJoin | None = None
+    """Set once a learner has crashed `LEARNER_EXITS` times. It outlasts that learner's data, to delay the next join."""
     damage: str = ""  # what is known to be damaged in the data on which it keeps exiting
 
     # Its service
@@ -81,20 +83,23 @@ class LocalEtcdMemory:
         settled = is_settled(observed)
         db_size_bytes = observed.local.db_size_bytes if isinstance(observed.local, MemberStatus) else self.db_size_bytes
 
-        # The unexplained exits are the latest of the quick ones, so they end with the series: `new_exits` is negative
-        # then. A cause on the host explains all exits so far, and another version may have fixed them.
-        new_exits = updated.quick_exits - self.quick_exits
+        # The unexplained exits are the latest of the quick ones. So they grow with each new exit, and fall to 0 when
+        # the series ends. A cause on the host explains all exits so far, and another version may have fixed them.
+        new_exits = updated.quick_exits - self.quick_exits  # negative if the series has ended
         unexplained = max(0, min(updated.quick_exits, self.unexplained_exits + new_exits))
         explained = isinstance(observed.obstacle, StartFailure) or version != self.version
 
+        # A failed join is remembered until its cause may be fixed, or etcd runs without a series of exits.
         runs_without_exits = isinstance(observed.process, EtcdRunning) and not updated.quick_exits
-        crash = _failed_join(observed) if unexplained >= LEARNER_EXITS else None
+        new_failed_join = _failed_join(observed) if unexplained >= LEARNER_EXITS else None
+        last_failed_join = new_failed_join or self.failed_join
+
         return replace(
             updated,
             version=version,
             db_size_bytes=db_size_bytes,
             unexplained_exits=0 if explained else unexplained,
-            failed_join=None if explained or runs_without_exits else crash or self.failed_join,
+            failed_join=None if explained or runs_without_exits else last_failed_join,
             damage=updated.damage_after(observed),
             must_reload=self._must_reload(observed),
             serving_since=(self.serving_since or observed.now) if settled else None,
@@ -151,7 +156,10 @@ class LocalEtcdMemory:
         return "" if is_refuted else self.damage
 
     def _must_reload(self, observed: Observation) -> bool:
-        """Return `must_reload`. It stays due until the restarted etcd answers: the next member's agent awaits that."""
+        """Return `must_reload` after this round. It keeps its value while the round cannot tell.
+
+        So it stays set during the restart, until etcd answers again. The next member's agent waits for that.
+        """
         outdated = trusts_outdated_authorities(observed)
         return self.must_reload if outdated is None else outdated
 

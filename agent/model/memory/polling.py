@@ -40,6 +40,7 @@ class PollingMemory:
                 return self.with_due("targets")  # another target group may need a change
             case actions.HeartbeatHook():
                 return self._with_unused_fleet_due(head)
+            # The next three change no member, but the next step may depend on what they have written.
             case actions.FileReport() if attempt.outcome is not actions.Outcome.REFUSED:
                 return self._with_unused_fleet_due(head).with_all_due()
             case actions.CreateAuthority() | actions.IssueCertificates():
@@ -65,5 +66,6 @@ class PollingMemory:
         After a loss of quorum, the listing tends to be due in the same rounds as those actions. Such a round cannot
         also prove the loss. Without a new listing in the next round, no round would ever have all the facts.
         """
-        read_in_this_round = self.asked_at.get("fleet") == self.asked_at.get("process")  # that is read in every round
+        this_round_at = self.asked_at.get("process")  # the process is read in every round
+        read_in_this_round = self.asked_at.get("fleet") == this_round_at
         return self.with_due("fleet") if head is not None and read_in_this_round else self
