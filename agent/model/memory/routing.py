@@ -47,7 +47,8 @@ class RoutingMemory:
     def is_outdated_by(self, publishing: Attempt) -> bool:
         """Return whether the DNS records are to be read at once after this attempt to change them.
 
-        After a failure, a follower's agent keeps its polling interval, because several may be trying.
+        After a success they always are. After a write without a reply, only the leader's agent reads them at once. A
+        follower's keeps its polling interval, because several followers may be trying.
         """
         may_have_landed = publishing.outcome is not Outcome.REFUSED
         is_leaders_agent = self.published is not None  # no other agent keeps the records

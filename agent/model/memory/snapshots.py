@@ -35,7 +35,8 @@ class SnapshotMemory:
     full_at_revision: int | None = None  # of the local etcd, when it first reported the present NOSPACE alarm
 
     # Restore tests
-    restore_test_at: datetime | None = None  # the last restore test, or local attempt that failed permanently
+    restore_test_at: datetime | None = None
+    """When the last restore test ran, by its result in the bucket. An attempt here that failed for good counts too."""
     restore_test_failed_at: datetime | None = None  # when this agent last failed to run one
     restore_test_in_doubt: bool = False  # the last result that was read says that the test failed or was skipped
 
@@ -73,7 +74,10 @@ class SnapshotMemory:
 
 
 def _is_behind(snapshots: SnapshotMemory, head: GenerationRecord | None, local: MemberStatus) -> bool:
-    """Return whether the last snapshot lacks writes, or has undone ones. Raft indexes are per generation."""
+    """Return whether the newest snapshot has other data than the local etcd: it lacks writes, or has undone ones.
+
+    Raft indexes can be compared only within a generation, so a snapshot of an older one always counts as behind.
+    """
     manifest = snapshots.manifest
     if manifest is None or head is None or manifest.name.generation != head.generation:
         return True
@@ -83,8 +87,8 @@ def _is_behind(snapshots: SnapshotMemory, head: GenerationRecord | None, local: 
 def _archive_protected_at(snapshots: SnapshotMemory, observed: Observation) -> datetime | None:
     """Return `archive_protected_at`. The archive protects writes only while its series continues the newest snapshot.
 
-    The shipper's state `failing` is no substitute: an election causes it too, and a shipper that hangs or lags never
-    has it.
+    This goes by time, and not by the shipper's state `failing`. A mere election causes that state, and a shipper that
+    hangs or lags never reaches it.
     """
     shipping = observed.shipping
     manifest = snapshots.manifest

@@ -49,7 +49,8 @@ class Memory:
 
 def remember(memory: Memory, observed: Observation, policy: Policy) -> Memory:
     """Return the memory after this observation. A part that needs another's new value is updated after it."""
-    # A listing includes the groups whenever they are due. An extra read of them in between is not recorded.
+    # The observation does not say whether its listing has read the groups. It has if they were due. An extra read of
+    # them in between is not recorded.
     ec2 = memory.ec2.after(observed, groups_read=groups_are_due(memory, observed.now, policy))
     if not isinstance(observed.head, Unknown) and observed.head != memory.bucket.head:
         memory = _for_new_generation(memory)
@@ -76,7 +77,7 @@ def remember(memory: Memory, observed: Observation, policy: Policy) -> Memory:
 
 
 def _for_new_generation(memory: Memory) -> Memory:
-    """Forget the previous generation's loss of leader or quorum, which says nothing about the new one."""
+    """Forget the outage, the removals and the failed joins of the previous generation: none applies to the new one."""
     return replace(
         memory,
         cluster=replace(memory.cluster, no_quorum_since=None, removed=frozenset(), lost_learner_slot=False),
@@ -126,7 +127,7 @@ def groups_are_due(memory: Memory, now: datetime, policy: Policy) -> bool:
     read_at = memory.ec2.groups_read_at
     lifecycle = memory.lifecycle
     if read_at is None or memory.etcd.unsettled_since is not None:
-        return True
+        return True  # they were never read, or the local etcd is no working voter
     if lifecycle.terminating_since is not None or lifecycle.launching_since is not None:
         return True  # to see which other instances are launching or terminating, and whether a hook waits by now
     if lifecycle.protected and policy.protect_voters:
