@@ -78,9 +78,9 @@ def _effect(clients: Clients, action: actions.Action, observed: Observation) -> 
             host.stamp(action.identity, action.prepare)
         case actions.StartEtcd():
             host.start(action.launch)
-        case actions.StopEtcd(why=actions.StopReason.PUBLISH):  # restarts a new learner: see membership/publication.py
+        case actions.StopEtcd(why=actions.StopReason.PUBLISH):  # a new learner: `agent.decide.membership.publication`
             return _stop_learner(clients, _members(observed))
-        case actions.StopEtcd() | actions.ReloadEtcd():  # after ReloadEtcd, the next round restarts it
+        case actions.StopEtcd() | actions.ReloadEtcd():  # a reload is a stop, after which the next round starts etcd
             host.stop()
         case actions.Quarantine():
             host.quarantine(action.why, action.may_expire)
@@ -98,7 +98,7 @@ def _effect(clients: Clients, action: actions.Action, observed: Observation) -> 
             return _remove(etcd, action.member, _members(observed))
         case actions.UpdatePeerUrl():
             etcd.update_peer_url(_members(observed).via, action.member, action.peer_url)
-        case actions.MoveLeader():
+        case actions.MoveLeader():  # the call must go to the leader; `action.leader` is None if the local etcd leads
             etcd.move_leader(action.leader or _members(observed).via, action.to)
         case actions.EndDowngrade():
             etcd.cancel_downgrade(_members(observed).via)
@@ -145,13 +145,13 @@ def _effect(clients: Clients, action: actions.Action, observed: Observation) -> 
 
 
 def _members(observed: Observation) -> Membership:
-    """Return the member list. Changes go to the member that returned it, because that member reaches a quorum."""
+    """Return the member list. Its `via` is the URL that it was read from: that member reaches a quorum."""
     assert isinstance(observed.membership, Membership), "the safety checks require a member list"
     return observed.membership
 
 
 def _wired(client: T | None) -> T:
-    """Return an optional client that the action needs."""
+    """Return a client that exists only with certain settings. No rule chooses its actions without those settings."""
     assert client is not None, "the wiring creates each client whenever its setting is used"
     return client
 
@@ -181,7 +181,7 @@ def _stop_learner(clients: Clients, members: Membership) -> actions.Result:
 def _retire(clients: Clients, entry: VolumeEntry, observed: Observation) -> actions.Result:
     """Retire a kept volume in its ledger.
 
-    The member on another instance's volume is removed after the retirement, which the quorum must survive. So the
+    Retiring another instance's volume leads to the removal of its member, and the quorum must survive that. So the
     member list is read again first: a quorum must still answer, with the members that the decision counted on.
     """
     if entry.instance != observed.me.instance:

@@ -40,8 +40,9 @@ def with_copies(clients: Clients, observed: Observation) -> Observation:
 def _ancestry(bucket: Bucket, newest: GenerationNumber, wanted: Collection[GenerationNumber]) -> tuple[Ancestor, ...]:
     """Return the generations that `newest` descends from, beginning with `newest` itself.
 
-    `wanted` has the generations of the copies. If it is {3} and `newest` is 5, the records of 4 and 5 are read, and
-    the manifest of the snapshot of generation 3 that one of them began from. A missing record ends the ancestry.
+    `wanted` has the generations of the copies. Say it is {3}, and `newest` is 5, which began from 4, which began from
+    3. The result is then 5 and 4. The entry of 4 also has the manifest of its source, with which the rule tests whether
+    that source contains the copy. A missing record ends the ancestry.
     """
     oldest_wanted = min(wanted, default=newest)
     successors = [GenerationNumber(number + 1) for number in range(oldest_wanted, newest)]
@@ -56,7 +57,7 @@ def _ancestry(bucket: Bucket, newest: GenerationNumber, wanted: Collection[Gener
         if source is None or source.generation >= number:
             break
 
-        # An unreadable manifest counts as missing. That keeps the copy of its generation, and the others may expire.
+        # An unreadable manifest counts as missing: the copy of that generation is kept, and other copies may expire.
         manifest = try_read(partial(bucket.manifest, source)) if source.generation in wanted else None
         ancestors.append(replace(ancestor, manifest=known_or(manifest, None)))
         number = source.generation

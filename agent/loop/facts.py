@@ -33,7 +33,8 @@ class Reads(StrEnum):
     """The reads that are made only when they are due.
 
     Each value is the name of the Observation's field that the read fills. Under that name, the memory notes when the
-    read was last made. `OTHERS` has no field, and needs no such time: it is due either in every round or not at all.
+    read was last made. `OTHERS` is the exception. It has no field and no such time, so its interval must be
+    `EVERY_ROUND` or None.
     """
 
     HEAD = "head"  # the newest generation's record
@@ -65,7 +66,7 @@ class Polled:
     """How one fact is polled."""
 
     every: timedelta | Callable[[Observation, Memory, Policy], timedelta | None]
-    """The interval, or a function of the local facts that returns it. None means no read."""
+    """The interval, or a function that returns it before the round has read anything from AWS. None means no read."""
     read: Callable[[Clients, Observation, Policy], Observation] | None = None
     """Returns the observation with the fact, which is `Unknown` if the call failed."""
 
@@ -127,7 +128,7 @@ POLLED: Mapping[Reads, Polled] = {
 
 
 def facts_to_read(observed: Observation, memory: Memory, policy: Policy) -> frozenset[Reads]:
-    """Return the facts that are due in this round, given the local facts."""
+    """Return the facts that are due in this round. `observed` has only the facts of the disk and of etcd so far."""
     due = {
         fact
         for fact, row in POLLED.items()
@@ -138,11 +139,13 @@ def facts_to_read(observed: Observation, memory: Memory, policy: Policy) -> froz
     if polling.absence_timer_at_risk(observed, memory, policy):
         due.add(Reads.FLEET)
 
-    # In a large fleet, most agents wait in a queue, and connect to every instance only when they list the fleet.
+    # In a large fleet, the agents without a member queue for a place (`agent.decide.shared.large_fleet`). Those far
+    # back connect to every instance only in the rare rounds in which they list the fleet.
     if Reads.LISTENING in due and Reads.FLEET not in due and is_far_back_in_queue(observed, memory):
         due.remove(Reads.LISTENING)
 
-    # The voter with the first turn expires snapshots. By an outdated record, it could delete a successor's source.
+    # The voter that is first in the order of backups also deletes old snapshots. It needs the newest record for that:
+    # an operator may just have named one of them as the source of a new generation.
     if Reads.SNAPSHOTS in due and backup_turn(observed, memory) == 0:
         due.add(Reads.HEAD)
 

@@ -1,4 +1,4 @@
-"""Tries new TLS connections: to the local etcd in every round, and to the other members before it restarts.
+"""Tries new TLS connections: to the local etcd in every round, and to the other members before the local one restarts.
 
 TLS checks a certificate only in the handshake. So etcd may keep its quorum and answer its agent on old connections,
 while it accepts no new client and could not reconnect after a restart. Only a new connection shows that.
@@ -25,9 +25,11 @@ def with_local_tls(clients: Clients, observed: Observation, policy: Policy) -> O
     """Add this instance's TLS files, and the result of a handshake on each port of the local etcd.
 
     A port is not tried until etcd is known to serve it: a starting etcd accepts the connection, and lets it wait.
+    With the client port, this also tests whether the operator's CA files have changed since etcd loaded them.
     """
     probe = clients.tls
-    # `issued` is None while the agent has yet to write its certificates. It is NOT_ASKED if the agent issues none.
+    # `issued` is None until the agent has written its certificates, so there is nothing to try yet. With the operator's
+    # own certificates it is NOT_ASKED, and the handshakes are made.
     if probe is None or observed.issued is None:
         return observed
 
@@ -81,12 +83,12 @@ def with_peers_tls(clients: Clients, observed: Observation, memory: Memory) -> O
 
 
 def _peer(clients: Clients, probe: TlsProbe, member: Member, own: LocalTls) -> PeerTls:
-    """Return the result of a handshake on this member's peer port, and whether its agent will restart it too."""
+    """Return the result of a handshake on this member's peer port, and whether it must restart too, for new CAs."""
     url = member.peer_urls[0]
     peer = PeerTls(try_read(partial(probe.refusal, url, Port.PEER)))
 
-    # The member's agent is asked only if the operator's CA files are in use. With only the agents' own CA,
-    # `bundles_changed` is NOT_ASKED, and `Observation.trusting` shows which members have yet to restart.
+    # `bundles_changed` is NOT_ASKED if the operator's CA files are not in use. The member's agent need not be asked
+    # then: for the agents' own CA, `Observation.trusting` shows which members have yet to restart.
     if own.bundles_changed == NOT_ASKED or member.is_unmanaged or clients.agents is None:
         return peer
     return replace(peer, reload_due=try_read(partial(clients.agents.reload_due, urlsplit(url).hostname or "")))
