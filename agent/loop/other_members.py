@@ -55,7 +55,7 @@ def with_others(clients: Clients, observed: Observation, memory: Memory, policy:
     due_index = memory.health.due_in(observed)
     return replace(
         observed,
-        leader_seen=others_see_a_leader or observed.leader_seen,
+        leader_seen=others_see_a_leader or observed.leader_seen,  # otherwise the local answer stays, even an Unknown
         answers=observed.answers.with_due(due_index),
     )
 
@@ -63,8 +63,8 @@ def with_others(clients: Clients, observed: Observation, memory: Memory, policy:
 def with_comparison(clients: Clients, observed: Observation, memory: Memory, policy: Policy) -> Observation:
     """Add a comparison of the members' revisions, if one seems to differ or is known to. Otherwise ask nothing.
 
-    A write can tear one answer to Status, so that its revision does not belong to its raft index. So the members are
-    asked a second time, and a contradiction counts only if that answer proves it.
+    A write during a Status call can leave its answer with a revision that does not belong to its raft index. So the
+    members are asked a second time, and a contradiction counts only if the second answer proves it.
     """
     assert isinstance(observed.membership, Membership)
     members = observed.membership.members
@@ -122,7 +122,7 @@ def with_probe(
     if isinstance(statuses, Unknown):
         return statuses
 
-    # `probed` has every member, and those that were not asked look silent in it. They keep their earlier answer.
+    # A member that was asked gets its new answer. Any other keeps its earlier one: in `probed` it would look silent.
     probed = _answers(NOT_ASKED, membership, statuses).of
     new_answers = {member.id: probed[member.id] for member in asked}
     answers = {**probed, **observed.answers.of, **new_answers}
@@ -169,7 +169,7 @@ def _endpoints(observed: Observation, memory: Memory, policy: Policy) -> Sequenc
     if membership is None or isinstance(observed.membership, Unknown):
         ips = _fleet_ips(observed, memory)
         if membership is not None and observed.fleet == NOT_ASKED and is_far_back_in_queue(observed, memory):
-            ips = []  # the known members are enough until the fleet is read again
+            ips = []  # to spare a large fleet the connections, the known members are enough until the next listing
         initial_urls = record.founders.values() if record is not None else ()
         ips += [urlsplit(url).hostname for url in initial_urls]
         urls.update(url for ip in ips if ip for url in policy.client_urls(ip))
@@ -209,8 +209,8 @@ def _membership_through(
     if not voter_urls:
         return Unknown(UnknownReason.FAILED, f"the members that answer belong to another cluster than {cluster_id}")
 
-    # 3. Try those that know a leader. URLs with this agent's own scheme come first, because a certificate may be its
-    #    login. Among those, the leader comes first.
+    # 3. Try those that know a leader. While the TLS mode changes, a member has both an http and an https URL. This
+    #    agent's own scheme comes first, because its login may be a certificate. Within a scheme, the leader is first.
     with_a_leader = [url for url in voter_urls if answered[url].leader is not None]
     last = Unknown(UnknownReason.FAILED, "the members that answer know no leader")
     for url in sorted(with_a_leader, key=lambda url: (policy.has_other_scheme(url), not answered[url].leads, url)):
