@@ -54,7 +54,7 @@ def _members_state(s: Situation, membership: Membership) -> str:
 
 
 def _silence(s: Situation, member: Member) -> str:
-    """Describe a silent member. Only the summary says since when, because a follower's agent notices that late."""
+    """Describe a silent member. This does not say since when, because a follower's agent notices a silence late."""
     return f"{member} is silent, and stays {_why_it_stays(s, member)}"
 
 
@@ -75,7 +75,8 @@ def _why_it_stays(s: Situation, member: Member) -> str:
             return f"until its instance is terminated and its volume is retired ({where})"
         return f"while its volume may move to another instance, for up to timing.volume_wait ({where})"
 
-    # Any other voter stays until its instance has ended. Add EC2's state, unless that predates the silence.
+    # Any other voter stays until its instance has ended. Add EC2's state, unless it was read before the member fell
+    # silent: an old "running" would mislead.
     name = instance_of(member, s.record, s.memory.bucket.formed)
     listing = s.memory.ec2.known_fleet
     read_at = s.memory.ec2.last_described_at(name)
