@@ -18,7 +18,11 @@ The policy offers these intervals, here with their defaults:
     groups_interval            5 min    between its reads of the groups
     head_interval              5 min    between a serving member's checks for a newer generation
 
-A member is *settled* if it is a voter with a leader, and a quorum answers through it (`is_settled`).
+Three words recur:
+
+- A member is *settled* if it is a voter with a leader, and a quorum answers through it (`is_settled`).
+- A voter's *turn* is its place in the order in which the voters take snapshots, counted from 0 (`backup_turns`).
+- In a large fleet, the agents without a member form a *queue*, and those far back read less often (`large_fleet`).
 """
 
 from __future__ import annotations
@@ -59,10 +63,11 @@ IDLE_CHECK_EVERY = timedelta(hours=1)
 """An idle cluster takes no snapshots. This often the agent checks that the last one still exists."""
 
 HOLD_HEAD_INTERVALS = 3
-"""Head intervals between reads of the hold for display. It is also read before each action that a hold suspends."""
+"""While there is no hold, it is read once in this many `head_interval`s, only to be shown. The loop also reads it
+before each action that a hold suspends."""
 
 HOURLY_HEAD_INTERVALS = 12
-"""Head intervals between the rarest reads. With the default `head_interval`, that is an hour."""
+"""The rarest reads are made once in this many `head_interval`s. By default, that is an hour."""
 
 SHARE_OF_THE_WAIT = 1 / 50
 """The polling interval as a share of the wait so far: 1.2 s after a minute, 12 s after ten, within policy limits."""
@@ -74,7 +79,8 @@ CUT_OFF_EVERY = timedelta(seconds=1)
 """Between the rounds of an agent that cannot reach S3 while its etcd runs. Its generation may have been replaced."""
 
 METRICS_EVERY = timedelta(seconds=10)
-"""Between reads of etcd's metrics, which have about 170 kB. It takes four reads to move the lead from a slow disk."""
+"""Between reads of etcd's metrics, which have about 170 kB. A longer interval delays the move of the leadership away
+from a slow disk, which takes four reads."""
 
 TRUST_EVERY = timedelta(seconds=30)
 """Between handshakes that show which CAs the members trust. An etcd's CAs change only when it starts."""
@@ -94,8 +100,8 @@ def is_due(fact: str, every: timedelta | None, observed: Observation, memory: Me
 
 def needs_every_status(observed: Observation, memory: Memory, policy: Policy) -> bool:
     """Return whether this agent's rules need the other members' status in every round, even while all answer."""
-    # The leader's agent removes members. Scale-in protection, a reload of the CAs and a doubt about the data all depend
-    # on the state of every member.
+    # The leader's agent removes members. Scale-in protection, a restart to load new CAs (`must_reload`) and a doubt
+    # about the data all depend on the state of every member.
     doubts_data = bool(memory.cluster.differing) or snapshots.is_behind_a_snapshot(observed, memory)
     return observed.local_is_leader or policy.protect_voters or memory.etcd.must_reload or doubts_data
 
@@ -106,7 +112,8 @@ def absence_timer_at_risk(observed: Observation, memory: Memory, policy: Policy)
     An instance counts as gone once EC2 has not known it for five minutes. That timer starts again if EC2 gives no
     answer for `LONGEST_EC2_GAP`, so under throttling it might never run out.
     """
-    # `listed_at` is empty unless such a timer runs. Starting after a quarter of the gap leaves time for more attempts.
+    # `listed_at` is empty unless such a timer runs. The timer is at risk from a quarter of the gap on, which leaves
+    # time for several attempts. Once the whole gap has passed, it is too late.
     listed_at = memory.ec2.listed_at
     if not listed_at or not LONGEST_EC2_GAP / 4 < observed.now - listed_at[-1] <= LONGEST_EC2_GAP:
         return False
@@ -252,7 +259,7 @@ def _is_being_stopped(observed: Observation, memory: Memory) -> bool:
 
 
 def _recovering(observed: Observation, memory: Memory) -> bool:
-    """Return whether the generation was just proven lost. Every round must then read all facts of the proof again."""
+    """Return whether the generation was proven lost within `STAY_DOWN`. Each step of its recovery proves that again."""
     proven_at = memory.recovery.proven_lost_at
     head = memory.bucket.head
     if proven_at is None or head is None or head.generation != memory.recovery.proven_lost:
@@ -289,7 +296,8 @@ def snapshots_every(observed: Observation, memory: Memory, policy: Policy) -> ti
 
     newest = newest_snapshot(head, listed)
     age = snapshots.last_snapshot_age(head, listed)
-    manifest = memory.snapshots.manifest  # an initial member may know only its source's, which is no base for shipping
+    # The last manifest read may still be that of the generation's source. The log archive cannot build on that one.
+    manifest = memory.snapshots.manifest
     if newest is None or age is None or (manifest is not None and manifest.name.generation != head.generation):
         return _interval_without_snapshot(observed, memory, policy)
 
@@ -303,7 +311,8 @@ def snapshots_every(observed: Observation, memory: Memory, policy: Policy) -> ti
     if snapshots.looks_rolled_back(observed, memory, manifest, head, listed):
         return policy.patient_interval
     if snapshots.is_too_new(manifest, [observed.local]) or memory.cluster.differing:
-        return policy.patient_trouble_interval  # the newest is of a later etcd, or may be of the member that differs
+        # The newest snapshot may have to be replaced: it needs a later etcd, or may be of the member that differs.
+        return policy.patient_trouble_interval
 
     # 4. It is this voter's turn, and there are new writes. The listing shows whether another voter has saved them.
     age += observed.now - memory.snapshots.read_at
@@ -320,7 +329,8 @@ def snapshots_every(observed: Observation, memory: Memory, policy: Policy) -> ti
 def _interval_without_snapshot(observed: Observation, memory: Memory, policy: Policy) -> timedelta:
     """Return the interval until the generation has a snapshot: every round when etcd begins to serve, then longer.
 
-    A round with a listing may spend its action on another rule. The first snapshot must not wait seconds for the next.
+    Only a round with a listing can begin a snapshot, and another rule may take that round's action. With a fixed
+    interval, the generation's first backup would then wait seconds for the next listing.
     """
     return growing_interval(memory.etcd.serving_since, observed.now, EVERY_ROUND, policy.patient_interval)
 
@@ -362,8 +372,9 @@ def dns_every(observed: Observation, memory: Memory, policy: Policy) -> timedelt
     if policy.dns is None or not is_settled(observed):
         return None
     if not observed.local_is_leader:
+        # `waited` is the time since that change, or None if no check is due. The interval grows with it.
         waited = unchecked_for(observed, memory)
-        return None if waited is None else min(waited / 2, policy.groups_interval)  # an exponential backoff
+        return None if waited is None else min(waited / 2, policy.groups_interval)
 
     # The agent of an unreachable voter may publish its address again, after the leader's agent has dropped it.
     unsure = memory.routing.published is None or memory.cluster.silent_since
@@ -449,7 +460,8 @@ def volumes_every(observed: Observation, _memory: Memory, policy: Policy) -> tim
 def copies_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
     """Quarantined data is read often after a change of members, and then ever more rarely, down to once an hour.
 
-    An older copy expires soon after a generation's first snapshot, but it may also have to stay for good.
+    Older data can usually expire soon after a recovery, once the new generation has a snapshot. Data that is still
+    there much later may have to stay for good.
     """
     if not may_expire_copies(observed, policy) or lacks_own_generation(observed, memory):
         return None
@@ -492,6 +504,7 @@ def waiting_interval(observed: Observation, memory: Memory, policy: Policy) -> t
     """Return the time between rounds while something is in progress. It grows with the duration of the wait."""
     if is_far_back_in_queue(observed, memory):
         return policy.patient_interval
+    # Count from the start of the roll call, if one runs. So the rounds are fast again while the agents answer it.
     since = memory.recovery.roll_call_since or memory.etcd.unsettled_since or memory.lifecycle.terminating_since
     return growing_interval(since, observed.now, policy.busy_interval, policy.patient_interval)
 
@@ -525,7 +538,8 @@ def _wanted_fleet_interval(observed: Observation, memory: Memory, policy: Policy
     if memory.lifecycle.terminating_since is not None:
         return _trouble_interval(memory.lifecycle.terminating_since, observed, policy)
 
-    # A member of a working cluster. A follower's agent stands in only if a member stays silent or stalled.
+    # A member of a working cluster. The leader's agent watches the fleet, and removes members. A follower's agent takes
+    # that over only if a member stays silent or stalled.
     if is_settled(observed):
         if memory.ec2.fleet is None or memory.lifecycle.launching_since is not None:  # a launching hook may wait
             return policy.patient_trouble_interval
@@ -533,16 +547,16 @@ def _wanted_fleet_interval(observed: Observation, memory: Memory, policy: Policy
             return policy.patient_trouble_interval
         if not observed.local_is_leader:
             return policy.fleet_interval if _may_need_protection(observed, memory, policy) else None
-        return _interval_if_unresponsive(memory, observed, policy) or policy.fleet_interval
+        return _interval_if_unresponsive(observed, memory, policy) or policy.fleet_interval
     if is_standby(observed, memory):
         return policy.fleet_interval
 
     # No working member is here. A plain restart needs no listing, unless etcd keeps exiting: its member may have been
     # removed, and only EC2 knows where to ask.
-    needs_no_listing = _restarts_in_place(observed) and not lacks_own_generation(observed, memory)
+    is_plain_restart = _restarts_in_place(observed) and not lacks_own_generation(observed, memory)
     has_lost_its_leader = memory.cluster.membership is not None and memory.recovery.leaderless_since is not None
     is_in_trouble = has_lost_its_leader or without_a_cluster(observed, memory, policy)
-    if needs_no_listing and memory.etcd.quick_exits == 0 and not is_in_trouble:
+    if is_plain_restart and memory.etcd.quick_exits == 0 and not is_in_trouble:
         return None
 
     return _trouble_interval(memory.etcd.unsettled_since, observed, policy)
@@ -556,8 +570,8 @@ def _may_need_protection(observed: Observation, memory: Memory, policy: Policy) 
     return policy.protect_voters and bool(may_be_protected(memory) or unwell or tolerates_no_failure)
 
 
-def _interval_if_unresponsive(memory: Memory, observed: Observation, policy: Policy) -> timedelta | None:
-    """Return the leader's interval for fleet reads while a member does not answer: EC2 may know why by now."""
+def _interval_if_unresponsive(observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+    """Return the interval between listings while a member is silent, to see its termination early. None if none is."""
     silent_since = [
         memory.cluster.silent_since.get(member_id, observed.now)
         for member_id in observed.answers.of
