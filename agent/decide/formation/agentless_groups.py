@@ -4,9 +4,10 @@ The desired capacity of such a group does not count. This is decided once, if th
 and stored in every generation record. If an agent later appears in one of the recorded groups, those groups were only
 slow to boot. All of them then count again.
 
-A group whose agents use another bucket or prefix files no reports here either, and both sides could form a cluster. So
-the agent's port is probed on every instance, and a group without reports gets time to form its own cluster first. The
-search for a running etcd and the proof of a loss still cover every instance.
+A group whose agents use another bucket or prefix files no reports here either. If each side left the other out, two
+clusters would form. So a group is left out only if none of its instances accepts a connection on the agent's port, and
+only after it has had time to form its own cluster, whose etcd would then be found. The search for a running etcd and
+the proof of a loss still cover every instance.
 """
 
 from __future__ import annotations
@@ -33,19 +34,19 @@ def with_agentless_groups(observed: Observation, memory: Memory, policy: Policy)
     if not isinstance(fleet, Fleet) or len(fleet.groups) < 2:
         return observed
 
-    # A group is silent if it has had time to boot, and no agent of it has reported or accepts a connection.
+    # A group seems agentless if it has had time to boot, and no agent of it has reported or accepts a connection.
     known_agents = _instances_with_an_agent(observed, memory)
     listening = frozenset() if isinstance(observed.agent_ports, Unknown) else observed.agent_ports
     groups_with_agent = {instance.group for instance in fleet.instances if instance.id in known_agents | listening}
-    silent_groups = _long_running_groups(fleet, observed, policy) - groups_with_agent
+    seem_agentless = _long_running_groups(fleet, observed, policy) - groups_with_agent
 
     if observed.head is None:
-        # Leave groups out only as a last resort: a zone that just boots late would cost the cluster voters.
-        agentless = silent_groups if _cannot_form(fleet, known_agents, observed, memory, policy) else set()
+        # Leave groups out only as a last resort: one may just boot slowly, and the cluster would lack its voters.
+        agentless = seem_agentless if _cannot_form(fleet, known_agents, observed, memory, policy) else set()
     else:
-        # Once a cluster exists, only the groups in its record can be left out.
+        # Once a cluster exists, only the groups in its record can be left out. One agent in any of them ends that.
         recorded = agentless_groups_in(memory.bucket.head if isinstance(observed.head, Unknown) else observed.head)
-        agentless = silent_groups.intersection(recorded) if groups_with_agent.isdisjoint(recorded) else set()
+        agentless = seem_agentless.intersection(recorded) if groups_with_agent.isdisjoint(recorded) else set()
 
     groups = tuple(replace(group, agentless=group.name in agentless) for group in fleet.groups)
     return replace(observed, fleet=replace(fleet, groups=groups))
@@ -88,7 +89,7 @@ def _cannot_form(fleet: Fleet, agents: set[str], observed: Observation, memory: 
     if isinstance(observed.reports, Unknown) or since is None or observed.now - since < policy.founding_grace:
         return False
 
-    # After a failed probe, a silent group may have agents. The probe is NOT_ASKED only if there is no client for it.
+    # If trying the agents' ports failed, any group may have agents. NOT_ASKED only means that there is no such client.
     if isinstance(observed.agent_ports, Unknown) and observed.agent_ports != NOT_ASKED:
         return False
 

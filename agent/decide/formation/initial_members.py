@@ -1,6 +1,10 @@
 """Which of the reporting instances can form a cluster together.
 
-An initial member that never starts is a permanently missing vote. A smaller cluster that serves can grow later.
+An initial member that never starts is a permanently missing vote. So an instance is left out if it cannot start etcd,
+or has settings that do not fit the others'. A smaller cluster that serves can grow later.
+
+Throughout, `present` has the candidates with their reports, and `before` is the record of the generation that is being
+replaced, or None for the first cluster.
 """
 
 from __future__ import annotations
@@ -52,14 +56,16 @@ def _by_preference(reports: Collection[Report], before: GenerationRecord | None)
 
     Preferred are, in this order: the previous cluster's TLS mode, instances with data, and settings with few conflicts.
     """
-    # Peer URLs show the previous TLS mode. The record's are the fallback, because the mode may have changed since.
+    # The members' peer URLs show the previous TLS mode. Those in the record count only if no report has a member list,
+    # because the mode may have changed since the record was written.
     member_urls = [url for report in reports for member in report.members for url in member.peer_urls]
     initial_urls = () if before is None else before.founders.values()
     previous_tls_modes = {tls_modes_of(url) for url in member_urls or initial_urls}
 
+    # For each distinct set of settings, count the instances that it conflicts with.
     settings = {report.instance: _settings(report) for report in reports}
     conflict_count = {
-        one: sum(bool(one.differences(other)) for other in settings.values()) for one in set(settings.values())
+        own: sum(bool(own.differences(other)) for other in settings.values()) for own in set(settings.values())
     }
 
     def rank(report: Report) -> tuple[bool, bool, int, str]:

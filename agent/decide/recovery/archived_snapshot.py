@@ -1,10 +1,10 @@
 """Recovery when S3 has archived the snapshot to restore.
 
-An archived snapshot is intact, but is readable only after an S3 restore, which takes minutes to hours. Recovery waits
-for that restore and shows the command that starts it. Only an operator can choose an older snapshot instead and accept
-the lost writes (`recover --from MANIFEST`).
+An archived snapshot is intact, but S3 must first make it readable, which takes minutes to hours. S3 calls that a
+restore too; it is not etcd's. Recovery waits for it, and shows the command that starts it. Only an operator can choose
+an older snapshot instead and accept the lost writes (`recover --from MANIFEST`).
 
-`ListedSnapshot.archived` has those of a snapshot's objects, data or manifest, that cannot be read.
+A snapshot has two objects, its data and its manifest. `ListedSnapshot.archived` lists those that cannot be read yet.
 """
 
 from __future__ import annotations
