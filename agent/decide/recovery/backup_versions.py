@@ -17,7 +17,7 @@ from agent.model.known import Unknown
 
 
 def version_in_file(s: Situation, manifest: Manifest) -> str:
-    """Return the version that can read the snapshot: by the fetched file, or else by its manifest."""
+    """Return the version needed to read the snapshot. The file says that if it was fetched, and else the manifest."""
     return version_needed(manifest.etcd_version, dict(s.disk.source_versions).get(manifest.sha256))
 
 
@@ -34,19 +34,20 @@ def no_instance_reads(fresh: Sequence[Report], version: str) -> bool:
 
 def version_to_recover(s: Situation, manifest: Manifest) -> str | None:
     """Return the version that the initial members need for this snapshot. None means: fetch it, and ask again."""
-    # If some instance has the manifest's version, that version counts, although the file may need less. An older agent
-    # looks only at the manifest, and would not start as an initial member with an older etcd.
+    # If some instance has the manifest's version, that version counts, although the file may need less. An agent of an
+    # older release goes by the manifest alone. As an initial member, it would not start an etcd below that version.
     if not no_instance_reads(reporting(s), manifest.etcd_version):
         return manifest.etcd_version
 
-    # No instance has it. The manifest may be too high, which only the fetched file shows.
+    # No instance has it. The manifest's version may be too high, which only the file shows, once fetched (`seeds`).
     return version_in_file(s, manifest) if manifest.sha256 in s.disk.seeds else None
 
 
 def stands_in_for(fresh: Sequence[Report], manifest: Manifest, survivor: Report) -> bool:
     """Return whether this member's raft log can replace a snapshot that no instance's etcd can read.
 
-    The log must end with the same entry. A shorter one would lose writes, so the agents then ask for a newer etcd.
+    The log must end with the same entry as the snapshot. A shorter log would lose writes, so the agents then ask the
+    operator for a newer etcd instead.
     """
     assert survivor.position is not None
     # A running member's snapshot may have more entries than its manifest says, so no log is known to equal it.

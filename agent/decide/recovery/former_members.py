@@ -7,9 +7,12 @@ supersedes the record, and the proof need not ask what became of A, B and C.
 The later list is the one in this generation's newest valid snapshot of a serving member. Other snapshots do not count:
 a replay only repeats an older snapshot's list under a new date, and a rescue has one survivor's, which may be stale.
 
-A member is *former* if only superseded documents list it (`_supersedes`). If no document names its instance, the proof
-then drops that member ID. It drops an instance only on further conditions (`loss._former`): EC2, asked by ID, does not
-know it, it is over an hour old, and it is neither expected nor in the ledger of kept volumes.
+A member is *former* if only superseded documents list it (`_supersedes`). This module finds those, and `loss._former`
+decides which of them the proof drops:
+
+- A former member whose instance no document names is dropped by its member ID.
+- A former member's instance is dropped only if EC2, asked by ID, does not know it, it is over an hour old, it was not
+  seen around this outage (`expected`), and the ledger of kept volumes does not name it.
 
 Why this is safe:
 
@@ -19,12 +22,13 @@ Why this is safe:
 - If the later list has the member under another instance's name, it has moved with its kept volume. So its old instance
   has no data.
 - The proof still accounts for every member of the later list, and for every member that a survivor lists.
-- That leaves an instance that has joined again, or that does not know of its removal and asks a survivor for its vote.
-  Such an instance exists, and EC2 lags only for a new one. So EC2 knows it, and it is not dropped.
+- Two dangers remain: a former member's instance has joined again, or it does not know of its removal and asks a
+  survivor for its vote. In both cases the instance exists. EC2 knows every instance that exists and is not new, so the
+  proof does not drop it.
 
 Limit: EC2 and Auto Scaling might both deny an old instance that exists. If the later list lacks it, the proof then
-drops it at once, where it would otherwise wait five minutes. The same holds for a member that joined after the last
-snapshot.
+drops it at once, where it would otherwise wait five minutes. The later list also lacks a member that has joined after
+the last snapshot.
 """
 
 from __future__ import annotations
@@ -84,7 +88,7 @@ def mentions_in(observed: Observation, record: GenerationRecord, fresh_for: time
         end = None if is_fresh or formed is None else _log_end(filed, formed.cluster_id)
         yield Mentions(instances_of(members) | {filed.report.instance}, members, filed.age_seconds, end)
 
-    # Nor is a manifest. One of them is the later list itself.
+    # A manifest is never superseded either. One of these two has the later list itself.
     for manifest in (observed.manifest, observed.served_manifest):
         if isinstance(manifest, Manifest) and manifest.name.generation == record.generation:
             age_seconds = _age_seconds(manifest, observed) or 0
@@ -120,6 +124,7 @@ def later_list(observed: Observation, record: GenerationRecord) -> Manifest | No
 def former_by(later: Manifest, documents: Sequence[Mentions], observed: Observation) -> Former:
     """Return the instances and members that are named only in documents which the manifest `later` supersedes."""
     in_force = [document for document in documents if not _supersedes(later, document, observed)]
+    # Documents *list* members, and *name* instances.
     listed = [member for document in documents for member in document.members]
     still_listed = [member for document in in_force for member in document.members]
 
