@@ -4,22 +4,24 @@ The proof waits for the grace period and for instances that boot, which can take
 of it instead, in which the grace is over and booting instances have no data. None stops an etcd, writes a claim or
 marks a snapshot as bad. So a wrong forecast costs only time: the right task starts when the needless one has ended.
 
-    the best source would be    agent                      work
-    a member's raft log         its own                    prepare the rescue: upload its data, but no manifest
-    the newest snapshot         every                      fetch and verify it
-    the log archive             the one whose turn it is   replay it: it has only committed entries
+The work depends on the source that the recovery would choose:
+
+- A member's raft log: that member's agent prepares the rescue. It uploads the data, but no manifest.
+- The newest snapshot: every agent fetches and verifies it.
+- The log archive: one agent replays it. That is safe before the proof, because the archive has only committed entries.
 
 Two things delay a replay, and the snapshot to replay on is fetched meanwhile:
 
 - An instance is shutting down. Its agent may still store a final snapshot, and a replay with fewer entries must not
   become the newest snapshot after that.
-- An instance boots, and this one has no data. Surviving members have the first turns. Among the other instances, the
-  order is certain only once all have reported.
+- An instance boots, and this one has no data. The agents take turns to replay: first those with the best raft log, then
+  the others by instance ID. So this one cannot know that it is first until all have reported.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from itertools import chain
 
 from agent.decide.recovery import archived_snapshot
@@ -39,6 +41,14 @@ from agent.model.ids import InstanceId
 from agent.model.known import Unknown, known_or
 
 
+@dataclass(frozen=True, slots=True)
+class _Forecast:
+    """What a recovery would work with, if the loss were proven now."""
+
+    choice: Choice  # its source
+    with_data: Sequence[Report]  # the surviving members' reports
+
+
 def replay_early(s: Situation) -> Decision | None:
     """Begin the replay of the log archive when it has more than any disk, and it is certain whose turn that is."""
     if known_or(s.observed.log_archive, None) is None:
@@ -50,8 +60,7 @@ def replay_early(s: Situation) -> Decision | None:
         return None
 
     # Before the proof, only the start of a task counts. A wait or an alert would block the rules below this one.
-    choice, with_data = forecast
-    decision = replay_first(s, choice.replay, with_data)
+    decision = replay_first(s, forecast.choice.replay, forecast.with_data)
     return decision if decision is not None and isinstance(decision.action, BeginTask) else None
 
 
@@ -60,7 +69,7 @@ def prepare_rescue(s: Situation) -> Decision | None:
     forecast = _forecast(s) if s.running and s.without_a_cluster else None
     if forecast is None:
         return None
-    choice, _ = forecast
+    choice = forecast.choice
     if choice.replay is not None or not isinstance(choice.source, Rescue):
         return None
 
@@ -72,7 +81,8 @@ def prepare_rescue(s: Situation) -> Decision | None:
         return None
 
     assert s.record is not None
-    task = PrepareRescue(s.record.generation, rescued, has_applied_all(s.observed.local, rescued.position))
+    is_all_applied = has_applied_all(s.observed.local, rescued.position)
+    task = PrepareRescue(s.record.generation, rescued, is_all_applied)
     return do(BeginTask(task), "a recovery will probably need the local raft log: prepare its snapshot")
 
 
@@ -87,12 +97,12 @@ def fetch_early(s: Situation) -> Decision | None:
         return None
 
     # A rescue, or another agent's replay, gives a newer snapshot than this one, which is then not needed here.
-    choice, with_data = forecast
-    replaying = replay_first(s, choice.replay, with_data)
+    replaying = replay_first(s, forecast.choice.replay, forecast.with_data)
     if replaying is None:
-        is_needed = isinstance(choice.source, Restore)
+        # No replay is due, so the snapshot is needed only if it is the source itself.
+        is_needed = isinstance(forecast.choice.source, Restore)
     else:
-        # This agent will replay on it. `replay_early` has not begun that, because its stricter forecast still waits.
+        # A task means that this agent will replay on the snapshot, once the stricter forecast of `replay_early` agrees.
         is_needed = isinstance(replaying.action, BeginTask)
     if not is_needed:
         return None
@@ -100,10 +110,8 @@ def fetch_early(s: Situation) -> Decision | None:
     return do(BeginTask(FetchSource(newest)), f"a recovery will probably need {newest.name}: fetch and verify it")
 
 
-def _forecast(
-    s: Situation, *, ignore_booting: bool = True, ignore_shutting_down: bool = True
-) -> tuple[Choice, Sequence[Report]] | None:
-    """Return the source that a recovery would choose, and the reports of the surviving members.
+def _forecast(s: Situation, *, ignore_booting: bool = True, ignore_shutting_down: bool = True) -> _Forecast | None:
+    """Return the forecast of the recovery.
 
     Return None unless the last known facts would prove a loss after the grace period, and this agent may begin a task.
     The two flags say which instances that proof need not wait for.
@@ -136,7 +144,7 @@ def _forecast(
     if not isinstance(verdict, Lost):
         return None
 
-    return choose(observed, record, verdict.with_data, reporting(s)), verdict.with_data
+    return _Forecast(choose(observed, record, verdict.with_data, reporting(s)), verdict.with_data)
 
 
 def _after_the_grace(filed: FiledReport) -> FiledReport:
