@@ -3,9 +3,10 @@
 Recovery replaces a cluster, so a lack of answers is not enough: members behind a broken switch are not lost. The proof
 argues about disks instead. `judge_loss` checks six conditions, and each has its section below:
 
-1.  Every reporting agent has seen no leader for all of `leaderless_grace`, or all have answered the same roll call and
-    no known member has lost its data on a live instance. A learner's view does not count: it never campaigns, and it
-    names its last leader for as long as it runs.
+1.  All reports cover one moment without a leader. Either of these shows that:
+    - every reporting agent has seen no leader for all of `leaderless_grace`;
+    - all have answered the same roll call, and no known member has lost its data on a live instance.
+    A learner's view does not count: it never campaigns, and it names its last leader for as long as it runs.
 2.  Every live instance has a fresh report, and none sees a leader. This includes an instance that is missing from this
     listing if its group or an earlier listing showed it (`agent.model.memory.expected_instances`).
 3.  Every member named by a report or by the newest manifest is accounted for. If no data has a member list, so is every
@@ -36,9 +37,9 @@ Details:
 - Reports must overlap. Otherwise two members could elect a leader after the first has reported, and the second could
   lose its data before it reports. The grace period is longer than a report stays fresh, so all reports cover one moment
   without a leader. A roll call shows such a moment directly (`agent.model.memory.roll_call`).
-- A roll call is as safe with a listing that is old, if that is complete: a listing that shows a member's termination
-  also shows every instance that joined before it. But no listing shows that a live instance has lost its data. An old
-  one may then lack an instance that joined just before that loss, so the proof waits for the grace period.
+- A roll call relies on a listing, which may lag. Say D joins, and then A loses its data. If A was terminated, any
+  complete listing that shows this also shows D, so the proof waits for D's report. But if A lost its data on a live
+  instance, A's report can say so while the listing still lacks D. The proof then waits for the grace period instead.
 - A member can use two lists: the applied one and, after a restart, the one at raft's stored commit index, which reaches
   the disk late. A report has both if they differ, and (3) and (4) check both.
 - Learners are accounted for too. One may have been promoted since, and its own list may be the one with a quorum.
@@ -62,7 +63,7 @@ An instance can be absent from EC2's listing in several senses:
 
     unheard_of   EC2, asked for its ID, does not know it: either no longer, or not yet
     forgotten    it is unheard of, and its group remembers no termination either
-    expected     EC2, its group or a report has shown it during this outage, or the last listing in the hour before
+    expected     EC2, its group or a report has shown it during this outage, or the last listing in the hour before did
     unlisted     it is expected, and this listing omits it
     missing      it is unlisted, and may still exist
 
@@ -156,10 +157,10 @@ class NotProven:
     """The verdict that the generation may come back, with at least one blocker."""
 
     blockers: tuple[Blocked, ...]
-    former: frozenset[InstanceId] = frozenset()  # the instances that it does not wait for, because they had left
+    former: frozenset[InstanceId] = frozenset()  # the instances that the proof drops, because they had left
     timers: Mapping[InstanceId, datetime] = field(default_factory=dict)
     """When each blocking instance that EC2 does not know counts as terminated, by the monotonic clock."""
-    ended: frozenset[InstanceId] = frozenset()  # the instances that EC2 does not know, and that are proven terminated
+    ended: frozenset[InstanceId] = frozenset()  # those that EC2 does not know, and that already count as terminated
 
     @property
     def instances(self) -> set[str]:
@@ -176,8 +177,9 @@ class Lost:
 
     with_data: tuple[Report, ...]  # the surviving members' reports
     evidence: Mapping[str, Any]  # only to be stored in the next record
-    excluded: Collection[InstanceId] = ()
-    forgotten: frozenset[InstanceId] = frozenset()  # by AWS; the proof of an older agent may still wait for them
+    excluded: Collection[InstanceId] = ()  # what an operator's exclusions name, and any `supposed_gone`
+    forgotten: frozenset[InstanceId] = frozenset()
+    """The instances that AWS has forgotten, for `status`. An agent of an older release may still wait for them."""
 
 
 def judge_loss(
@@ -306,22 +308,24 @@ class _Facts:
         now = self.observed.now
         known_since = self.memory.recovery.named_since.get(name, now)
         if name in self.expected:
-            # AWS has listed it lately. If it had been terminated since, EC2 would show that for an hour.
-            # So old documents do not shorten this wait.
+            # AWS has listed it lately, so EC2 should still know it: even a terminated instance stays for an hour.
+            # EC2's answer is therefore in doubt, and old documents must not shorten the wait.
             known_since = self.memory.recovery.named_since.get(name, self.memory.recovery.expected[name].since)
         elif self.is_at_home:
             # It is also as old as the oldest document that names it, by S3's clock.
             ages = (document.age_seconds for document in self.documents if name in document.instances)
             known_since = min(known_since, now - timedelta(seconds=max(ages, default=0)))
 
-        at = known_since + TERMINATED_LISTED_FOR
+        old_enough_at = known_since + TERMINATED_LISTED_FOR
         if name not in self.record.founders:
-            return at
+            return old_enough_at
 
-        # An initial member is also as old as its record, whose date is by another machine's clock. The monotonic `now`
-        # began at the wall time and ignores later steps of it. So with the minimum, no step adds to the age.
+        # An initial member is also as old as its record. The record's date is by another machine's clock, so that age
+        # needs a margin. The local wall clock may have been set forward, but `now` ignores such steps. With the earlier
+        # of the two, no step makes the record look older.
         record_age = min(now, self.observed.wall) - self.record.created_at
-        return now + min(at - now, OLD_ENOUGH_BY_OTHER_CLOCKS - record_age)
+        wait_by_record = OLD_ENOUGH_BY_OTHER_CLOCKS - record_age
+        return now + min(old_enough_at - now, wait_by_record)
 
     @property
     def is_at_home(self) -> bool:
@@ -396,8 +400,9 @@ def written_off(names: Iterable[InstanceId], observed: Observation, memory: Memo
 def sign_of_life(observed: Observation, fleet: Fleet, generation: GenerationNumber) -> str:
     """Return evidence that instances unknown to EC2 may still be running, or "" if there is none.
 
-    EC2 lists a terminated instance for about an hour. An unknown one that wrote to the bucket in that time probably
-    runs in another account or region. If the bucket names this account and region, the window is five minutes.
+    EC2 lists a terminated instance for about an hour. So an unknown one that wrote to the bucket in that time probably
+    runs in another account or region. If the bucket names this account and region, only a write of the last five
+    minutes counts.
     """
     if (
         isinstance(observed.location, Unknown)
@@ -445,8 +450,8 @@ def excluded_ids(exclusions: tuple[Exclusion, ...], observed: Observation) -> fr
     max_age = _seconds_since_rollback(observed)
     recent = [exclusion for exclusion in exclusions if (observed.wall - exclusion.at).total_seconds() <= max_age]
 
-    # `known_to` is the end of the longest log when the exclusion was given. A longer log shows that there has been a
-    # leader since. A higher index in the same term counts, because the leader stays if no quorum was lost.
+    # `known_to` is the end of the longest log when the exclusion was given. Only a leader extends a log, so a longer
+    # one ends the exclusion. That needs no new term: if the quorum was never lost, the same leader has gone on writing.
     log_end = known_log_end(observed)
     return frozenset(exclusion.instance for exclusion in recent if exclusion.known_to >= log_end)
 
@@ -516,7 +521,8 @@ def _report_blockers(facts: _Facts) -> Iterator[Blocked]:
 def _all_answered_the_roll_call(facts: _Facts) -> bool:
     """Return whether every report has the digest of the present listing and reports.
 
-    An excluded instance must answer too. Its report may be left from an earlier outage, and it may have a leader.
+    An excluded instance must answer too, although it need not report otherwise. A report of it without the digest may
+    be left from an earlier outage, and it may have a leader now.
     """
     called = roll_call(facts.fleet, facts.filed)
     answered = {filed.report.instance for filed in facts.filed if filed.report.roll_call == called}
@@ -622,7 +628,10 @@ def _is_unmanaged(facts: _Facts, entry: MemberEntry) -> bool:
 
 
 def _why_instance_unaccounted(facts: _Facts, name: InstanceId, subject: MemberEntry | InstanceId) -> Blocked | None:
-    """Return the blocker for `subject`, or None if its instance is excluded, terminated, or reports no open slot."""
+    """Return the blocker for the member `subject` on the instance `name`, or None if that instance accounts for it.
+
+    It does so if it is excluded or terminated, or if it has a fresh report and cannot start as an initial member.
+    """
     if name in facts.excluded_ids or facts.termination(name) is not None:
         return None
 
@@ -688,7 +697,8 @@ def _is_covered(facts: _Facts, later: Manifest) -> bool:
 
     (3) checks the newest manifest's list. If that is of a rescue, it may be stale, and lack members of the later list.
     """
-    # A member that is checked under its name is also checked for an entry from before its start, whose name is "".
+    # The later list may have a member from before its first start, with "" as its name. (3) covers that entry too, if
+    # it checks the same member ID under any name.
     checked = {(entry.id, name) for entry in _known_members(facts) for name in (entry.name, "")}
     unchecked = (entry for entry in later.members if (entry.id, entry.name) not in checked)
     return all(_why_unaccounted(facts, entry) is None for entry in unchecked)
