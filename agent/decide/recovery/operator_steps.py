@@ -24,7 +24,8 @@ from agent.model.policy import Policy
 
 def way_out(proof: NotProven, observed: Observation, policy: Policy) -> Advice:
     """Return the steps that end this outage, or no steps while the blockers may still end by themselves."""
-    # 1. An etcd that may still serve is examined, and not excluded. A crashing one is also silent, but does not hang.
+    # 1. An etcd that may still serve is to be examined, not excluded. If a report cannot say whether there is a leader,
+    #    its etcd runs and answers nothing. That counts as a hang, unless the etcd is known to keep crashing.
     fresh = fresh_reports(known_or(observed.reports, ()), policy.report_max_age)
     crashing = {report.instance for report in fresh if report.is_crashing}
     unresponsive = [report.instance for report in fresh if report.sight is LeaderView.UNKNOWN]
@@ -65,13 +66,20 @@ def check_of_disks(names: Sequence[str]) -> Step:
 
 
 def _names_a_leader(report: Report) -> bool:
-    """Return whether this instance's own etcd names a leader. An agent without one repeats what other members say."""
+    """Return whether this instance's own etcd names a leader.
+
+    If no etcd can run on the instance, its report only repeats what other members say, and does not count.
+    """
     may_run = report.data is ReportedData.INTACT and not report.parked and not report.is_crashing
     return may_run and report.sight is LeaderView.LEADER
 
 
 def _will_last(proof: NotProven, crashing: set[InstanceId]) -> bool:
-    """Return whether some blocker never ends by itself, and all other blockers are members that keep crashing."""
+    """Return whether some blocker never ends by itself, and all other blockers are members that keep crashing.
+
+    Two kinds never end: a surviving member whose voters with data could elect a leader (`ELECTABLE`), and a listed
+    member whose instance is unknown (`NO_INSTANCE`).
+    """
     lasting = (BlockKind.ELECTABLE, BlockKind.NO_INSTANCE)
     others = [blocker.name for blocker in proof.blockers if blocker.kind not in lasting]
     has_a_lasting_one = len(others) < len(proof.blockers)
@@ -119,11 +127,13 @@ def _blocking_damage(with_data: Sequence[Report]) -> list[Report]:
     """Return the reports whose damage needs an operator."""
     # A member with a bad database joins again by itself, once the other voters have formed a quorum.
     sound = [report for report in with_data if report.data is ReportedData.INTACT and not report.bad_database]
-    votes = {report.member_id for report in sound if not report.parked}
+    can_vote = {report.member_id for report in sound if not report.parked}
     voter_sets = ({member.id for member in report.members if not member.is_learner} for report in sound)
-    heals = any(len(voters & votes) >= quorum_of(len(voters)) for voters in voter_sets if voters)
+    others_are_a_quorum = any(len(voters & can_vote) >= quorum_of(len(voters)) for voters in voter_sets if voters)
     return [
-        report for report in with_data if report.data is ReportedData.DAMAGED or (report.bad_database and not heals)
+        report
+        for report in with_data
+        if report.data is ReportedData.DAMAGED or (report.bad_database and not others_are_a_quorum)
     ]
 
 
@@ -136,10 +146,10 @@ def _steps_for_damage(damaged: Sequence[Report], with_data: Sequence[Report]) ->
     longest = best_survivors(with_data)
     best = [report.instance for report in longest if report not in damaged and report.running and _is_complete(report)]
 
-    # The longest log has every write only if a majority of the voters' logs was compared. That count needs final member
-    # lists, and the logs of the damaged members: with a bad database, the log is still readable.
-    is_whole = has_every_write([report for report in with_data if _is_complete(report)])
-    if best and is_whole and all(report.bad_database for report in damaged):
+    # The longest log has every write only if a majority of the voters' logs was compared. Only complete reports count
+    # for that. A member with a bad database counts too, because its raft log is still readable.
+    majority_was_compared = has_every_write([report for report in with_data if _is_complete(report)])
+    if best and majority_was_compared and all(report.bad_database for report in damaged):
         effect = f"the agents then recover from {best[0]}, whose raft log has every acknowledged write"
         return (replace(exclusion(names, effect), may_lose_writes=False),)
 
@@ -152,7 +162,10 @@ def _steps_for_damage(damaged: Sequence[Report], with_data: Sequence[Report]) ->
 
 
 def _is_complete(report: Report) -> bool:
-    """Return whether the report says where its log ends, and has a final member list. An empty log needs no list."""
+    """Return whether the report says where its log ends, and has a member list that no unapplied entry can change.
+
+    An empty log needs no member list.
+    """
     position = report.position
     return position is not None and not position.pending_changes and bool(report.members or not position.last_index)
 

@@ -29,9 +29,9 @@ def wait_for_quorum(s: Situation) -> Decision | None:
     if not isinstance(s.observed.local, MemberStatus) and not s.without_a_cluster:
         return wait(Blocker.STARTUP, f"the local etcd runs but does not answer yet: {s.observed.local.cause}")
 
-    others = "" if s.observed.membership == NOT_ASKED else f"; {s.observed.membership.cause}"
+    why_no_list = "" if s.observed.membership == NOT_ASKED else f"; {s.observed.membership.cause}"
     return alert_if_it_blocks_recovery(s) or wait(
-        Blocker.QUORUM, f"no quorum answers: {_describe_local_etcd(s.observed.local)}{others}{describe_outage(s)}"
+        Blocker.QUORUM, f"no quorum answers: {_describe_local_etcd(s.observed.local)}{why_no_list}{describe_outage(s)}"
     )
 
 
@@ -48,6 +48,7 @@ def describe_outage(s: Situation) -> str:
         return ""
 
     verdict = judge_loss(with_last_known_facts(s), s.memory, s.policy)
+    # A silent instance can block the proof in several ways. `one_for_each` names it only once.
     named = "; ".join(map(str, one_for_each(verdict))) if isinstance(verdict, NotProven) else ""
     blockers = f"; recovery waits for {named}" if named else ""
     return f"; this began at {timestamp(since)}{blockers}"
@@ -86,6 +87,7 @@ def _alert_on_missing_volumes(s: Situation) -> Decision | None:
     if not is_overdue(s.observed, s.memory, s.policy):
         return None
 
+    # A volume on a running member that files no report has no step in `awaited.advice`, so that step is added here.
     bring_back = [repair(f"bring back {instance_id} and its agent", instance_id) for instance_id in awaited.silent]
     steps = sorted((*awaited.advice, *bring_back), key=lambda step: bool(step.only_if))  # conditional steps last
     why = f"no quorum answers, and the recovery waits for {', '.join(awaited.places)}"

@@ -5,9 +5,9 @@ like any other, so a replay that stopped early loses against a longer log.
 
 - The archive has only committed entries, so a replay harms nothing even if the generation is not lost. It can
   therefore begin before the proof (`early_work`).
-- Agents take turns (`turns`), and those with the best raft log come first. A replay can fail for good, which only the
-  agent that tried it knows. If that agent has the best log, it can go on with its rescue at once. Otherwise every other
-  instance would repeat the replay, a turn apart, before the survivor's turn came.
+- Agents take turns (`turns`), and those with the best raft log come first. The reason is a replay that fails for good:
+  only the agent that tried it learns of that. If that agent has the best log, it goes on with its rescue at once. In
+  another order, the instances before it would each repeat the failed replay, a turn apart.
 - Recovery goes on without the archive only after a replay has proven it unusable. The record says why (`unused_data`).
 """
 
@@ -68,7 +68,7 @@ def replay_first(s: Situation, reach: Reach | Unknown | None, with_data: Sequenc
 
     # 1. The last chunk's header says how much there is to replay, and which etcd can do that. It may be unreadable.
     newest = reach.base
-    last_chunk = reach.at_most
+    last_chunk = reach.at_most  # its header, or only its number if it cannot be read
     if isinstance(last_chunk, ChunkHeader):
         entries = max(0, last_chunk.end.index - max(newest.raft_index, last_chunk.series.first_index))
         what = f"the log archive reaches term {last_chunk.end.term}, index {last_chunk.end.index}"
@@ -88,6 +88,7 @@ def replay_first(s: Situation, reach: Reach | Unknown | None, with_data: Sequenc
         return archived_snapshot.await_s3_restore(archived)
 
     # 3. If every etcd seems too old, the replay is tried all the same. Ask for a newer one once a retry has failed too.
+    #    `awaits_retry` is set after the first failure of a kind of task, and cleared by the second.
     able = _able_to_replay(s, needed_version, with_data)
     failed_again = s.memory.tasks.failures and not s.memory.tasks.awaits_retry
     if no_instance_reads(reporting(s), needed_version) and failed_again and not s.task_is_due:
@@ -119,14 +120,18 @@ def archive_beyond(
         return None
 
     # If the newest chunks cannot be read, earlier ones may still be ahead. Only a log with every write rules that out.
-    end = reach.at_most
-    if isinstance(end, UnreadEnd):
-        is_own = isinstance(observed.head, GenerationRecord) and observed.head.generation == end.generation
-        return end if is_own and not has_every_write(with_data) else None
+    last_chunk = reach.at_most
+    if isinstance(last_chunk, UnreadEnd):
+        is_of_newest_generation = (
+            isinstance(observed.head, GenerationRecord) and observed.head.generation == last_chunk.generation
+        )
+        return last_chunk if is_of_newest_generation and not has_every_write(with_data) else None
 
     survivor = best_survivor(with_data)
-    is_covered = survivor is not None and survivor.position is not None and not survivor.position.is_behind(end.end)
-    return None if is_covered else end
+    is_covered = (
+        survivor is not None and survivor.position is not None and not survivor.position.is_behind(last_chunk.end)
+    )
+    return None if is_covered else last_chunk
 
 
 def awaited_snapshot(newest: Manifest, listed: Iterable[ListedSnapshot]) -> ListedSnapshot | None:
