@@ -14,7 +14,7 @@ Without a proof of loss the agents wait and name the blockers. With one, the bes
     none; a quorum may have served        every        alert the operator
 
 - A better source is given up only on proof that no instance can use it, and the record names it (see `unused_data`).
-- A snapshot wins over a surviving member if it has everything in that member's log, as when that was stopped for days.
+- A snapshot wins over a surviving member if it has that member's whole log, as when the member was stopped for days.
 - An etcd without a leader keeps running until its rescue. It answers Status and Snapshot; a restarted one does not.
 - The original data is never modified. It goes to quarantine when the agent reads the new record (see `fencing`).
 - Each step leaves an observable result: a manifest in the bucket, a verified file on disk, the record. If an agent
@@ -89,7 +89,8 @@ def recover(s: Situation) -> actions.Decision | None:
 
     # A replay of the log archive comes first. It gives a newer snapshot, with which a later round chooses again.
     by_turns = partial(_survivor_to_rescue, s, record, verdict)
-    choice = choose(s.observed, record, verdict.with_data, reporting(s), by_turns)
+    fresh = reporting(s)  # all fresh reports, with or without data
+    choice = choose(s.observed, record, verdict.with_data, fresh, by_turns)
     replaying = replay_first(s, choice.replay, verdict.with_data)
     if replaying is not None:
         return replaying
@@ -119,10 +120,12 @@ def proof_needs_fresh_listing(observed: Observation, memory: Memory, policy: Pol
     if current_hold(observed, memory) is not None or min_fleet_interval(observed, memory, policy):
         return False
 
-    # While EC2 fails, do not ask in every round. Asking in the round after each report gives a read every few seconds.
+    # If the last read of EC2 has failed, do not ask again in every round. Ask only in the round after this agent has
+    # renewed its report, which it does every few seconds.
     reported_at = memory.attempts.last_at(actions.FileReport, actions.Outcome.DONE)
     last_round_began = memory.polling.as_of or observed.now
     just_reported = reported_at is not None and reported_at >= last_round_began
+    # `asked_at` has the time of the last read, and `fleet_read_at` that of the last complete listing.
     last_read_succeeded = memory.polling.asked_at.get("fleet") == memory.ec2.fleet_read_at
     if not last_read_succeeded and not just_reported:
         return False
@@ -179,7 +182,7 @@ def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report
     # 2. The rescue is complete: a snapshot of this log is in the bucket.
     manifest = snapshot_of_log(s, rescued)
     if manifest is not None:
-        source = _source(s, record, manifest, f"survivor {s.me.instance}")
+        source = _source_with_bump(s, record, manifest, f"survivor {s.me.instance}")
         if isinstance(source, actions.Decision):
             return source
         return _create(s, record, lost, source, manifest, f"the local {log} is rescued")
@@ -189,7 +192,8 @@ def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report
     if working is not None:
         return wait(Blocker.RESCUE, f"the local {log} is the most complete; {describe_progress(working)}")
     if not s.task_is_due:
-        # `recover --exclude` asks this agent, whose port another machine may not reach. So it is to be run here.
+        # The advice names this instance as the place to run `recover --exclude`. That command asks this agent, whose
+        # port another machine may not reach.
         given_up = filter(None, (s.me.instance, s.disk.volume))
         way_out = exclusion(given_up, only_if="this disk cannot be rescued", on=[s.me.instance])
         return alert_if_stuck(s, way_out) or wait(
@@ -217,8 +221,8 @@ def has_applied_all(local: MemberStatus | Unknown, position: LogPosition) -> boo
 def _cannot_stream(work: tasks.TaskState) -> bool:
     """Return whether the last attempt to stream a snapshot failed in a way that a retry would not mend.
 
-    The snapshot was corrupt, or etcd refused the login, because it cannot check a password without a leader. Neither
-    says anything about the raft log, and a rescue from a copy of the data needs no password.
+    Either the snapshot was corrupt (`final`), or etcd refused the login: it cannot check a password without a leader.
+    Neither says anything about the raft log, and a rescue from a copy of the data needs no password.
     """
     if not isinstance(work, tasks.TaskEnded) or not isinstance(work.task, tasks.TakeSnapshot) or work.trouble is None:
         return False
@@ -250,15 +254,17 @@ def _restore(s: Situation, record: GenerationRecord, lost: Lost, manifest: Manif
         why = f"{manifest.name} is from etcd {version}, but this instance has {s.observed.etcd_version}"
         return do(actions.AlertOperator.advising(Reason.NEWER_SNAPSHOT, *steps), why)
 
-    # No record may name a snapshot that no agent has verified: it might not restore.
+    # No record may name a snapshot that no agent has verified: it might not restore. `seeds` has the digests of the
+    # snapshots that this agent has fetched and verified.
     if version is None or manifest.sha256 not in s.disk.seeds:
         return fetch_snapshot(s, manifest)
 
-    source = _source(s, record, manifest, "snapshot")
+    source = _source_with_bump(s, record, manifest, "snapshot")
     if isinstance(source, actions.Decision):
         return source
 
-    # The manifest's version may be too high, which would leave out instances that can read the file.
+    # An older agent's manifest may name a higher version than the file needs (see `backup_versions`). That would leave
+    # out instances that can read the file.
     corrected = replace(manifest, etcd_version=version)
     return _create(s, record, lost, source, corrected, f"the newest snapshot, {manifest.name}, is fetched and verified")
 
@@ -286,7 +292,7 @@ def fetch_snapshot(s: Situation, manifest: Manifest) -> actions.Decision:
 # ---- the next generation --------------------------------------------------------------------------------------------
 
 
-def _source(
+def _source_with_bump(
     s: Situation, record: GenerationRecord, manifest: Manifest, origin: str
 ) -> SourceSnapshot | actions.Decision:
     """Return this snapshot as the next record's source, with its revision bump.
@@ -337,10 +343,10 @@ def _create(
     # 1. Choose the initial members. One whose etcd cannot read the source could keep the others from a quorum.
     reported = reporting_instances(s, s.observed.fleet, s.observed.reports)
     version = manifest.etcd_version if manifest else ""
-    present = {
+    new_enough = {
         instance: report for instance, report in reported.items() if not is_newer_minor(version, report.etcd_version)
     }
-    members = choose_initial_members(s.observed.fleet, able_to_start(present, record))
+    members = choose_initial_members(s.observed.fleet, able_to_start(new_enough, record))
     if members is None:
         return wait(Blocker.ADDRESS, "two initial members of the next generation report the same peer URL")
 
@@ -348,8 +354,8 @@ def _create(
     #    and its group may be waiting for this termination before it launches a replacement.
     if not members and hook_is_due(s):
         return do(actions.CompleteHook(pending_hook(s)), f"{why}: the next generation does not need this disk")
-    if not members and present:
-        return wait(Blocker.REPORTS, f"no instance can start the next generation{why_left_out(present, record)}")
+    if not members and new_enough:
+        return wait(Blocker.REPORTS, f"no instance can start the next generation{why_left_out(new_enough, record)}")
     if not members:
         return wait(Blocker.REPORTS, "no instance can form the next generation: all that are up are terminating")
 
