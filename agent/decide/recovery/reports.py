@@ -5,7 +5,8 @@ from these reports, and the proof of a loss (`loss`) and the choice of a source 
 
 - A healthy cluster writes no reports.
 - A report is a binding statement about one generation. `ReportedData.NONE` means that no data on this instance can ever
-  serve that generation again. Data that has lost its identity file can: its etcd may run, or the file may return.
+  serve that generation again. So data that has lost its identity file is still reported: its etcd may be running, or
+  the file may return.
 - An initial member that may still start reports `InitialSlot.OPEN`, because its start can restore the quorum.
 """
 
@@ -68,8 +69,9 @@ def file_report(s: Situation) -> Decision | None:
     if s.observed.reports == NOT_ASKED or s.memory.attempts.just_failed(FileReport):
         return None
 
-    # The bucket lacks a generation that this report could be about.
     filed = () if isinstance(s.observed.reports, Unknown) else s.observed.reports
+
+    # The bucket has no generation at all, or lacks the one on this disk.
     if s.observed.head is None:
         because = "there is no generation yet: reporting this instance's state"
         return _file_if_due(s, FIRST_GENERATION, _report_without_generation(s), because, filed)
@@ -78,11 +80,13 @@ def file_report(s: Situation) -> Decision | None:
     if record is not None and lacks_own_generation(s.observed, s.memory):
         because = "the bucket lacks this disk's generation: reporting this instance's state"
         return _file_if_due(s, record.generation, _report_without_generation(s), because, filed)
+
+    # The usual case is the newest generation without a quorum. A working cluster needs no report.
     if record is None or not s.without_a_cluster:
         return None
 
-    # An older agent on this instance may have reported the claim as spent, and a proof may rely on that. The report is
-    # the only sign of it, so it is not overwritten with an open slot. The same holds while that answer is Unknown.
+    # An older agent on this instance may have reported the claim as spent, and a proof may rely on that. That report is
+    # the only sign of it, so it must not be overwritten with an open slot. Nor while it cannot be read (Unknown).
     report = _report_on_generation(s, record)
     if report.seat is InitialSlot.OPEN and was_reported_as_spent(s) is not False:
         return None
@@ -119,9 +123,11 @@ def _is_equivalent(earlier: Report, report: Report) -> bool:
 def _report_without_generation(s: Situation) -> Report:
     """Return this instance's report while the bucket has no generation, or lacks the one on this disk.
 
-    It is stored among the reports of generation 1, or of the bucket's newest generation. It says nothing about that
-    generation's leader, so it blocks a proof of its loss. It names the disk's own generation, cluster and member: if
-    the records were lost, only the disks know them. Unless the member serves, it describes etcd's files too.
+    The report is stored under generation 1, or else under the bucket's newest generation. It says nothing about the
+    leader of that generation, and so blocks a proof of its loss.
+
+    It names the disk's own generation, cluster and member, because only the disks know them if the records were lost.
+    Unless the member serves, it describes etcd's files too.
     """
     data = ReportedData.INTACT if s.holds_data else ReportedData.NONE
     report = replace(_base_report(s, data), sight=LeaderView.UNKNOWN)
@@ -159,6 +165,7 @@ def _base_report(s: Situation, data: ReportedData) -> Report:
     policy = s.policy
     report = Report(s.me.instance, s.me.peer_url, s.me.boot_id, data, cannot_start=_why_cannot_start(s))
     if isinstance(installation := s.observed.installation, Installation):
+        # The report has room for one problem, so the first is taken.
         problem = next(filter(None, (installation.problem, *_restore_problems(s))), "")
         report = replace(report, installation=replace(installation, problem=problem))
     return replace(report, tls_mode=policy.tls_mode, tls_also=policy.tls_also, client_port=policy.client_port)
@@ -189,9 +196,10 @@ def _why_cannot_start(s: Situation) -> str:
 
 
 def _awaited(s: Situation) -> tuple[InstanceId, ...]:
-    """Return the expected instances without a fresh report. If the reports are unknown, that is all of them.
+    """Return the instances that may have data, and have no fresh report. While the reports are unknown, none has one.
 
-    The report names them so that an agent that starts later, and never saw them listed, waits for them too.
+    This agent knows of these instances from earlier listings and reports. Its own report names them, so that an agent
+    that starts later, and never saw them listed, waits for them too.
     """
     fresh = fresh_reports(known_or(s.observed.reports, ()), s.policy.report_max_age)
     silent = awaited(s.memory.recovery.expected, (s.me.instance, *(report.instance for report in fresh)))
@@ -249,12 +257,16 @@ def _with_data(report: Report, s: Situation, record: GenerationRecord) -> Report
         restart_members=restart_members,
         trouble=_rescue_problem(s),
         parked=is_parked(s),
+        # etcd keeps exiting on damage, although the inspection could read its raft log.
         bad_database=isinstance(s.observed.survey, DataInspection) and bool(s.memory.etcd.damage),
     )
 
 
 def _files(s: Situation) -> DataInspection | None:
-    """Return the inspection of etcd's files, or None. Damaged files count if etcd can hold an election on them."""
+    """Return the inspection of etcd's files, or None if there is none.
+
+    Damaged files count only if etcd still runs on them, because that member can take part in an election.
+    """
     if isinstance(s.observed.survey, Damaged):
         return s.observed.survey.readable
     return s.observed.survey if isinstance(s.observed.survey, DataInspection) else None
@@ -303,7 +315,7 @@ def _leader_view(s: Situation) -> LeaderView:
 
 
 def _answered_roll_call(s: Situation) -> str:
-    """Return the roll call that this report answers, or "" for none."""
+    """Return the digest of the roll call that this report answers, or "" (see `agent.model.memory.roll_call`)."""
     # An answer must describe a state from after the roll call was read. A round reads the local state before the
     # bucket, so the roll call must be from an earlier round.
     recovery = s.memory.recovery

@@ -1,11 +1,11 @@
-"""The revision bump of a restore, for automatic and manual recoveries alike. Pure.
+"""The revision bump of a restore, for automatic and manual recoveries alike.
 
 A watcher notices a restore only if the new generation begins above the revision at which it resumes. That may be any
 revision of any earlier generation, whichever of them the source is from. So the generation begins one step
 (`snapshots.bump_revision`) above the highest revision that is known. The step covers the writes that left no trace.
 
     known from                          covers
-    the snapshots' names                every generation that had one: its last is never expired
+    the snapshots' names                every generation that had a snapshot: its last snapshot never expires
     the records                         a generation that was lost before its first snapshot
     reports, members, the log archive   the newest generation's writes since its last snapshot
 """
@@ -63,6 +63,7 @@ def revision_bump(
     highest = max(source_revision, *(revision for revision in known if revision < IMPLAUSIBLE))
 
     # An earlier generation with neither a snapshot nor a readable record may have begun one step above all of these.
+    # So each such generation adds a step: with one of them, the example above gives 100 + 2 * 10**9.
     traced = {record.generation for record in records} | {snapshot.name.generation for snapshot in listed}
     earlier_count = generation - FIRST_GENERATION
     untraced = earlier_count - sum(FIRST_GENERATION <= number < generation for number in traced)

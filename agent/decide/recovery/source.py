@@ -30,7 +30,8 @@ def best_survivors(reports: Iterable[Report]) -> list[Report]:
     usable = [report for report in reports if report.data is ReportedData.INTACT and not report.trouble]
     logs = {report.instance: report.position for report in usable if report.position and report.position.last_index}
 
-    # One log `covers` another if it has every entry that the other's member knows to be committed.
+    # Drop the uncommitted branches. A log `covers` another if it has every entry that the other's member knows to be
+    # committed, and a candidate must cover all logs.
     with_a_log = [report for report in usable if report.instance in logs]
     candidates = [report for report in with_a_log if all(map(logs[report.instance].covers, logs.values()))]
 
@@ -67,10 +68,12 @@ def holds_all_of(manifest: Manifest, survivor: Report) -> bool:
     assert survivor.position is not None
     same_cluster = manifest.cluster_id is not None and manifest.cluster_id == survivor.cluster_id
 
-    # A rescue may itself end in entries that were never committed. It must have all that the member knows as committed.
+    # If the snapshot is a rescue, it may itself end in entries that were never committed. So its end is not enough: it
+    # must also have every entry that this member knows to be committed.
     has_committed_entries = manifest.rescued is None or manifest.rescued.position.covers(survivor.position)
 
-    # A log that lacks the snapshot's last entry is an uncommitted branch from there on, even with a later term.
+    # If the snapshot's last entry was committed and the log lacks it, the log is an uncommitted branch from there on.
+    # The snapshot then wins, even if the log ends in a later term.
     is_branch = manifest.has_only_committed_entries and survivor.position.is_behind(manifest.end)
     return same_cluster and has_committed_entries and (manifest.end >= survivor.position.end or is_branch)
 
@@ -80,6 +83,7 @@ def holds_all_of(manifest: Manifest, survivor: Report) -> bool:
 
 def what_to_do_about(later: Iterable[ListedSnapshot]) -> Advice:
     """Return the advice for snapshots of a later generation than the newest record's, whose own record is lost."""
+    # `--records` writes the lost record again. If no later snapshot is valid, the operator must name a source instead.
     is_sound = any(snapshot.sound for snapshot in later)
     command = f"etcd-asg-agent recover {'--records' if is_sound else '--from SOURCE'}"
     return (

@@ -119,8 +119,8 @@ def _without_source(
     # The generation may have had data, so an empty cluster would hide a loss.
     steps = (ADD_AN_INSTANCE,) if _has_only_excluded_instances(observed) else FIND_A_SOURCE
 
-    # Its own source snapshot may just have been deleted. That is worth restoring only if the generation never formed:
-    # otherwise the source lacks its writes.
+    # The snapshot that the lost generation began from may just have been deleted. Restoring it is advised only if the
+    # generation never formed: otherwise that snapshot lacks the generation's writes.
     source = source_snapshot_of(record)
     is_bad = any(snapshot.name == source and snapshot.bad for snapshot in known_or(observed.snapshots, ()))
     if source is not None and observed.formed is None and not is_bad:
@@ -144,7 +144,8 @@ def _has_only_excluded_instances(observed: Observation) -> bool:
 def _doubt_about_the_claims(observed: Observation, record: GenerationRecord) -> actions.Decision | None:
     """Return None if no lifecycle rule of the bucket can have expired a claim, and else an alert or a wait.
 
-    Missing claims prove nothing otherwise. S3 expires objects in no order, so the record can outlast its claims.
+    `never_served` takes a missing claim as proof that its member never started. That is wrong if the claim has expired,
+    and S3 expires objects in no order, so the record can outlast its claims.
     """
     rules = observed.bucket_rules
     if isinstance(rules, Unknown):
@@ -199,6 +200,7 @@ def snapshot_to_restore(observed: Observation, record: GenerationRecord) -> Mani
 
 def _snapshot_supersedes(fresh: Sequence[Report], newest: Manifest | None, survivor: Report) -> bool:
     """Return whether to restore the snapshot instead of rescuing this member's raft log."""
+    # A log `stands_in_for` a snapshot that ends with the same entry, if no instance's etcd can read that snapshot.
     if newest is None or not holds_all_of(newest, survivor) or stands_in_for(fresh, newest, survivor):
         return False
 

@@ -27,14 +27,15 @@ def describe_progress(work: TaskRunning) -> str:
 def alert_if_stuck(s: Situation, *way_out: Step) -> Decision | None:
     """Return an alert if the last task failed and an operator is needed, and else None. The retries go on meanwhile.
 
-    `way_out` tells the operator how to do without the data.
+    `way_out` tells the operator how to do without the data. A failed restore test does not count, because it is no step
+    of a recovery.
     """
     work = s.observed.work
     if not isinstance(work, TaskEnded) or work.trouble is None or isinstance(work.task, RestoreTest):
         return None
 
-    # Every kind of task gets one retry first. To the agent, a temporary etcd that was killed looks like a lack of
-    # memory, and yet the retry may succeed seconds later.
+    # The first failure of a kind of task never alerts, whatever its cause. For example, a temporary etcd that was
+    # killed looks like a lack of memory, and yet the retry may succeed seconds later.
     tasks = s.memory.tasks
     if tasks.awaits_retry:
         return None

@@ -36,22 +36,25 @@ MOST_NAMED = 12
 def evidence(s: Situation, record: GenerationRecord, lost: Lost, source: Manifest | None) -> dict[str, Any]:
     """Return what the next record says about its sources: what was passed over, and how far the archive reached.
 
-    `source` is the manifest of the chosen snapshot, or None if the next generation begins empty. A field of the
-    Provenance that is None is left out of the record.
+    `source` is the manifest of the chosen snapshot, or None if the next generation begins empty. The result is the
+    stored form of a `Provenance`, in which a field that is None is left out.
     """
-    is_whole = has_every_write(lost.with_data)
-    passed_over = [] if is_whole else _disks_and_snapshots(s, record, lost, source)
+    no_write_is_lost = has_every_write(lost.with_data)
+    passed_over = [] if no_write_is_lost else _disks_and_snapshots(s, record, lost, source)
 
-    # How the source was made concerns this recovery only if it is a snapshot of the lost generation, not an older one.
+    # `doubt` says why the result of a rescue or a replay may differ from the cluster's data. That concerns this
+    # recovery only if the source is a snapshot of the lost generation, not of an older one.
     of_lost_generation = source if source is not None and source.name.generation == record.generation else None
     doubt = None if of_lost_generation is None else of_lost_generation.doubt or None
 
+    # Without a log archive, the record notes only whether the operator had switched it off.
     archive = s.observed.log_archive
     if not isinstance(archive, ArchiveEnd):
         was_off = None if s.policy.archive_interval else True
         return Provenance(passed_over=passed_over or None, archive_was_off=was_off, replay_doubt=doubt).added_to({})
 
-    stopped = "" if is_whole else _why_the_replay_stopped(s, archive, record, source)
+    # With one, it notes how far the archive reached, how far it was replayed, and why the replay ended early.
+    stopped = "" if no_write_is_lost else _why_the_replay_stopped(s, archive, record, source)
     if stopped:
         passed_over = [f"the log archive: {stopped}", *passed_over]
 
@@ -79,7 +82,8 @@ def _why_the_replay_stopped(
     if source is None or source.name.generation != record.generation:
         return f"generation {record.generation} has no valid snapshot to replay it on"
 
-    # `archive.newest` is the chunk with the highest number. `last` is the header of the newest chunk that can be read.
+    # The source has everything if the chunk with the highest number (`newest`) is also the last readable one (`last`),
+    # and the source reaches its end.
     last = archive.last
     if last is not None and last.number == archive.newest.number and last.end <= source.end:
         return ""
@@ -144,4 +148,5 @@ def _snapshots(s: Situation, record: GenerationRecord, source: Manifest | None) 
 def _fault_of(snapshot: ListedSnapshot) -> str:
     if snapshot.bad:
         return "it is marked as bad"
+    # A snapshot is `committed` once it has a manifest.
     return "its data is missing" if snapshot.committed else "it has no manifest"

@@ -18,7 +18,10 @@ from agent.model.observation import Observation
 
 
 def may_begin_empty(observed: Observation, record: GenerationRecord) -> bool:
-    """Return whether the generation began empty and is not known to have formed. `never_served` decides the rest."""
+    """Return whether the generation began empty and is not known to have formed. `never_served` decides the rest.
+
+    It began with data if its record names a source snapshot (`seed`), or adopts a running cluster.
+    """
     return observed.formed is None and record.seed is None and not record.is_adopted
 
 
@@ -29,7 +32,8 @@ def never_served(observed: Observation, record: GenerationRecord) -> bool | Unkn
     if isinstance(observed.claims, Unknown):
         return observed.claims
 
-    # A claim that was written only to give the slot up shows no start.
+    # Count the claims on which etcd may have started. A member that gives up its slot writes a claim too, and reports
+    # that it never started (`has_withdrawn`).
     withdrawn = {filed.report.instance for filed in known_or(observed.reports, ()) if filed.report.never_started}
     return sum(claim.instance not in withdrawn for claim in observed.claims) < quorum_of(len(record.founders))
 

@@ -56,7 +56,8 @@ def alert_on_unrescued_volume(
 def alert_on_older_agent(observed: Observation, record: GenerationRecord, survivor: Report) -> Decision | None:
     """Alert when the best log belongs to an agent of release 0.1.0, in a generation with kept volumes.
 
-    That release knows no kept volumes, so an object in the bucket blocks its proof of loss. It would never rescue.
+    That release knows no kept volumes, so newer agents block its proof of loss: they store an object among the
+    exclusions that it cannot parse. Without a proof, that agent would never begin its rescue.
     """
     has_kept_volumes = any(entry.generation == record.generation for entry in known_or(observed.volumes, ()))
     is_old_agent = not survivor.tls_mode  # that release does not report this field, and later ones always do
@@ -84,6 +85,7 @@ def alert_on_parked_handover(s: Situation) -> Decision | None:
         report for report in reports if report.data is ReportedData.INTACT and report.members and not report.is_copy
     ]
     parked = {report.member_id for report in intact if report.parked}
+    # A quorum may return if the voters that are not parked are a majority of any list, applied or used after a restart.
     member_lists = [members for report in intact for members in member_lists_of(report)]
     voter_sets = [{member.id for member in members if not member.is_learner} for members in member_lists]
     if not parked or any(len(voters - parked) >= quorum_of(len(voters)) for voters in voter_sets):
