@@ -16,11 +16,14 @@ ALWAYS_ALLOWED = (
     actions.CreateAuthority,
     actions.IssueCertificates,
 )
-"""What the rules above the bucket's alert, and that alert itself, can choose. None of it relies on the bucket."""
+"""The actions of the bucket's alert, and of the rules that precede it in the table. None relies on the bucket."""
 
 
 def check_bucket(action: actions.Action, observed: Observation, memory: Memory) -> tuple[str, ...]:
-    """Once the bucket is known to ignore conditional writes, a member may only be fenced, or restart on its data."""
+    """Once the bucket is known to ignore conditional writes, a member may only be fenced, or restart on its data.
+
+    Return one message if the action is rejected, and else none.
+    """
     is_unsound = isinstance(memory.bucket.verdict, BucketUnsound)  # the last answer, this round's included
     return failing(the_bucket_can_arbitrate=not is_unsound or _needs_no_arbiter(action, observed))
 
@@ -29,7 +32,7 @@ def _needs_no_arbiter(action: actions.Action, observed: Observation) -> bool:
     """Return whether the action is safe without conditional writes: a restart on its data, or a step of fencing."""
     match action:
         case actions.StartEtcd():
-            return seen.has_data(observed).proven
+            return seen.has_data(observed).proven  # False for an unknown disk too
         case actions.StampIdentity(identity=identity):
             return identity.stage is Stage.FENCED
         case actions.StopEtcd(why=actions.StopReason.FENCED) | actions.Quarantine():

@@ -26,6 +26,7 @@ def alert_on_refused_pair(s: Situation) -> Decision | None:
     if not is_about_to_join(s.observed) or s.terminating or s.in_warm_pool:
         return None
 
+    # Look for two features that exclude each other: one of this instance's TLS settings, and one of the handover.
     pair = clash(of_tls(s.policy.tls_mode, s.policy.tls_also), of_handover(s.record, s.handover))
     if pair is None:
         return None

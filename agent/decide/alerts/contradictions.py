@@ -37,7 +37,10 @@ def alert_on_unsafe_bucket(s: Situation) -> Decision | None:
 
 
 def alert_on_invalid_record(s: Situation) -> Decision | None:
-    """Alert when a record in the bucket cannot be parsed. A newer agent or another program may have written it."""
+    """Alert when the newest record, its `formed.json` or this instance's claim cannot be parsed.
+
+    A newer agent or another program may have written it.
+    """
     invalid_record = alert_if_invalid(s.observed.head, advice=INVALID_RECORD_ADVICE)
     return invalid_record or alert_if_invalid(s.observed.formed, s.observed.claim)
 
@@ -115,10 +118,10 @@ def alert_on_corruption(s: Situation) -> Decision | None:
 
 
 def _is_being_replaced(s: Situation) -> bool:
-    """Return whether a newer generation exists, so that the rules of fencing apply.
+    """Return whether a newer generation replaces the one on this disk, so that its data is to be fenced.
 
-    Those rules are later in the table, and an alert would block them: `recover` would write a record that no agent
-    follows. Fencing destroys nothing, because it keeps the data in quarantine.
+    The alerts about corruption then give way. The rules of fencing are later in the table, so these alerts would block
+    them, and no agent would follow the record of an operator's `recover`. Fencing keeps the data, in quarantine.
     """
     if s.identity is None or s.record is None or s.record.generation <= s.identity.generation:
         return False

@@ -59,7 +59,7 @@ def check_copied_disk(s: Situation) -> Decision | None:
         return do(StampIdentity(replace(identity, maybe_copy_of=identity.instance)), why)
 
     # 3. Every other instance that had this member must be ruled out. A terminating instance does not wait for an
-    #    operator to do that, if a quorum does without its disk.
+    #    operator to do that, if a quorum answers without its disk. `entry` is set only if a quorum lists the member.
     owners = _other_owners(s, identity, entry)
     doubt = next(filter(None, (_doubt_about(owner, s) for owner in sorted(owners))), None)
     needs_operator = doubt is not None and isinstance(doubt.action, AlertOperator)
@@ -77,6 +77,7 @@ def _other_owners(s: Situation, identity: Identity, entry: Member | None) -> set
         for report in _fresh(s)
         if report.member_id is not None and report.member_id == identity.member_id
     }
+    # "" stands for a member that is not listed, or has no name yet.
     return {identity.instance, InstanceId(entry.name if entry else ""), *twins} - {"", s.me.instance}
 
 
@@ -84,6 +85,8 @@ def _wait_for_reports(s: Situation, others: set[InstanceId]) -> Decision | None:
     """Wait until a quorum or the reports can show whether one of these running instances has a clone of this disk."""
     if not others or not isinstance(s.observed.membership, Unknown) or not isinstance(s.observed.reports, Unknown):
         return None
+
+    # The reports are stored by generation, so an unknown record may be why they were not read. Name that first.
     why = s.observed.head if isinstance(s.observed.head, Unknown) else s.observed.reports
     unread = wait(Blocker.UNKNOWN_FACT, f"another instance may have a clone of this disk: the reports are {why}")
     return alert_if_invalid(s.observed.reports) or unread
@@ -126,6 +129,7 @@ def _is_terminated(owner: InstanceId, s: Situation) -> bool:
     if not isinstance(fleet, Fleet) or s.identity is None:
         return False
 
+    # The listing lacks the instance. It is `unheard_of` if EC2, asked by its ID, does not know it.
     unknown_for = s.observed.now - s.memory.ec2.ended_since.get(owner, s.observed.now)
     forgotten = owner in fleet.unheard_of and unknown_for >= UNKNOWN_FOR
     return owner in fleet.ended_by_group or (

@@ -30,14 +30,17 @@ RECENT_REPORT_SECONDS = 5 * REPORT_EVERY.total_seconds()
 
 def alert_on_foreign_bucket(s: Situation) -> Decision | None:
     """In the wrong account or region: file a report and alert, because the newest generation belongs to another."""
+    # A terminating instance without data is left to the later rules, so that it can complete its hook.
     if not s.observed.is_foreign or (s.terminating and not s.holds_data):
         return None
+
+    # After a move to another site, the newest record only fences this site.
     if s.record is not None and (move := s.record.move) is not None:
         alert = AlertOperator.advising(Reason.FOREIGN_BUCKET, *after_a_move(s.policy))
         return do(alert, f"the cluster has moved to {move.to}")
 
     why = f"the cluster in this bucket belongs to {s.observed.location}, and this instance runs in {s.me.location}"
-    # The report tells the real cluster of this instance. It takes one round a minute; the other rounds alert.
+    # The report tells the real cluster of this instance. One round in each minute files it, and the other rounds alert.
     last = s.memory.attempts.last_at(FileReport, Outcome.DONE)
     if not s.memory.attempts.just_failed(FileReport) and (last is None or s.observed.now - last >= REPORT_EVERY):
         report = Report(s.me.instance, s.me.peer_url, s.me.boot_id, ReportedData.NONE, location=s.me.location)
@@ -75,6 +78,7 @@ def write_location(s: Situation) -> Decision | None:
 
     Without them, agents with a copy of the settings in another region could take the cluster for lost, and replace it.
     """
+    # Only the agent of a working voter (`is_settled`) knows for sure that the generation serves here.
     if s.observed.location is not None or s.me.location is None or s.identity is None or not is_settled(s.observed):
         return None
     return do(WriteLocation(s.identity.generation, s.me.location), f"this generation serves in {s.me.location}")

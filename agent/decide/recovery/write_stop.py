@@ -15,7 +15,7 @@ from agent.model.hold import stopped_by
 
 
 def stop_follower(s: Situation) -> Decision | None:
-    """Stop etcd when a hold stops its generation and it is a voter that follows another leader."""
+    """Stop the local etcd if a hold stops its generation, and another member is the leader."""
     hold = current_hold(s.observed, s.memory)
     local = s.observed.local
 
@@ -28,12 +28,12 @@ def stop_follower(s: Situation) -> Decision | None:
 
 
 def stay_stopped(s: Situation) -> Decision | None:
-    """Keep etcd stopped while a hold stops its generation, and until the newest generation was read after that hold."""
+    """Keep etcd stopped while a hold stops its generation, and afterwards until the newest record was read again."""
     if s.running or not s.holds_data or not is_stopped(s):
         return None
 
-    # `recover` writes its record just before it releases the hold. So a released hold alone must not restart the old
-    # generation.
+    # `recover` writes its record just before it releases the hold. So after the release, this generation may already
+    # be replaced, and must not restart before the agent has looked.
     hold = current_hold(s.observed, s.memory)
     if stopped_by(hold) is None:
         return wait(Blocker.UNKNOWN_FACT, "etcd stays stopped until it is known whether `recover` wrote a record")
