@@ -1,9 +1,15 @@
-"""Lets a member restart, or be fenced, beside a fault of the bucket that raises no doubt about its data.
+"""Lets a member restart, or be fenced, despite a fault of the bucket that raises no doubt about its data.
 
-Two faults are of that kind: the bucket ignores conditional writes, or the newest generation has a valid record and an
-invalid `formed.json` or claim. Their alerts are high in the table, because they stop every other change. Neither a
-restart nor fencing writes to the bucket, so the later rules are still asked, in their order. Each can keep etcd down as
-usual.
+Two faults are of that kind:
+
+- The bucket ignores conditional writes (the rule `unsound-bucket`).
+- The newest generation has a valid record, but an invalid `formed.json` or claim (the rule `garbled-record`).
+
+Their alerts are high in the table of rules, so they block nearly every later rule. That would also keep a crashed etcd
+down, or let a replaced member serve. Neither a restart nor fencing writes to the bucket, so both may go on.
+
+So at such an alert, this module asks what the later rules would decide. If that is a restart or a step of fencing, it
+replaces the alert. Anything else leaves the alert in place, so a later rule that keeps etcd down still does.
 """
 
 from __future__ import annotations
@@ -19,19 +25,22 @@ from agent.model.decision.actions import Decision
 FENCING = ("fence-older-generation", "fence-removed-member", "fence-volume", "stop-fenced", "quarantine-fenced")
 RESTARTS = ("restart-without-record", "restart-in-place")
 SKIPPED = ("file-report", "record-volume", "replay-early", "prepare-rescue", "fetch-early")
-"""These rules precede the restart, but only prepare a recovery or a move. A restart does without them if S3 is down."""
+"""These rules precede the restart, but only prepare a recovery or a move. Their decisions are passed over, so that they
+do not hide the restart. It does without them while S3 is down too."""
 
 
 def past_bucket_faults(s: Situation, decisions: Iterator[Decision]) -> Iterator[Decision]:
-    """Return the rules' decisions. A restart or a step of fencing that is due takes the place of the two alerts."""
-    # `_in_place_of` takes the decisions that follow the alert from this same iterator.
-    return (
-        _in_place_of(decision, s, decisions) if _leaves_no_doubt(decision, s) else decision for decision in decisions
-    )
+    """Yield the rules' decisions, in order. A restart or a step of fencing that is due replaces the two alerts."""
+    for decision in decisions:
+        if _leaves_no_doubt(decision, s):
+            yield _in_place_of(decision, s, later=decisions)
+        else:
+            yield decision
 
 
 def _leaves_no_doubt(decision: Decision, s: Situation) -> bool:
-    """Return whether this is one of the two alerts. An invalid record is not: it might replace this generation."""
+    """Return whether this is one of the two alerts."""
+    # `garbled-record` also alerts on an invalid record. That does raise a doubt: it might replace this generation.
     has_valid_record = isinstance(s.observed.head, GenerationRecord)
     return decision.rule == "unsound-bucket" or (decision.rule == "garbled-record" and has_valid_record)
 
@@ -39,14 +48,15 @@ def _leaves_no_doubt(decision: Decision, s: Situation) -> bool:
 def _in_place_of(alert: Decision, s: Situation, later: Iterator[Decision]) -> Decision:
     """Return the decision that would be made without the alert, if that restarts or fences. Else return the alert.
 
-    This uses up part of `later`. That does no harm: a hold allows whatever this returns, so `decide` asks for no more.
+    `later` is the caller's own iterator, so the decisions that are read here are gone for the caller. That does no
+    harm: `decide` asks for a further decision only after one that a hold suspends, and this never returns such a one.
     """
     following = next(
         decision for decision in later if decision.rule not in SKIPPED and not _leaves_no_doubt(decision, s)
     )
 
-    # The rule `stop-fenced` may also retire a volume, or complete a hook. Those steps reach beyond this instance. A
-    # hold suspends them, but not fencing or a restart on existing data, so `is_held_back` tells the two kinds apart.
+    # The rule `stop-fenced` may also retire a volume, or complete a hook. Those steps reach beyond this instance, and
+    # must stay blocked. A hold draws the same line, so `is_held_back` is used here even if no hold is set.
     is_local = not following.action.is_held_back(s.disk)
     if following.rule in (*FENCING, *RESTARTS) and is_local:
         return following

@@ -1,13 +1,17 @@
 """Alerts the operator when this instance's settings keep it from becoming a member.
 
 Such an instance adds no member and does not complete its launching hook, so its group terminates no member in exchange.
-Settings are compared only while no quorum answers this agent, because an answer proves that they match. Recovery comes
-earlier in the table, so a fleet that was replaced as a whole recovers with its new settings.
+There are two comparisons:
+
+- `alert_on_wrong_settings` applies while no quorum answers this agent. An answer would show that the cluster's name,
+  the TLS mode and the client port match. Recovery comes earlier in the table, so a fleet that was replaced as a whole
+  recovers with its new settings.
+- `alert_on_skipped_tls_step` applies while a quorum answers. During a change of the TLS mode, an answer shows a match
+  only with the member that gave it. So an instance that is about to join checks every member's URLs and handshake.
 
 The TLS mode changes in *steps*. Each step is one pair of `tls.mode` and `tls.also` on all instances, and works only
 with the steps before and after it. `tls.also` is "" outside such a change. Within one it is the other mode: "off"
-(plain text), "files" or "ca". An answer then proves a match only for the member that gave it. So an instance that is
-about to join also checks every other member, by its URLs and by a handshake.
+(plain text), "files" or "ca".
 """
 
 from __future__ import annotations
@@ -45,9 +49,11 @@ def alert_on_skipped_tls_step(s: Situation) -> Decision | None:
     own = s.own_entry(membership)
     others = [member for member in membership.members if member.started and member != own and _stays(s, member)]
 
-    # The CAs are changing if the local settings say so, or if a member trusts those of both "files" and "ca". Outside
-    # any change of the mode, a failed handshake is no sign of a skipped step, and does not keep this instance out.
+    # The CAs are changing if the local settings say so, or if a member trusts those of both "files" and "ca".
     changes_authority = s.policy.tls_also in ("files", "ca") or s.observed.trusts_both is True
+
+    # `distrust` has the members that share no CA with this instance. Outside any change of the mode, that is no sign of
+    # a skipped step, and does not keep this instance out.
     distrust = known_or(s.observed.distrust, {}) if changes_authority or s.policy.tls_also else {}
 
     conflicts = {member: why for member in others if (why := _conflict_of_urls(s, member) or distrust.get(member.id))}
@@ -59,7 +65,8 @@ def alert_on_skipped_tls_step(s: Situation) -> Decision | None:
         described = "; ".join(f"{member} {why}" for member, why in conflicts.items())
         return do(alert, f"this instance cannot join: tls.mode is {here} here, and {described}")
 
-    # If this instance already has a member, that is silent itself. Two such instances would wait for each other.
+    # The wait below is for silent members. An instance that already has a member must not wait: its own member is
+    # silent too, so two such instances would wait for each other.
     has_moved_here = own is not None and own.started
     if has_moved_here or membership.named(s.me.instance):
         return None
@@ -122,8 +129,11 @@ def alert_on_wrong_settings(s: Situation) -> Decision | None:
         return None
     if etcd_refuses_flags(s):
         return do(REFUSED_FLAG, str(s.observed.obstacle))
+
+    # An alert would block this initial member's start, and the others wait until it has started or given up its slot.
     if s.record is not None and s.me.instance in s.record.founders and not s.holds_data:
-        return None  # the other initial members wait until this one has started or given up its slot
+        return None
+
     return alert_if_settings_differ(s) if s.observed.head is None or s.without_a_cluster else None
 
 
@@ -143,7 +153,9 @@ def alert_if_settings_differ(s: Situation) -> Decision | None:
     """
     local = SharedSettings.of(s.policy)
     compared = {where: local.differences(theirs) for where, theirs in _cluster_settings(s).items()}
-    if not isinstance(s.observed.membership, Unknown) or not compared or not all(compared.values()):
+    quorum_answers = not isinstance(s.observed.membership, Unknown)
+    differs_from_all = bool(compared) and all(compared.values())
+    if quorum_answers or not differs_from_all:
         return None
 
     # One source is enough for the message. Taking the first by name keeps the text the same in each round.
@@ -172,9 +184,10 @@ def _cluster_settings(s: Situation) -> dict[str, SharedSettings]:
     if record is None or (s.holds_data and s.identity is not None and s.identity.peer_url == s.me.peer_url):
         return {}
 
-    # Otherwise the peer URLs in the record imply TLS modes. With `tls.also = "off"` they show no conflict, because this
-    # instance asks in both schemes. The mode may also have changed since the record was written. So only initial
-    # members count that are still up and have filed no report: one that has reported is without a quorum itself.
+    # Otherwise the initial members' peer URLs in the record imply TLS modes. Two things limit that evidence:
+    # - With `tls.also = "off"` the URLs show no conflict, because this instance asks in both schemes.
+    # - The mode may have changed since the record was written. So only an initial member counts that is still up and
+    #   has filed no report. One that has reported is without a quorum itself.
     fleet = s.memory.ec2.known_fleet
     up = {instance.id for instance in fleet.up} if fleet is not None and s.policy.tls_also != "off" else set()
     silent = up - {filed.report.instance for filed in known_or(s.observed.reports, ())} - {s.me.instance}

@@ -11,7 +11,7 @@ An instance attaches a volume only at its boot, and only in the volume's zone. S
     attached outside the fleet, or without its tags     repair that
     free, and an instance boots in its zone             none
     free, and an empty instance is in its zone          terminate that one: an instance takes a volume only at its boot
-    free otherwise                                      launch one there, unless the group is still expected to
+    free otherwise                                      launch one there, unless the group will probably launch one
     deleted, broken, or missing from two answers        exclude it, once no other volume needs a step
 
 A volume is *free* if a new instance could attach it. One that EC2 has not described counts as free once the instance
@@ -54,7 +54,7 @@ class AwaitedVolumes:
 
     places: tuple[str, ...] = ()  # each volume and where it is, then the other instances that have not reported
     advice: Advice = ()  # none: nothing is known that an operator could do for a volume
-    silent: tuple[InstanceId, ...] = ()  # the running members that have one of the volumes
+    silent: tuple[InstanceId, ...] = ()  # the running members that have one of the volumes, and file no report
     leaving: tuple[VolumeId, ...] = ()  # the volumes of terminating instances, if there is advice
 
 
@@ -74,7 +74,7 @@ def awaited_volumes(observed: Observation, memory: Memory, policy: Policy) -> Aw
     free = [place.entry for place in places if place.is_free]
     last_users = {entry.instance for entry in missing}
     repairs = [place.step for place in places if place.step]
-    saving_steps = (*repairs, *search.steps_to_take([*free, *leaving], last_users))
+    saving_steps = (*repairs, *search.steps_to_find_instances([*free, *leaving], last_users))
     if not missing and not saving_steps:
         return AwaitedVolumes()
     if saving_steps:
@@ -149,7 +149,8 @@ class _Search:
         self.memory = memory
         self.policy = policy
         self.fleet = fleet
-        self.described = memory.recovery.ebs  # EC2's last answer about the awaited volumes; None for an unknown one
+        # EC2's last answer about the awaited volumes. None: EC2 has no such volume. It is empty after a failed read.
+        self.described = memory.recovery.ebs
 
         fresh = fresh_reports(known_or(observed.reports, ()), policy.report_max_age)
         self.reports = {report.instance: report for report in fresh}
@@ -171,15 +172,13 @@ class _Search:
         if isinstance(self.observed.reports, Unknown) or self._group_will_launch:
             return ()
 
-        ending = {
-            instance.id for instance in self.fleet.instances if not instance.live or self._is_handing_over(instance)
-        }
+        ending = {instance.id for instance in self.fleet.instances if not instance.live or self._will_detach(instance)}
         leaderless = (report for report in self.reports.values() if report.sight is not LeaderView.LEADER)
         ending_with_data = ending & {report.instance for report in leaderless if report.data is not ReportedData.NONE}
         staying = tuple(filed for filed in self.observed.reports if filed.report.instance not in ending_with_data)
         return missing_volumes(replace(self.observed, reports=staying), self.memory.bucket.head, self.policy)
 
-    def _is_handing_over(self, instance: Instance) -> bool:
+    def _will_detach(self, instance: Instance) -> bool:
         """Return whether this terminating instance is still expected to detach its volume by itself.
 
         The limit covers the grace without a leader and the detaching, with a margin. An agent that takes longer is
@@ -254,16 +253,20 @@ class _Search:
         step = None if self._is_booting(holder) else _repair_boot(holder, entry)
         return _Place(entry, f"attached to {holder.id}, which does not use it yet", step)
 
-    def steps_to_take(self, free: Sequence[VolumeEntry], last_users: set[InstanceId]) -> Iterator[Step]:
-        """Yield the steps that give each of these volumes an instance in its zone. An instance takes one volume."""
+    def steps_to_find_instances(self, free: Sequence[VolumeEntry], last_users: set[InstanceId]) -> Iterator[Step]:
+        """Yield the steps that give each of these volumes an instance in its zone. An instance takes one volume.
+
+        `last_users` are the instances that had the missing volumes last.
+        """
         # The candidates are the instances that have no volume with needed data. Those that may still attach come first.
         in_use = [entry for entry in known_or(self.observed.volumes, ()) if not entry.retired]
         described = (volume for volume in self.described.values() if volume)
         attached = {attachment.instance for volume in described for attachment in volume.attachments}
-        taken = {*last_users, *attached, *(entry.instance for entry in in_use if self._is_current(entry))}
-        candidates = [instance for instance in self.fleet.staying_with_agent if instance.id not in taken]
+        with_a_volume = {*last_users, *attached, *(entry.instance for entry in in_use if self._is_current(entry))}
+        candidates = [instance for instance in self.fleet.staying_with_agent if instance.id not in with_a_volume]
         candidates.sort(key=lambda instance: not self._may_take(instance))
 
+        # Give each volume a candidate of its own. One that is still booting needs no step.
         for entry in free:
             in_zone = (candidate for candidate in candidates if candidate.zone == entry.zone)
             usable = (candidate for candidate in in_zone if self._may_take(candidate) or self._is_empty(candidate))
@@ -285,7 +288,7 @@ class _Search:
         """Return whether the instance may not have attached a volume yet.
 
         An agent starts only once its instance has its disk, so any report rules that out. An instance that the
-        generation's documents name has had a member, so it has a disk too, even if that is no kept volume.
+        generation's documents name (`named_since`) has had a member. So it has a disk too, even if no kept volume.
         """
         has_reported = any(filed.report.instance == instance.id for filed in known_or(self.observed.reports, ()))
         is_known = instance.id in self.memory.recovery.named_since or instance.id == self.observed.me.instance
@@ -302,6 +305,8 @@ class _Search:
         ledger = known_or(self.observed.volumes, ())
         if any(entry.volume == report.volume and self._is_current(entry) for entry in ledger):
             return False
+
+        # An initial member that may still start has no data yet, but could bring the quorum back.
         return report.data is ReportedData.NONE and report.seat is not InitialSlot.OPEN
 
     def _is_booting(self, instance: Instance) -> bool:
@@ -318,7 +323,7 @@ class _Search:
             return True
 
         # A full group still replaces an unhealthy instance. But once it has launched a replacement first, and so has
-        # a surplus, it launches no other until that is in service.
+        # more instances than it wants (`surplus`), it launches no other until that replacement is in service.
         return not self.fleet.surplus and any(instance.healthy is False for instance in self.fleet.up)
 
 
