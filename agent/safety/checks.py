@@ -1,13 +1,13 @@
 """Which safety checks each action must pass, whichever rule chose it.
 
-The checks follow from the guarantees (docs/how-it-works/guarantees.md) and share no code with the rules, so a mistake
-in a rule is not repeated here. A check can only reject. A rejected decision becomes a wait that names the failed
-checks. Conditions are written with `truth.py` and `shared/seen.py`, so that an unknown fact satisfies none by accident.
+The checks follow from the guarantees (docs/how-it-works/guarantees.md). They share no code with the rules, and have
+their own copies of the rules' numbers, some of them more lenient. So a mistake in a rule is not repeated here.
 
-Every `check_…` function returns one message for each condition that is not proven, so an empty tuple means "safe".
-Checks that are joined by `or` stop at the first that fails, and a later one may rely on the earlier ones. With `+`, the
-operator sees the failures of both. The checks have their own copies of the rules' numbers, some of them more lenient,
-so that a wrong constant in a rule is not repeated here either.
+- A check can only reject. A rejected decision becomes a wait that names the failed checks.
+- Conditions are written with `truth.py` and `shared/seen.py`, so that an unknown fact satisfies none by accident.
+- Every `check_…` function returns one message for each condition that is not proven. An empty tuple means "safe".
+- Checks that are joined by `or` stop at the first that fails, and a later one may rely on the earlier ones. With `+`,
+  the operator sees the failures of both.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ def failed_checks(decision: actions.Decision, observed: Observation, memory: Mem
 def _check_local_state(action: actions.Action, observed: Observation) -> tuple[str, ...]:
     """Allow only a wait while the disk or the etcd process is unknown.
 
-    So another check may let an unknown disk pass. An action must pass both, whichever runs first.
+    Every action must pass this too. So the checks of single actions need not reject an unknown disk themselves.
     """
     is_known = exists(observed.disk) & exists(observed.process)
     return failing(the_disk_and_the_etcd_process_are_known=isinstance(action, actions.Wait) | is_known)

@@ -43,16 +43,19 @@ def check_target_change(
 
     me = observed.me.instance
     voters = [member for member in observed.membership.members if not member.is_learner]
-    is_listed = given(observed.local, lambda local: local.member_id in {voter.id for voter in voters})
+    is_listed_as_voter = given(observed.local, lambda local: local.member_id in {voter.id for voter in voters})
     terminating = memory.lifecycle.terminating_since is not None
 
+    # To register, the quorum's list and the local etcd must agree that this member is a voter.
     if isinstance(action, RegisterTarget):
         return failing(
-            the_local_member_is_a_voter=is_listed & given(observed.local, lambda local: not local.is_learner),
+            the_local_member_is_a_voter=is_listed_as_voter & given(observed.local, lambda local: not local.is_learner),
             this_instance_is_not_terminating=not terminating,
         )
 
-    is_voter = is_listed.proven or any(voter.name == me for voter in voters)  # the local etcd may not run at all
+    is_voter = is_listed_as_voter.proven or any(
+        voter.name == me for voter in voters
+    )  # the local etcd may not run at all
     target_groups = (group for group in memory.routing.targets or () if group.arn == action.group)
     other_healthy_targets = {target for group in target_groups for target in group.healthy} - {me}
     return failing(

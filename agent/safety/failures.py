@@ -20,7 +20,8 @@ SLOW_SYNC = timedelta(milliseconds=50)
 
 def check_move_leader(action: MoveLeader, observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Require a reason why the leader must go, and a successor that works and has the right data."""
-    # An agent knows only of its own member that it is about to stop. `action.leader` is None if that member leads.
+    # The leader must go if it is about to stop, has a sick disk, or differs. Only the leader's own agent can know of a
+    # stop, and `action.leader` is None if that agent asks for the move.
     stops = (action.leader is None) & (
         seen.auto_scaling_terminates(observed) | exists(observed.spot) | seen.restart_is_requested(observed)
     )
@@ -41,12 +42,15 @@ def has_sick_disk(member: MemberId | None, memory: Memory) -> bool:
     """Return whether the member has stopped applying, or its syncs were slow at the last read of its metrics."""
     syncs = None if member is None else memory.health.syncs.get(member)
     is_slow = syncs is not None and bool(syncs.means) and syncs.means[-1] >= SLOW_SYNC
+
+    # `standstills` has the members that are behind, and whose applied index has not moved.
     return member in memory.health.standstills or is_slow
 
 
 def check_mark_unhealthy(action: MarkUnhealthy, observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Require a quorum of the whole list without this member: the group may end its instance before it is removed."""
-    # `the_instance_has_this_member` rejects an unknown member list. The condition on agents need not say so again.
+    # An unknown member list passes the condition on agents. `the_instance_has_this_member` rejects it, so the operator
+    # reads about it only once.
     list_is_unknown = not seen.has_quorum(observed).proven
     all_have_agents = seen.every_member(observed, lambda member: has_an_agent(member, observed, memory))
 

@@ -23,18 +23,22 @@ def check_first(
 
     The caller has found that the bucket has no generation.
     """
-    fleet = known_or(observed.fleet, memory.ec2.fleet)  # None if EC2 has never answered; only the rule rejects that
+    # `fleet` is None if EC2 has never answered. This check lets that pass, but the rule forms no cluster then.
+    fleet = known_or(observed.fleet, memory.ec2.fleet)
     rules = known_or(observed.bucket_rules, memory.bucket.rules)
     return failing(
         there_is_no_generation=record.generation == 1 and record.seed is None,
         there_are_no_snapshots=observed.snapshots == (),
+        # If a lifecycle rule of the bucket expires records, an empty bucket does not show that there was no cluster.
         no_rule_expires_the_records=given(rules, lambda known: known.records is None),
+        # A group is `uncounted` if its desired capacity is no number of instances, but of vCPUs, for example.
         the_desired_capacity_is_known=fleet is None or not any(group.uncounted for group in fleet.agent_groups),
         # While a zone is impaired, EC2 gives only a partial answer. `described` is set if its last answer was one.
         ec2_lists_the_whole_fleet=not isinstance(observed.fleet, Unlisted) and memory.ec2.described is None,
         # Even a full listing may omit an instance that its group lists, or that was seen before.
         the_listing_is_complete=fleet is None or not missing_from_listing(fleet, observed, memory),
         no_instance_reports_data=not any(_holds_data(filed, fleet) for filed in reports),
+        # `listening` has the instances that accept a connection on etcd's client port. An unknown set fails too.
         no_etcd_runs_in_the_fleet=observed.listening == frozenset(),
         this_disk_has_no_data=~seen.has_data(observed),
     )
@@ -48,7 +52,7 @@ def _holds_data(filed: FiledReport, fleet: Fleet | None) -> bool:
     states = {instance.id: instance.state for instance in fleet.instances} if fleet is not None else {}
     state = states.get(filed.report.instance)
     if state is None:
-        # EC2 does not list the instance. It counts while it keeps reporting, or its group lists it.
+        # EC2 does not list the instance. It counts while it keeps reporting, or its group lists it (`undescribed`).
         return (
             fleet is None
             or filed.age_seconds < SIGN_OF_LIFE_SECONDS

@@ -73,7 +73,10 @@ def has_an_agent(member: Member | MemberEntry, observed: Observation, memory: Me
 
 
 def has_open_handover(observed: Observation, memory: Memory) -> bool:
-    """Return whether the cluster may have members without an agent: an adoption or a release has begun."""
+    """Return whether the cluster may have members without an agent: an adoption or a release has begun.
+
+    Only `TAKEN_OVER` ends that, because every member has an agent then. After `HANDED_OVER`, the unmanaged ones serve.
+    """
     handover = _handover(observed, memory)
     return _awaits_first_entry(observed, memory) or (handover is not None and handover.phase is not Phase.TAKEN_OVER)
 
@@ -94,8 +97,8 @@ def check_agents_may_join(observed: Observation, memory: Memory) -> tuple[str, .
 
 def check_promotion_in_handover(member: MemberId, observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Require that agents may join, that the learner is theirs, and that both sides together have few enough voters."""
-    # Unmanaged voters do not count towards the fleet's target, so the two sides add up. Without them, that target
-    # limits the number of voters.
+    # The rules limit only the number of the fleet's own voters. Unmanaged voters come on top of those, so the total
+    # needs a limit here. If every voter has an agent, the rules' limit is enough.
     all_have_agents = seen.voters(
         observed, lambda voters: all(has_an_agent(voter, observed, memory) for voter in voters)
     )
@@ -106,7 +109,10 @@ def check_promotion_in_handover(member: MemberId, observed: Observation, memory:
 
 
 def no_unmanaged_member_may_serve(excluded: Collection[str], observed: Observation, memory: Memory) -> bool:
-    """Return whether no handover is open, or the operator has excluded its members. After a failed read, False."""
+    """Return whether no handover is open, or the operator has excluded its members. After a failed read, False.
+
+    `excluded` has the word "unmanaged" after `recover --exclude unmanaged`, which stands for all those members.
+    """
     if isinstance(observed.handover, Unknown) and observed.handover != NOT_ASKED:
         return False
     return not has_open_handover(observed, memory) or "unmanaged" in excluded

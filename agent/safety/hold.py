@@ -79,7 +79,8 @@ def _has_hold_tag(observed: Observation, memory: Memory) -> Truth:
 def _is_first_start(action: actions.Action, observed: Observation) -> bool:
     """Return whether this is a step in the start of an initial member that an agent has chosen.
 
-    That agent had read the tags, so this one need not wait for them. A command writes its record even during a hold.
+    The agent that wrote the record had read the tags, so this agent need not wait for them. That does not apply to the
+    record of an operator's command, which is written even during a hold.
     """
     if not isinstance(observed.head, GenerationRecord) or observed.head.cause.kind not in ("first", "quorum-lost"):
         return False
@@ -102,6 +103,7 @@ def _preserves_state(action: actions.Action, observed: Observation) -> bool:
         case actions.StartEtcd():
             return seen.has_data(observed).proven
         case actions.StampIdentity(identity=identity, ends=ends):
+            # The stages other than these two are steps of a first start or a join.
             # `ends` marks the fence that precedes this instance's termination, which a hold suspends.
             return not ends and identity.stage in (Stage.MEMBER, Stage.FENCED)
         case actions.StopEtcd(why=why):

@@ -20,8 +20,8 @@ def check_hook(action: CompleteHook | LetRootBeReplaced, observed: Observation, 
     if not isinstance(action, CompleteHook):
         return _check_reboot(observed, memory)
 
-    # The checks below want data to be fenced or saved first. A disk that refuses writes allows neither, so its instance
-    # could never leave. So that instance may leave once its generation was replaced, or its member removed.
+    # The checks below want data to be fenced or saved first. A disk that refuses writes allows neither, and its
+    # instance could never leave. So it may leave without that, once its generation was replaced or its member removed.
     if (seen.auto_scaling_terminates(observed) & is_failed_and_superfluous(observed, memory)).proven:
         return ()
 
@@ -36,6 +36,7 @@ def _check_launch(observed: Observation, memory: Memory) -> tuple[str, ...]:
     For service, it must be a member or be unable to join: an instance refresh terminates the next voter afterwards.
     For the warm pool, it must have no data that is still needed.
     """
+    # IMDS says where the instance goes. If IMDS does not answer, the group's last listing can show that it stays.
     leaves = seen.auto_scaling_terminates(observed)  # also true on the way to a warm pool
     stays = ~leaves if leaves.is_known else _is_listed_as_entering_service(observed, memory)
     is_member = seen.some_member(observed, lambda member: member.name == observed.me.instance)
@@ -71,14 +72,14 @@ def _check_reboot(observed: Observation, memory: Memory) -> tuple[str, ...]:
 
     Its data must be on another volume, and all other voters must be up meanwhile.
     """
-    has_a_voter = seen.some_member(observed, lambda member: is_own_voter(member, observed, memory))
+    has_own_voter = seen.some_member(observed, lambda member: is_own_voter(member, observed, memory))
 
     def other_voters(condition: Condition[Member]) -> Truth:
         """Return whether every other voter meets the condition. An instance without a voter may reboot regardless."""
         met = seen.voters(
             observed, lambda voters: every(is_own_voter(voter, observed, memory) | condition(voter) for voter in voters)
         )
-        return met | (not has_a_voter.proven)  # an unknown member list passes here, and fails the first condition
+        return met | (not has_own_voter.proven)  # an unknown member list passes here, and fails the first condition
 
     return failing(
         a_quorum_returned_the_member_list=seen.members(observed, lambda members: len(members) > 0),

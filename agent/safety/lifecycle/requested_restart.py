@@ -15,6 +15,7 @@ def check_stop_for_restart(observed: Observation) -> tuple[str, ...]:
 
     def accepts_a_connection(member: Member) -> Truth:
         """Return whether the restarted etcd could connect to this member over TLS, or does not need to."""
+        # `peers_tls` says for each other member whether a new connection from the local etcd would be refused.
         probed = given(observed.peers_tls, lambda peers: member.id in peers and peers[member.id].refusal is None)
         return probed | member.is_learner | seen.is_on_this_disk(member.id, observed)
 
@@ -28,6 +29,6 @@ def check_stop_for_restart(observed: Observation) -> tuple[str, ...]:
         the_other_voters_commit_without_it=keep_a_quorum,
         another_member_leads=given(observed.local, lambda local: local.leader not in (None, local.member_id)),
         this_disk_has_its_data=seen.has_data(observed) & runs_on_this_disk,
-        etcd_accepts_its_settings=~exists(observed.obstacle),
+        etcd_accepts_its_settings=~exists(observed.obstacle),  # nothing is known to prevent the next start
         every_other_voter_accepts_a_new_connection=uses_no_tls | seen.every_member(observed, accepts_a_connection),
     )

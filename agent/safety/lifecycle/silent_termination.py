@@ -39,6 +39,7 @@ def check_complete_hook_of(action: CompleteHookOf, observed: Observation, memory
         it_has_no_kept_volume=given(
             observed.volumes, lambda ledger: all(entry.retired for entry in ledger if entry.instance == action.instance)
         ),
+        # The hold and the handover must both be from this round: an operator may just have set one.
         this_round_has_read_no_hold=observed.hold is None and not isinstance(observed.handover, Unknown),
         no_instance_has_a_hold_tag=not any(tag_holds(instance.hold, observed, memory) for instance in fleet.live),
         no_handover_is_open=has_only_managed_members & (not has_open_handover(observed, memory)),

@@ -24,7 +24,8 @@ def check_stop_last_voter(observed: Observation, memory: Memory) -> tuple[str, .
         is_only_voter = seen.voters(observed, lambda voters: [voter.name for voter in voters] == only_this_instance)
         return failing(no_other_voter_exists=is_only_voter)
 
-    # Otherwise the voter must serve on while a replacement is wanted, which can join and take its place.
+    # Otherwise the voter must serve on while a replacement is wanted, which can join and take its place. None comes
+    # if the fleet scales to zero, or if its only instance stays and merely gets a new root volume.
     none_wanted = given(observed.fleet, lambda fleet: {group.desired_capacity for group in fleet.agent_groups} == {0})
     is_only_member = seen.members(observed, lambda members: [member.name for member in members] == only_this_instance)
     return failing(
@@ -45,7 +46,8 @@ def _is_reclaimed_soon(observed: Observation, memory: Memory) -> Truth:
     limit = timedelta(seconds=110 if memory.etcd.db_size_bytes > 10**9 else 60)
     is_due_by_clock = exists(observed.spot, lambda notice: notice.at - observed.wall <= limit)
 
-    # The local clock may be wrong. A notice comes at most two minutes before the end, so its age shows the same.
+    # The local clock may be wrong, so the notice's age counts too. A notice comes at most two minutes before the end:
+    # once it is 60 s old, at most 60 s are left.
     first_seen = memory.lifecycle.spot_since or observed.now
     is_due_by_age = observed.now - first_seen >= timedelta(minutes=2) - limit
     return seen.is_reclaimed(observed) & (is_due_by_clock | is_due_by_age)
