@@ -43,7 +43,8 @@ def check_let_group_replace(action: LetGroupReplace, observed: Observation, memo
         return ("the fleet, its groups or their settings were not read in this round",)
 
     # 1. Which instances have needed data? With a quorum, those whose members work. Without one, all that report data.
-    #    Some of them `may_end` all the same, such as a member that has woken up, if their agents run.
+    #    `may_end` has those that the group may terminate all the same, because their agents run: instances that are
+    #    terminating already and, without a quorum, hung ones that have woken up and are still listed as unhealthy.
     terminating = {instance.id for instance in fleet.live if instance.lifecycle in ("Terminating", "Terminating:Wait")}
     if isinstance(observed.membership, Membership):
         needed = {member.name for member in observed.membership.members if applies_commits(member.id, observed).proven}
@@ -55,8 +56,8 @@ def check_let_group_replace(action: LetGroupReplace, observed: Observation, memo
         may_end = terminating | _given_up(action, fleet, reports)
         failures = _check_without_a_quorum(action, fleet, reports, observed, memory)
 
-    # 2. Those are protected only by a terminating hook, which their agents keep waiting until the data is safe.
-    #    The other needed instances are the survivors. One that is in no group cannot be terminated by a group.
+    # 2. An instance of `may_end` is safe only with a terminating hook, which its agent keeps waiting until the data is
+    #    saved. The other needed instances are the survivors. One that is in no group cannot be terminated by a group.
     at_risk = needed - (may_end & _with_a_hook(fleet, settings))
     survivors = [instance for instance in fleet.instances if instance.id in at_risk and instance.group is not None]
 
@@ -87,7 +88,10 @@ def check_quorum_remains(instances: tuple[InstanceId, ...], observed: Observatio
 
 
 def _given_up(action: LetGroupReplace, fleet: Fleet, reports: list[Report]) -> set[InstanceId]:
-    """Return the unhealthy instances in service that the grace would let the group terminate, if they still hung."""
+    """Return the unhealthy instances in service to which the grace applies.
+
+    That includes a member that has woken up: its group still lists it as unhealthy, and may terminate it.
+    """
     unhealthy = {
         instance.id for instance in fleet.live if instance.healthy is False and instance.lifecycle == "InService"
     }
@@ -134,6 +138,12 @@ def _check_without_a_quorum(
     reporting = {report.instance for report in reports}
     staying = [instance for instance in fleet.live if not instance.terminating_or_in_warm_pool]
     silent = [instance for instance in staying if instance.id not in reporting and instance.id not in action.hung]
+    are_leaderless = observed.me.instance in reporting and all(map(_is_leaderless, reports))
+    failures = failing(
+        no_instance_has_a_leader_or_may_start_one=are_leaderless,
+        the_others_cannot_elect_a_leader=not any(_has_its_quorum(report, with_data) for report in with_data),
+        every_other_instance_reports=every(_is_excluded(instance.id, observed) for instance in silent),
+    )
 
     # 2. The grace is switched on, and has passed without a report from a hung instance.
     with_kept_volume = {entry.instance for entry in observed.volumes if entry.is_in_use(record.generation)}
@@ -142,32 +152,32 @@ def _check_without_a_quorum(
     grace = default_grace if action.grace is None else action.grace
     unhealthy_for = [observed.now - memory.hung.unhealthy_since.get(name, observed.now) for name in action.hung]
     report_ages = [filed.age_seconds for filed in observed.reports if filed.report.instance in action.hung]
-
-    # 3. Something is left to recover from. A log on an unhealthy instance does not count: the group may take that too.
-    unhealthy = {instance.id for instance in fleet.live if instance.healthy is False}
-    a_log_is_safe = any(_has_a_usable_log(report) for report in with_data if report.instance not in unhealthy)
-
-    are_leaderless = observed.me.instance in reporting and all(map(_is_leaderless, reports))
-    return failing(
-        no_instance_has_a_leader_or_may_start_one=are_leaderless,
-        the_others_cannot_elect_a_leader=not any(_has_its_quorum(report, with_data) for report in with_data),
-        every_other_instance_reports=every(_is_excluded(instance.id, observed) for instance in silent),
+    failures += failing(
         the_operator_allows_it=not action.hung or grace > timedelta(0),
         the_grace_has_passed=all(duration >= grace for duration in unhealthy_for),
         they_were_silent_during_the_grace=all(age_seconds >= grace.total_seconds() for age_seconds in report_ages),
+    )
+
+    # 3. Their backups have ceased too. Members that are only cut off from this instance would still store some.
+    #    The rule went either by the snapshots or by the log archive, and the condition for the other one passes.
+    failures += failing(
         a_snapshot_is_overdue_if_nothing_else_shows_life=_missed_a_snapshot(action, observed),
         no_snapshot_has_left_the_archive_behind=_archive_kept_up(action, observed),
-        a_source_to_recover_from_remains=all_are_kept or a_log_is_safe or _has_verified_snapshot(observed),
+    )
+
+    # 4. Something is left to recover from. A log on an unhealthy instance does not count: the group may take that too.
+    unhealthy = {instance.id for instance in fleet.live if instance.healthy is False}
+    a_log_is_safe = any(_has_a_usable_log(report) for report in with_data if report.instance not in unhealthy)
+    return failures + failing(
+        a_source_to_recover_from_remains=all_are_kept or a_log_is_safe or _has_verified_snapshot(observed)
     )
 
 
-# Members that only seem to hang, because they are cut off from this instance, still accept writes and store backups.
-# So their backups must have ceased too. The action has `archive_interval` if the rule went by the log archive's chunks,
-# and `snapshot_interval` if the archive is not in use. Each of the next two checks passes in the other's case.
-
-
 def _missed_a_snapshot(action: LetGroupReplace, observed: Observation) -> Truth | bool:
-    """Return whether no snapshot was stored for a whole interval, if the rule went by the snapshots."""
+    """Return whether no snapshot was stored for a whole interval.
+
+    Only a rule that went by the snapshots, because the log archive is not in use, sets `action.snapshot_interval`.
+    """
     if not action.hung or action.snapshot_interval is None:
         return True
     seconds = action.snapshot_interval.total_seconds()
@@ -175,7 +185,7 @@ def _missed_a_snapshot(action: LetGroupReplace, observed: Observation) -> Truth 
 
 
 def _archive_kept_up(action: LetGroupReplace, observed: Observation) -> Truth | bool:
-    """Return whether the log archive worked until the end, if the rule went by its chunks.
+    """Return whether the log archive worked until the end. A rule that went by its chunks sets `archive_interval`.
 
     An archive that had broken earlier has no new chunks either, although the members may serve. A snapshot shows that:
     it was stored well after the last chunk, and has entries that the archive lacks.
@@ -239,6 +249,7 @@ def _checks_only_the_instance(settings: AwsSettings, fleet: Fleet) -> bool:
 
     Other checks, such as a load balancer's, fail without a quorum. The group would then terminate the survivors too.
     """
+    # `health_checks` are the group's own kinds of check, and `checks` are EC2's application status checks.
     harmless = {
         group.name
         for group in settings.groups
