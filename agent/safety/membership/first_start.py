@@ -29,9 +29,13 @@ def check_claim(claim: Claim, observed: Observation) -> tuple[str, ...]:
 
 
 def check_start_new(observed: Observation) -> tuple[str, ...]:
-    """Require the claim in the bucket, its nonce on the disk, and no data, because `new` starts a new history."""
+    """Check a start of etcd with the cluster state `new`, which begins an empty raft log.
+
+    It needs the claim in the bucket, the claim's nonce on the disk, and no data.
+    """
+    # This also rejects a claim that is known to be absent. One that could not be read fails in `_is_claimed`.
     if not isinstance(observed.disk, Disk) or not isinstance(observed.head, GenerationRecord) or observed.claim is None:
-        return ("the record, the claim or the disk is unknown",)  # an absent claim too; an unknown one fails below
+        return ("the record, the claim or the disk is unknown",)
 
     identity = observed.disk.identity
     record = observed.head
@@ -47,9 +51,13 @@ def check_start_new(observed: Observation) -> tuple[str, ...]:
 
 
 def check_put_in_place(nonce: Nonce, observed: Observation) -> tuple[str, ...]:
-    """Require the same claim and empty disk as a start as `new`: the restored data becomes an initial member's."""
+    """Check the renaming of a restored snapshot's folder to etcd's data directory.
+
+    That data becomes an initial member's. So it needs the same claim and empty disk as `check_start_new`.
+    """
+    # This also rejects a claim that is known to be absent. One that could not be read fails in `_is_claimed`.
     if not isinstance(observed.disk, Disk) or not isinstance(observed.head, GenerationRecord) or observed.claim is None:
-        return ("the record, the claim or the disk is unknown",)  # an absent claim too; an unknown one fails below
+        return ("the record, the claim or the disk is unknown",)
 
     identity = observed.disk.identity
     record = observed.head

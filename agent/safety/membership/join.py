@@ -35,7 +35,7 @@ def check_add_learner(observed: Observation, memory: Memory) -> tuple[str, ...]:
         the_disk_has_no_data=observed.disk.data is Data.EMPTY,
         no_other_learner_exists=not any(member.is_learner for member in members),
         not_all_voters_run_a_newer_etcd=not all_voters_are_newer(observed).proven,
-        the_leader_does_not_differ=not leader_differs(observed, memory),
+        the_leader_does_not_differ=not leader_differs(observed, memory),  # a learner copies the leader's data
     )
 
 
@@ -53,6 +53,8 @@ def check_stop_new_learner(observed: Observation, memory: Memory) -> tuple[str, 
     is_learner = seen.identity(
         observed, lambda own: seen.member(own.member_id, observed, lambda entry: entry.is_learner)
     )
+
+    # Such an etcd answers no Status yet. `startup` has its progress, from its metrics.
     has_a_snapshot = given(observed.startup, lambda etcd: etcd.snapshots_received > 0 and etcd.applied_index > 0)
     return failing(
         a_quorum_lists_this_member_as_a_learner=is_learner,

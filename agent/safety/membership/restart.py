@@ -24,9 +24,10 @@ MAX_REPORT_AGE_SECONDS = 60
 
 
 def check_start_existing(observed: Observation, memory: Memory) -> tuple[str, ...]:
-    """Start only data, or a joining member, that is not fenced, not a copy and not known to be superseded or held.
+    """Check a start of etcd on existing data, or as a learner that has just been added.
 
-    A member must be able to restart while the bucket does not answer.
+    The disk must not be fenced or a possible copy. A newer generation or a hold rejects the start only if it is known,
+    because a member must be able to restart while the bucket does not answer.
     """
     if not isinstance(observed.disk, Disk) or observed.disk.identity is None:
         return ("there is no identity file to start with",)
@@ -70,7 +71,7 @@ def is_not_superseded(identity: Identity, observed: Observation, memory: Memory)
         return observed.head.generation == identity.generation
 
     # The bucket lacks this generation, so it cannot say. The members must have been asked, and none may be of another
-    # cluster. Nor may any report show a newer generation.
+    # cluster: `other_clusters` is empty then, and Unknown before. Nor may any report show a newer generation.
     reports_show_newer = given(
         observed.reports,
         lambda reports: any((filed.report.generation or 0) > identity.generation for filed in reports),
@@ -83,9 +84,10 @@ def is_not_superseded(identity: Identity, observed: Observation, memory: Memory)
 
 
 def _is_no_new_cluster(older: GenerationRecord, identity: Identity, observed: Observation, memory: Memory) -> bool:
-    """Return whether it is ruled out that the bucket's record, which has a lower number, is of a new cluster.
+    """Return whether this disk may start, although the bucket's newest record has a lower number than its generation.
 
-    Such a cluster may have formed as generation 1 after the bucket was emptied. Old data must not start beside it.
+    That record may be of a new cluster, which formed as generation 1 after the bucket was emptied. Old data must not
+    start beside such a cluster. Each of the three cases below rules that danger out.
     """
     # A quorum of this disk's cluster already serves, so the start adds no cluster.
     if given(observed.membership, lambda quorum: quorum.cluster_id == identity.cluster_id).proven:

@@ -1,8 +1,9 @@
-"""The safety check of the members that a proof of loss drops, because only outdated documents list them.
+"""Checks the members that a proof of loss *drops*: it does not wait for them, because they had left before the loss.
 
 `check_loss` covers the members that surviving data lists. Stale reports, the newest manifest, the record and
 `formed.json` may name others. Each of those must be accounted for too, or a later snapshot's member list must show that
-it had left. `agent.decide.recovery.former_members` argues why that is safe.
+it had left. For example, the record names A, B and C, which AWS has long forgotten, and yesterday's snapshot lists D, E
+and F. The proof may then drop A, B and C. `agent.decide.recovery.former_members` argues why that is safe.
 """
 
 from __future__ import annotations
@@ -27,19 +28,19 @@ BEFORE_ANY_ENTRY = LogPosition(0, 0, 0)
 class _Document:
     """What one document of the bucket names, and its place in time."""
 
-    instances: Sequence[str]  # that it names besides its members
+    instances: Sequence[str]  # the instances that it names besides its members
     members: Sequence[MemberEntry]
     age_seconds: float
-    position: LogPosition | None  # of the raft log that it describes; None: no list counts as later
+    position: LogPosition | None  # of the raft log that it describes; None: no snapshot can supersede this document
 
 
 def only_former_members_are_dropped(
     current: Sequence[Report], accounted: set[str], fleet: Fleet, observed: Observation, memory: Memory
 ) -> bool:
-    """Return whether a later member list lacks each instance and learner that a document names and nothing explains.
+    """Return whether every instance and unstarted learner that a document names is accounted for, or may be dropped.
 
-    `current` has the recent reports. `accounted` has the IDs that are terminated or excluded, and the instances for
-    which `check_loss` has conditions of its own: live ones, and those that a survivor lists.
+    `current` has the recent reports. `accounted` has the IDs that need no check here: those that are terminated or
+    excluded, and those for which `check_loss` has conditions of its own (live instances, and what a survivor lists).
     """
     assert not isinstance(observed.reports, Unknown), "`check_loss` has rejected that"
     documents = [*_documents(observed.reports, current, observed)]
@@ -83,6 +84,7 @@ def _documents(reports: Sequence[FiledReport], current: Sequence[Report], observ
     if not isinstance(observed.head, GenerationRecord):
         return
     if isinstance(observed.manifest, Manifest) and observed.manifest.name.generation == observed.head.generation:
+        # The members of the newest manifest are never dropped, so it gets no position and no age.
         yield _Document(instances=(), members=observed.manifest.members, age_seconds=0, position=None)
     if any(report.members for report in current):
         return
@@ -96,7 +98,7 @@ def _documents(reports: Sequence[FiledReport], current: Sequence[Report], observ
 
 def _later_members(document: _Document, observed: Observation) -> Sequence[MemberEntry]:
     """Return the member list of a serving member's snapshot that is later than the document. Empty if there is none."""
-    manifest = observed.served_manifest
+    manifest = observed.served_manifest  # of the newest snapshot that is neither a rescue nor a replay
     position = document.position
     if not isinstance(manifest, Manifest) or not isinstance(observed.formed, Formed) or position is None:
         return ()

@@ -78,7 +78,10 @@ def check_loss(observed: Observation, memory: Memory) -> tuple[str, ...]:
 
 
 def _may_have_run_etcd(fleet: Fleet) -> set[InstanceId]:
-    """Return all instances, except those in a warm pool that takes none back from service."""
+    """Return all instances, except those in a warm pool that cannot have a former member's disk.
+
+    A pool can have one only if it `takes_back` instances from service on a scale-in.
+    """
     reusing = {group.name for group in fleet.groups if group.takes_back}
     return {instance.id for instance in fleet.instances if not instance.in_warm_pool or instance.group in reusing}
 
@@ -107,14 +110,15 @@ def _has_a_quorum(members: tuple[MemberEntry, ...], observed: Observation) -> bo
 def _is_at_home(members: set[str], accounted: set[InstanceId], fleet: Fleet, observed: Observation) -> bool:
     """Return False if the cluster may run in another account or region, from which all its instances look gone.
 
-    A bucket that is known to name no location passes. Only the rule looks for signs of life then.
+    `members` are the names of the listed members whose data is not reported. `accounted` has the instances that report
+    or are excluded. A bucket that is known to name no location passes: only the rule looks for signs of life then.
     """
     is_elsewhere = exists(observed.location, lambda location: observed.me.location not in (None, location))
     if is_elsewhere.is_known:
         return is_elsewhere.disproven
 
-    # The location could not be read. So it is no proof that EC2 does not know an instance: AWS must know each of
-    # `members`, unless it is `accounted` for. Without any member list, the same holds for the initial members.
+    # The location could not be read, so this EC2 may be the wrong one. AWS must then show that it knows each of
+    # `members` that is not accounted for. Without any member list, the same holds for the initial members.
     if not isinstance(observed.head, generation.GenerationRecord):
         return False
     has_member_list = any(report.members for report in reports_with_data(observed))
@@ -125,13 +129,18 @@ def _is_at_home(members: set[str], accounted: set[InstanceId], fleet: Fleet, obs
 def _had_no_leader_at_one_moment(
     reports: list[generation.Report], fleet: Fleet, all_filed: tuple[generation.FiledReport, ...]
 ) -> bool:
-    """Return whether the reports cover one moment without a leader, by the grace period or by a roll call."""
+    """Return whether the reports cover one moment without a leader.
+
+    They do if every agent has seen no leader for the whole grace period. A shorter time is enough if all have answered
+    the same roll call (`agent.model.memory.roll_call`).
+    """
     # Compute the roll call again, from only those reports that have answered it. So the old report of an excluded
     # instance cannot complete a roll call that it never answered.
     answers = {report.roll_call for report in reports}
     called = roll_call(fleet, (filed for filed in all_filed if filed.report.roll_call in answers))
 
-    # No listing shows that a member has lost its data on a live instance, so that needs the whole grace period.
+    # A roll call rests on listings, and no listing shows that a member has lost its data on a live instance. So that
+    # case needs the whole grace period.
     listed = {entry.name for report in reports for entry in report.members}
     empty = (report for report in reports if report.data is generation.ReportedData.NONE)
     has_lost_data = any(report.instance in listed or report.member_id is not None for report in empty)
@@ -177,6 +186,7 @@ def _excluded(
         return set()
 
     # A rollback marks snapshots as undone. Exclusions and reports from before the last mark are of another history.
+    # Marking a snapshot renews its age, so the age of an undone snapshot is that of its mark.
     head = observed.head
     undone = [snapshot for snapshot in observed.snapshots if snapshot.undone]
     mark_ages = [

@@ -53,7 +53,7 @@ def check_successor(record: GenerationRecord, observed: Observation, memory: Mem
 
 
 def _no_quorum_started(lost: GenerationRecord, observed: Observation) -> bool:
-    """Return whether at least half of the initial members have no claim, or report that etcd never ran on theirs."""
+    """Return whether at least half of the initial members never started: they have no claim, or report it unused."""
     if isinstance(observed.claims, Unknown) or isinstance(observed.reports, Unknown):
         return False
     gave_up = [filed.report.instance for filed in observed.reports if filed.report.never_started]
