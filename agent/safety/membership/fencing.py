@@ -24,7 +24,10 @@ def check_stamp_identity(action: StampIdentity, observed: Observation, memory: M
     if not isinstance(observed.disk, Disk):
         return ("the disk is unknown",)
 
-    # A fence has one of three reasons: the instance is about to end, the data's origin, or a change of the cluster.
+    # A fence needs one of three reasons, which are tried in this order:
+    # - The instance is about to end, and its data is saved.
+    # - The data is on a retired kept volume, or is an unneeded clone of a kept volume.
+    # - The cluster has changed: there is a newer generation, or a quorum does without this member.
     identity = action.identity
     if identity.stage is Stage.FENCED:
         if action.ends:
@@ -53,7 +56,8 @@ def _check_fence(before: Identity | None, observed: Observation, memory: Memory)
     # Only a record that was read counts. Otherwise a failure of S3 could fence every member.
     is_replaced = exists(observed.head, lambda head: head.generation > before.generation)
 
-    # A terminating instance has removed its own member, and may no longer get a member list that shows it.
+    # A terminating instance may have removed its own member. It may then get no member list any more, so the memory of
+    # that removal counts instead.
     is_removed = before.member_id in memory.cluster.removed
     has_exited = seen.etcd_has_stopped(observed) | _had_time_to_exit(observed, memory)
     has_left = seen.is_terminating(observed) & is_removed & has_exited
@@ -77,19 +81,20 @@ def _is_unneeded_by_quorum(identity: Identity, listed: Membership, observed: Obs
     # 2. An etcd that may run is fenced only if its own cluster has removed it, and it does not exit by itself.
     absent = not entries and identity.cluster_id in (None, listed.cluster_id)
     if not seen.etcd_has_stopped(observed).proven:
-        return truth(absent and _is_left_without_leader(observed, memory))
+        return truth(absent and _lingers_without_working(observed, memory))
 
-    # 3. etcd is stopped. Data from another instance is a clone if its member answers. On a terminating instance it is
-    #    about to be deleted anyway, and this quorum has answered without it.
+    # 3. etcd is stopped. A learner may go too, because no quorum counts on it. So may data from another instance, in
+    #    two cases. If its member answers, that member runs elsewhere and this disk is a clone. If this instance is
+    #    terminating, the data is about to be deleted anyway, and this quorum has answered without it.
     is_learner = bool(entries) and all(member.is_learner for member in entries)
     answers = some(seen.answers(member.id, observed) for member in entries)
     is_clone = (identity.instance != observed.me.instance) & (answers | seen.is_terminating(observed))
     return absent | is_learner | is_clone
 
 
-def _is_left_without_leader(observed: Observation, memory: Memory) -> bool:
+def _lingers_without_working(observed: Observation, memory: Memory) -> bool:
     """Return whether the local etcd has had time to exit, and nothing shows that it is a voter that still works."""
-    due_index = memory.health.due_index
+    due_index = memory.health.due_index  # a member that works has applied at least this raft index
     is_working_voter = given(
         observed.local,
         lambda local: not local.is_learner and local.leader is not None and local.applied_index >= due_index,

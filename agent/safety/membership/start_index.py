@@ -1,9 +1,11 @@
 """Safety checks for the raft index at which initial members restore.
 
-etcd's own restore begins the raft log near 0: the *plain* index. A client with a login token of the old cluster would
-hang there, so the agents restore at the record's much higher `start_index`: the *raised* index. Agents of release 0.2.0
-or older cannot do that. If their members were a quorum, they would elect a leader, and a raised member would
-acknowledge entries that it lacks.
+etcd's own restore begins the raft log near 0: the *plain* index. A login token names a raft index, and etcd waits for
+that index before it rejects the token. So a client with a token of the old cluster would hang. The agents therefore
+restore at the record's much higher `start_index`: the *raised* index.
+
+Agents of release 0.2.0 or older cannot do that. If their members were a quorum, they would elect a leader, and a raised
+member would acknowledge entries that it lacks.
 
 So each claim says whether its member is raised, and the claims decide. Of three initial members, two raised claims
 allow the raised index, and two plain ones the plain index (`agent.decide.membership.start_index`).
@@ -26,7 +28,8 @@ def check_restore(task: RestoreSource, observed: Observation) -> tuple[str, ...]
     count = len(observed.head.founders)
     raised = {claim.instance for claim in observed.claims if claim.raised}
 
-    # The raised index. Half is enough, because the other half is no quorum.
+    # The task restores at the raised index; 0 would mean the plain one. Half of the claims are enough, because the
+    # other half is no quorum.
     if task.raft_index:
         return failing(
             the_index_is_that_of_the_record=task.raft_index == observed.head.start_index,
@@ -53,7 +56,7 @@ def check_own_report(observed: Observation) -> tuple[str, ...]:
     if isinstance(observed.own_report, Unknown):
         return ("this instance's report is unknown",)
 
-    slot = observed.own_report and observed.own_report.seat
+    slot = None if observed.own_report is None else observed.own_report.seat
     return failing(this_instance_has_not_reported_its_claim_as_spent=slot is not InitialSlot.SPENT)
 
 
