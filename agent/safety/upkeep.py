@@ -54,7 +54,7 @@ def check_compact(revision: int, observed: Observation, memory: Memory) -> tuple
 
 
 def _has_members(observed: Observation) -> Truth:
-    """Return whether a quorum returned a member list that is not empty. An empty one would pass every test of all."""
+    """Return whether a quorum returned a member list that is not empty. `every_member` is true of an empty list."""
     return seen.members(observed, bool)
 
 
@@ -151,9 +151,11 @@ def check_create_authority(observed: Observation) -> tuple[str, ...]:
     """Require that the new CA replaces none that a member relies on. A missing CA may have been deleted."""
 
     def trusts_none(member: Member) -> Truth:
+        # `trusting` has, for each member, the numbers of the agents' CAs that its running etcd trusts.
         return given(observed.trusting, lambda trusting: trusting.get(member.id) == frozenset())
 
-    # The first CA is created with a new cluster, or when a running one changes to the agents' CA.
+    # The first CA is created with a new cluster, or when a running one changes to the agents' CA. In the second case,
+    # this instance must have no `issued` certificates, and no other member may trust a CA of the agents.
     is_first_start = ~exists(observed.head) & ~seen.has_data(observed)
     no_other_trusts_one = seen.every_member(
         observed, lambda member: seen.is_on_this_disk(member.id, observed) | trusts_none(member)

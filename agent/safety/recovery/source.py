@@ -26,6 +26,7 @@ def check_best_source(
     record: GenerationRecord, with_data: list[Report], observed: Observation, memory: Memory
 ) -> tuple[str, ...]:
     """Require that no usable data has more than the new record's source. `with_data` has the survivors' reports."""
+    # A log is `usable` as a source if it is undamaged, not empty, and no uncommitted branch.
     intact = [report for report in with_data if report.data is ReportedData.INTACT and not report.trouble]
     with_entries = [report for report in intact if report.position and report.position.last_index]
     usable = _without_uncommitted_branches(with_entries)
@@ -118,6 +119,9 @@ def _no_snapshot_is_ahead(chosen: Report | None, record: GenerationRecord, obser
         newest = observed.manifest
         if not isinstance(newest, Manifest) or newest.rescued is not None:  # a rescue may end in an uncommitted branch
             return True
+
+        # Positions in another cluster's log say nothing about this one. Within the cluster, the log must reach the
+        # snapshot's end, and must not be a branch that lacks the snapshot's last entry.
         is_branch = newest.has_only_committed_entries and chosen.position.is_behind(newest.end)
         return newest.cluster_id != chosen.cluster_id or (newest.end <= chosen.position.end and not is_branch)
 
@@ -182,7 +186,10 @@ def _archive_adds_nothing(chosen: Report | None, observed: Observation, memory: 
 
 
 def _skips_chunks(record: GenerationRecord, observed: Observation) -> bool:
-    """Return whether the archive's newest chunk cannot be read, or the source is no snapshot of its generation."""
+    """Return whether the source may lack entries of the log archive.
+
+    It may if the newest chunk cannot be read, or if the source is no snapshot of the lost generation.
+    """
     archive = observed.log_archive
     if not isinstance(archive, ArchiveEnd):
         return False

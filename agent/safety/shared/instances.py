@@ -26,8 +26,10 @@ def is_replacing_root(observed: Observation, memory: Memory) -> Truth:
 def has_ended(name: InstanceId, observed: Observation, memory: Memory, *, silent: bool, aged: bool) -> bool:
     """Return whether EC2 shows that the instance is shutting down, or is terminated while its member is `silent`.
 
-    An instance that EC2 has long not known counts as terminated only if it is `aged`, which means over an hour old:
-    EC2 may not know a new one yet.
+    `name` is "" for a member whose instance is unknown, which never counts as ended.
+
+    An instance that EC2 has long not known counts as terminated only if it is `aged`: the caller has found it to be
+    over an hour old. EC2 may not know a new one yet.
     """
     # While a zone is impaired, EC2 describes only some instances. Only a state that it gives counts then.
     if isinstance(observed.fleet, Unlisted) and name:
@@ -52,7 +54,7 @@ def has_ended(name: InstanceId, observed: Observation, memory: Memory, *, silent
 
 
 def long_unknown(observed: Observation, memory: Memory) -> set[InstanceId]:
-    """Return the instances that EC2 has not known for five minutes, with an answer in each of those minutes."""
+    """Return the instances that EC2, asked by ID, has not known for five minutes, with an answer in each minute."""
     fleet = observed.fleet
     return _unknown_for_five_minutes(fleet.unheard_of, observed, memory) if isinstance(fleet, Fleet) else set()
 

@@ -40,14 +40,17 @@ def applies_commits(member: MemberId, observed: Observation) -> Truth:
     """Return whether the member works: it has a leader, and has applied what the cluster committed a while ago.
 
     That is `due_index`, which the round puts into each status: a commit index from seconds ago, or that of its probe.
-    The result is unknown for a member that did not answer.
+    The highest one counts for every member. The result is unknown for a member that did not answer.
     """
     due_index = max((status.due_index for status in statuses(observed)), default=0)
     return seen.status(member, observed, lambda status: status.leader is not None and status.applied_index >= due_index)
 
 
 def statuses(observed: Observation) -> list[MemberStatus]:
-    """Return the status of each listed member that answered. `observed.statuses` always adds the local etcd's."""
+    """Return the status of each listed member that answered.
+
+    `observed.statuses` differs from this: it also has the local etcd's status, even if its member is not listed.
+    """
     return [status for status in observed.answers.of.values() if isinstance(status, MemberStatus)]
 
 

@@ -38,7 +38,7 @@ def check_expire_copies(names: tuple[str, ...], observed: Observation) -> tuple[
     staying = [copy for copy in copies if copy.name not in names]
 
     def has_a_later_copy(copy: QuarantinedCopy) -> bool:
-        """A folder's name begins with its time. That is by an instance's clock, so the generation must agree."""
+        """Return whether a later copy stays. A name begins with a time, but the clock that gave it may be wrong."""
         return any(other.generation >= copy.generation and other.name > copy.name for other in staying)
 
     # The local member and the newest snapshot must both be of the newest generation, and of the cluster that answers.
@@ -68,7 +68,8 @@ def _lives_on(
 ) -> bool:
     """Return whether `generation` descends from a snapshot that has the copy's whole raft log.
 
-    For a copy of generation 3: generation 5 began from a snapshot of 4, and 4 from one of 3. That one must have it.
+    For example, the copy is of generation 3. Generation 5 began from a snapshot of 4, and 4 from a snapshot of 3. That
+    snapshot of 3 must have the copy's whole log.
     """
     # Only the agents' own recoveries count. After an operator's `recover`, the copy may be what is needed next.
     ancestor = next((ancestor for ancestor in ancestry if ancestor.generation == generation), None)
@@ -105,7 +106,8 @@ def _has_whole_log(source: Manifest, copy: QuarantinedCopy) -> bool:
     if source.cluster_id != copy.cluster_id or source.name.revision < copy.revision:
         return False
 
-    # A snapshot that is no rescue must equal the copy. If it is ahead of every volume, they may have been rolled back.
+    # A snapshot that is no rescue must have exactly the copy's term, index and revision. Being ahead is not enough:
+    # the volumes may have been rolled back, and the copy may then have writes of another history.
     if source.rescued is None:
         saved = (source.raft_term, source.raft_index, source.name.revision)
         return saved == (log.last_term, log.last_index, copy.revision)

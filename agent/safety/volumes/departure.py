@@ -38,7 +38,10 @@ def check_stop_for_move(observed: Observation, memory: Memory) -> tuple[str, ...
 
 
 def check_handover(observed: Observation) -> tuple[str, ...]:
-    """Detach the kept volume only from a terminating instance on which etcd has stopped."""
+    """Detach the kept volume only from a terminating instance on which etcd has stopped.
+
+    This hands a volume to the next instance. It has nothing to do with the handover of `adopt` or `release`.
+    """
     return failing(
         this_instance_is_terminating=seen.is_terminating(observed),
         etcd_has_stopped=seen.etcd_has_stopped(observed),
@@ -90,6 +93,7 @@ def check_retire(entry: VolumeEntry, observed: Observation, memory: Memory) -> t
     aged = last.age_seconds >= AGED_SECONDS
     return failing(
         the_volume_is_not_of_a_newer_generation=last.generation <= head.generation,
+        # `silent=True`, because the next condition requires that.
         its_instance_has_ended=has_ended(last.instance, observed, memory, silent=True, aged=aged),
         its_member_does_not_answer=not any(seen.answers(member.id, observed).proven for member in its_members),
         a_quorum_of_the_remaining_voters_is_in_sync=all(

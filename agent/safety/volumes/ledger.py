@@ -1,7 +1,7 @@
 """The safety check for an entry in the ledger of kept volumes, and what other checks ask of the ledger.
 
 A volume's entries are numbered, and each is written once. So an instance that takes a volume over and an agent that
-retires it cannot both win. In this module an entry is always one of the ledger.
+retires it cannot both win. In this module, `entry` is always an entry of the ledger, never of the member list.
 """
 
 from __future__ import annotations
@@ -20,7 +20,8 @@ from agent.safety.truth import Condition, Truth, exists, failing, given
 def check_record_volume(entry: VolumeEntry, observed: Observation) -> tuple[str, ...]:
     """Require the next entry of this instance's own volume, and that no member returns from a retired one.
 
-    That member's removal may be under way. A retired volume may be used again once it has a new identity file.
+    That member's removal may be under way. A retired volume may be used again once it has a new identity file. Such a
+    file names this instance, whereas the returning member's still names the instance that it came from.
     """
     if not isinstance(observed.disk, Disk) or observed.disk.identity is None or isinstance(observed.volumes, Unknown):
         return ("the disk or the ledger is unknown, or there is no identity file",)

@@ -31,8 +31,8 @@ def check_volume_in_identity(new: Identity, disk: Disk, observed: Observation, m
     if (before.volume, disk.volume) == (None, None):
         return ()  # no kept volume is involved
 
-    # This is no takeover. The volume in the file must not change, or a copy could pass for the original. It may be
-    # added once, after the ledger has recorded it.
+    # This is no takeover: the data is this instance's already, or etcd may be running on it. The volume in the file
+    # must not change, or a copy could pass for the original. It may be added once, after the ledger has recorded it.
     if before.instance == observed.me.instance or not seen.etcd_has_stopped(observed).proven:
         adds_this_volume = (before.volume is None and new.volume == disk.volume) & is_recorded(observed)
         return failing(the_data_keeps_its_volume=(new.volume == before.volume) | adds_this_volume)
@@ -57,9 +57,10 @@ def _is_never_parked(observed: Observation, memory: Memory) -> bool:
     if all(voter.id == files.member_id for voter in voters):
         return True
 
-    # An open handover blocks every recovery, so a parked member would wait for ever. It may start if the members with
-    # an agent are at most half of the voters: they have no quorum alone, so no proof of loss depends on this start.
-    # That must also hold for the list that raft may use after a restart. If there is none, it is empty and passes.
+    # An open handover blocks every recovery, so a parked member would wait for ever. It may start if at most half of
+    # the voters have an agent. The fleet then has no quorum alone, so no proof of loss depends on this start.
+    #
+    # The same must hold for the list that raft may use after a restart. That list is usually empty, and then passes.
     restart_voters = [member for member in files.restart_members if not member.is_learner]
     fleet_has_no_majority = all(
         2 * sum(has_an_agent(voter, observed, memory) for voter in listed) <= len(listed)
@@ -111,7 +112,8 @@ def is_retired_or_unneeded_copy(disk: Disk, observed: Observation) -> Truth:
         is_retired = entry_of_this_volume(observed, lambda last: bool(last.retired))
         return seen.etcd_has_stopped(observed) & from_another_instance & is_retired
 
-    # The volumes differ, or only one side names a volume. In the latter case, this instance's own data is no copy.
+    # The file and the mount name different volumes, or only one of them names any. Two different volumes prove a copy.
+    # With only one, the data is a copy only if another instance wrote it.
     both_volumes_are_known = None not in (identity.volume, mounted)
     is_copy = from_another_instance or both_volumes_are_known
 
