@@ -28,8 +28,8 @@ def with_local_tls(clients: Clients, observed: Observation, policy: Policy) -> O
     With the client port, this also tests whether the operator's CA files have changed since etcd loaded them.
     """
     probe = clients.tls
-    # `issued` is None until the agent has written its certificates, so there is nothing to try yet. With the operator's
-    # own certificates it is NOT_ASKED, and the handshakes are made.
+    # `issued` is None until the agent has written its certificates, so there is nothing to try yet. If the agent
+    # issues none, it is NOT_ASKED, and the handshakes are made.
     if probe is None or observed.issued is None:
         return observed
 

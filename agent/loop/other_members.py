@@ -209,7 +209,7 @@ def _membership_through(
     if not voter_urls:
         return Unknown(UnknownReason.FAILED, f"the members that answer belong to another cluster than {cluster_id}")
 
-    # 3. Try those that know a leader. While the TLS mode changes, a member has both an http and an https URL. This
+    # 3. Try those that know a leader. While TLS is switched on or off, a member may answer by http and https. This
     #    agent's own scheme comes first, because its login may be a certificate. Within a scheme, the leader is first.
     with_a_leader = [url for url in voter_urls if answered[url].leader is not None]
     last = Unknown(UnknownReason.FAILED, "the members that answer know no leader")

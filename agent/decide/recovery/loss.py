@@ -321,8 +321,8 @@ class _Facts:
             return old_enough_at
 
         # An initial member is also as old as its record. The record's date is by another machine's clock, so that age
-        # needs a margin. The local wall clock may have been set forward, but `now` ignores such steps. With the earlier
-        # of the two, no step makes the record look older.
+        # needs a margin. The local wall clock may have been set forward. The monotonic `now` began at the wall time,
+        # and ignores such steps. With the earlier of the two, no step makes the record look older.
         record_age = min(now, self.observed.wall) - self.record.created_at
         wait_by_record = OLD_ENOUGH_BY_OTHER_CLOCKS - record_age
         return now + min(old_enough_at - now, wait_by_record)
