@@ -1,7 +1,9 @@
 """Checks once an hour for hazards: AWS settings that can terminate several members at once, or stop a replacement.
 
 Findings go to the log, the metrics and `/status`. The check runs on its own thread and affects no decision. Every agent
-runs it, so that the status of each instance shows the result. It costs five AWS calls, and those of `healing_check`.
+runs it, so that the status of each instance shows the result. It costs five AWS calls.
+
+The same thread also runs the check of `healing_check.py`, which has calls and a schedule of its own.
 """
 
 from __future__ import annotations
@@ -45,7 +47,8 @@ class HazardWatch:
             due_in -= TICK
             try:
                 if due_in <= timedelta(0):
-                    due_in = INTERVAL  # stays if the next line raises, so that a bug is not repeated every minute
+                    # Set the next check before this one. If `once` raises, a bug then recurs only after an hour.
+                    due_in = INTERVAL
                     due_in = self.once()
                 self.check_healing()
             except Exception:

@@ -47,9 +47,11 @@ from agent.wiring.credentials import agent_auth
 from agent.wiring.tls_files import server_tls_files
 
 STUCK_AFTER_SECONDS = 120.0
-"""The longest time without progress that `/livez` accepts: a pause of up to 75 s, plus a round of a serving member.
+"""The longest time without progress that `/livez` accepts: the longest pause, plus a round of a serving member.
 
-The agent keeps running after it, because systemd's watchdog has a longer timeout.
+That pause is 75 s: `timing.loop_interval` may be 1 min, and the loop adds up to a quarter at random.
+
+The agent then counts as stuck, but keeps running: systemd's watchdog has a longer timeout.
 """
 
 
@@ -92,7 +94,7 @@ class Process:
 def set_up_process(settings_path: Path, load_settings: Callable[[], Settings]) -> Process:
     """Load the settings, take over the log and the stop signals, and build the shared parts. No thread starts yet."""
     settings = load_settings()
-    heap.limit_arenas()
+    heap.limit_arenas()  # before any thread starts: glibc never removes an arena, and each keeps freed memory
     faulthandler.enable()  # on the watchdog's SIGABRT, write the stack traces of the stuck agent to the journal
 
     log_fields: dict[str, object] = {"cluster": settings.cluster.name}
@@ -170,7 +172,7 @@ def _stop_on_signals() -> threading.Event:
 
 def _metrics(settings: Settings, clock: SystemClock) -> Metrics:
     """Return the metrics, with those added that no round sets."""
-    rules = [*(rule.name for rule in RULES), HOLD]
+    rules = [*(rule.name for rule in RULES), HOLD]  # `HOLD` is no rule, but a round reports it in place of one
     blockers = [blocker.value for blocker in Blocker]
     metrics = Metrics(version=__version__, rules=rules, blockers=blockers, on_exception=log_exception)
 
@@ -185,9 +187,9 @@ def _metrics(settings: Settings, clock: SystemClock) -> Metrics:
 
 def _readiness_request(settings: Settings) -> Callable[[str], Verdict | None]:
     """Return a function that asks the etcd at an address for its own readiness."""
-    urls = policy(settings)
+    local_policy = policy(settings)
     deadline = settings.timing.etcd_read_timeout
-    return lambda address: own_readiness(urls.metrics_url(address), urls.client_url(address), deadline)
+    return lambda address: own_readiness(local_policy.metrics_url(address), local_policy.client_url(address), deadline)
 
 
 def _check_files(summariser: Summariser, data_root: Path) -> FilesCheck | None:

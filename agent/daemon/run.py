@@ -60,7 +60,7 @@ def _run_loop(process: Process) -> int:
     wiring = startup.wire_when_possible(process)
     if wiring is None:
         return 0  # the agent was stopped while it waited
-    process.reporter.waits_for = ""
+    process.reporter.waits_for = ""  # the wait for IMDS is over
     process.log_fields["instance"] = wiring.me.instance
     process.readiness.address = wiring.me.private_ip
 
@@ -84,7 +84,7 @@ def _run_loop(process: Process) -> int:
             process.stop.is_set,
             Memory(bucket=bucket),
             on_exception=log_exception,
-            read_soon=process.summariser.outdated,
+            read_soon=process.summariser.outdated,  # the summary may notice a change before the loop polls for it
         )
 
     process.notifier.stopping()
@@ -110,7 +110,7 @@ def _after_round(process: Process, publisher: Publisher, outcome: Round | Except
 
     process.reporter.report_round(outcome)
 
-    # The summary shares the state of the settings file together with the round, so that state is set first.
+    # `summary_watch.note` copies `settings_file` into this agent's view, so that field is set first.
     settings_file = attempt(Where.TELEMETRY, process.settings_check.look, log_exception)
     if not isinstance(settings_file, Exception):
         process.summariser.settings_file = settings_file

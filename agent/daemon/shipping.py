@@ -36,13 +36,13 @@ def ship_the_rest(
 
 
 def _finish(shipper: Shipper, regular: threading.Thread) -> None:
-    # Take the assignment at once. At a shutdown etcd has stopped already, and a round that is under way will withdraw
-    # the assignment when it sees that.
+    # The assignment names the member whose log may be shipped, and each round sets it. Take it before the wait below.
+    # At a shutdown etcd has stopped already, and a round that is under way clears the assignment when it sees that.
     assignment = shipper.assignment
 
     regular.join()  # only one thread at a time may use the shipper
     try:
         if assignment is not None and not shipper.finish(assignment):
-            log_unshipped("the local raft log does not continue it")
+            log_unshipped("the local raft log does not continue it")  # "it" is the log archive
     except CallError as trouble:
         log_unshipped(str(trouble))

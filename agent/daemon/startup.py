@@ -42,7 +42,7 @@ def move_keys_off_the_data_volume(settings: Settings) -> None:
 
     sets = certificate_sets(settings)
     because = ""
-    if sets.state is None and settings.volumes.kept:
+    if sets.state is None and settings.volumes.kept:  # `state` is the folder on the root volume
         because = f"the agent's unit lacks StateDirectory={STATE_DIRECTORY}"
     try:
         sets.move_off_the_volume()

@@ -1,9 +1,11 @@
 """Starts the threads that run beside the loop for as long as the agent does. docs/architecture.md lists their jobs.
 
-They exist so that a slow call never delays a round, and a slow round never delays them. Each but `last shipment` is a
-`run` function that loops until the agent stops, and that logs an exception and goes on. All are daemon threads, so a
-call that hangs cannot keep the process alive. Three have work to finish at the end, and the agent waits a few seconds
-for each of those.
+They exist so that a slow call never delays a round, and a slow round never delays them.
+
+- A thread's `run` function loops until the agent stops. After an exception, it logs that and goes on.
+- `last shipment` is the exception: it waits for the stop, and then works once.
+- All are daemon threads, so a call that hangs cannot keep the process alive.
+- Three have work to finish at the end, and the agent waits a few seconds for each of those.
 """
 
 from __future__ import annotations
@@ -76,7 +78,7 @@ def running_cluster_threads(process: Process, wiring: InstanceWiring, publisher:
         notices = NoticePoster(instance, process.notice, wiring.notices, clock)
         _start("notices", notices.run, stop, log_exception)
 
-    # At the end, the agent waits for these from the last to the first. So the wait for the last writes comes first.
+    # These are left in reverse order. So at the end, the agent first waits for the shipment of etcd's last writes.
     with (
         keeping_history(history, stop, log_exception),
         summarising(process.summary_watch, clients),
