@@ -1,6 +1,7 @@
 """Sends the metric of the CloudWatch alarm once a minute while the cluster needs an operator, on its own thread.
 
-One sender is enough. An agent that has sent the metric says so in its view, and the other agents then leave it at that.
+One sender is enough. An agent that has sent the metric says so in its view, and the other agents then send none.
+`agent.summary.alarm` decides which problems count, and whether this agent sends.
 """
 
 from __future__ import annotations
@@ -44,19 +45,24 @@ class AlarmSender:
 
     def once(self) -> None:
         """Send the metric if that is due. A failed call is not repeated before the next minute."""
+        # Clear this first, so that every early return below ends the run of sent data points.
         sent_before, self._sent_for = self._sent_for, frozenset()
+
         summary = self.summariser.summary
         view = self.summariser.view()
         if summary is None or view is None:
             return
 
-        # No agent asks an instance without a row in the summary for its view. Each such instance would then send,
-        # and a large fleet may have hundreds of them.
+        # In a large fleet, most instances have no row in the summary, and no agent reads their views. They could not
+        # tell each other that the metric is sent, so hundreds of them would send it.
         if not self.summariser.is_listed():
             return
-        if not is_metric_due(summary, view.facts, self.wall()) or not self._try_to_send():
+        if not is_metric_due(summary, view.facts, self.wall()):
+            return
+        if not self._try_to_send():
             return
 
+        # Put the data point into this agent's view, so that the other agents leave the sending to this one.
         self.summariser.learn(Facts(alarm_metric=SentMetric(self.wall(), summary.instance)), self.wall())
 
         # Log only when the sending begins, or the problems change.

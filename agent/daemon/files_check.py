@@ -8,12 +8,20 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable
+from typing import NamedTuple
 
 from agent.model.containment import OnException, Where, attempt
 from agent.model.etcd.v2_data import FilesCheck
 
 VALID_SECONDS = 10.0
 """How long a result is served. It bounds the work that requests can cause."""
+
+
+class _Ended(NamedTuple):
+    """A check that has ended."""
+
+    at_seconds: float  # by the clock `elapsed`
+    result: FilesCheck | None  # None: it has failed
 
 
 class FilesChecker:
@@ -26,13 +34,13 @@ class FilesChecker:
         self._elapsed = elapsed
         self._on_exception = on_exception
         self._thread: threading.Thread | None = None
-        self._last: tuple[float, FilesCheck | None] | None = None  # when the last check ended, and its result
+        self._last: _Ended | None = None
 
     def result(self) -> FilesCheck | None:
         """Return a recent result. Return None while a check is under way, and after one that has failed."""
         last = self._last
-        if last is not None and self._elapsed() - last[0] < VALID_SECONDS:
-            return last[1]
+        if last is not None and self._elapsed() - last.at_seconds < VALID_SECONDS:
+            return last.result
 
         if self._thread is None or not self._thread.is_alive():
             self._thread = threading.Thread(target=self._run, name="files", daemon=True)
@@ -41,4 +49,4 @@ class FilesChecker:
 
     def _run(self) -> None:
         result = attempt(Where.TELEMETRY, self._check, self._on_exception)
-        self._last = (self._elapsed(), None if isinstance(result, Exception) else result)
+        self._last = _Ended(self._elapsed(), None if isinstance(result, Exception) else result)

@@ -19,8 +19,8 @@ WATCHED_INTERVAL = timedelta(seconds=15)
 AFTER_A_CHANGE = timedelta(minutes=5)
 """The interval after the findings have changed. It then grows again, up to the hazard watch's `INTERVAL`.
 
-So a short suspension of a group's processes is seen to be over before it raises an alert, and a prompt repair soon ends
-an alert. A fault that stays costs only a few further reads.
+A finding may be brief, as when an operator suspends a group's processes for some minutes. An early second read sees it
+end before it raises an alert. Such a read also ends an alert soon after a prompt repair.
 """
 
 
@@ -56,8 +56,9 @@ class HealingCheck:
         try:
             if self._is_due(watched):
                 self._read_at = self._now()
-                names = [group.name for group in groups if not group.agentless]
-                self._take(self._read(names).after(self._attachments))
+                with_agent = [group.name for group in groups if not group.agentless]
+                present = self._read(with_agent)
+                self._take(present.after(self._attachments))  # `after` adds what each group has lost
         finally:
             self._reading.release()
 
@@ -65,13 +66,14 @@ class HealingCheck:
         if self._read_at is None:
             return True
 
-        # Wait as long as the findings had stood at the last read. The reads then come 5, 10, 20 and 40 minutes
-        # after a change.
+        # The interval doubles after a change: the next read waits as long as the findings have been unchanged. So the
+        # reads come 5, 10, 20 and 40 minutes after the change.
         unchanged_for = INTERVAL if self._changed_at is None else self._read_at - self._changed_at
         interval = WATCHED_INTERVAL if watched else min(max(unchanged_for, AFTER_A_CHANGE), INTERVAL)
         return self._now() - self._read_at >= interval
 
     def _take(self, seen: Prerequisites) -> None:
+        """Keep and report the result of a read."""
         if _needs(seen) != _needs(self.seen):
             self._changed_at = self._read_at
         self._attachments = {**self._attachments, **seen.attachments}
@@ -80,5 +82,5 @@ class HealingCheck:
 
 
 def _needs(seen: Prerequisites) -> list[str]:
-    """Return what the findings are about. Their texts cannot be compared, because they may quote a request's ID."""
+    """Return the kind of each finding. Their texts cannot be compared, because they may quote a request's ID."""
     return [finding.need for finding in findings(seen)]

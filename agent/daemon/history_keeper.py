@@ -1,6 +1,7 @@
 """Uploads the changes that this agent records to the bucket, so that `history` outlives the instance.
 
-It runs on a thread of its own, so no round or hook waits for it. `agent.summary.keeping` sets the pace.
+It runs on a thread of its own, so no round or hook waits for it. The more often it has uploaded lately, the longer it
+pauses before the next upload. That is the *pace*, which `agent.summary.keeping` defines.
 """
 
 from __future__ import annotations
@@ -45,7 +46,7 @@ class HistoryKeeper:
         self._inherited: tuple[Change, ...] | None = current()
         self._known: tuple[Change, ...] = ()  # the last answer of `current`
 
-        # These have the form that the bucket stores: `for_viewers` has shortened them, and removed etcd's keys.
+        # These changes have the form that the bucket stores: shortened, and without clients' data (`for_viewers`).
         self._unsaved: tuple[Change, ...] = ()
         self._saved = frozenset[Change]()
         self._tried = frozenset[Change]()  # in the last upload that failed
@@ -98,9 +99,11 @@ class HistoryKeeper:
         """Learn what earlier runs have uploaded, so that a restart repeats nothing and does not reset the pace."""
         written = self._store.written_by(self._instance)
         now = self._clock.now()
-        self._pace = Pace(tuple(now - timedelta(seconds=age_seconds) for _, age_seconds in written))
+        uploaded_at = tuple(now - timedelta(seconds=age_seconds) for _, age_seconds in written)
+        self._pace = Pace(uploads=uploaded_at)
 
-        # Uploads go oldest first, so the bucket has every change up to the newest that an upload names.
+        # An object's name has the time of its newest change. Changes are uploaded oldest first, so the bucket has all
+        # changes up to the latest of these times.
         if written:
             until = max(name.newest_at for name, _ in written)
             self._saved = frozenset(for_viewers(change) for change in inherited if change.at <= until)

@@ -10,6 +10,7 @@ import threading
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from typing import NamedTuple
 
 from agent.bucket.notices import Notices
 from agent.interfaces import Clock
@@ -25,15 +26,20 @@ CHECK_INTERVAL = timedelta(seconds=1)
 AFTER_FAILURE = timedelta(seconds=10)
 
 
+class _Posted(NamedTuple):
+    notice: Notice
+    at: datetime  # monotonic
+
+
 @dataclass(slots=True)
 class NoticePoster:
-    """`current` returns the notice that should be in force, if any."""
+    """Makes the bucket's notice of this instance match `current`."""
 
     instance: str
-    current: Callable[[], Notice | None]
+    current: Callable[[], Notice | None]  # the notice that should be in force, if any
     notices: Notices
     clock: Clock
-    _posted: tuple[Notice, datetime] | None = None  # the last write and its time, if it succeeded
+    _posted: _Posted | None = None  # the last write, if it succeeded
     _may_be_in_force: bool | None = None  # None: not known yet, because an earlier run of the agent may have left one
     _has_warned: bool = False
 
@@ -52,6 +58,7 @@ class NoticePoster:
             else:
                 self._post(notice)
         except CallError as trouble:
+            # A failed withdrawal needs no warning, because the notice lapses by itself.
             if notice is not None and not self._has_warned:
                 hint = "`status` elsewhere cannot say why this agent does not answer; the agent keeps trying"
                 log.warning("the notice cannot be written", extra=facts(because=str(trouble), hint=hint))
@@ -63,14 +70,14 @@ class NoticePoster:
 
     def _post(self, notice: Notice) -> None:
         now = self.clock.now()
-        if self._posted is not None and self._posted[0] == notice and now - self._posted[1] < RENEW_AFTER:
+        if self._posted is not None and self._posted.notice == notice and now - self._posted.at < RENEW_AFTER:
             return
 
         # A write without a reply may have taken effect. So the notice must be withdrawn later even if this call fails.
         self._posted = None
         self._may_be_in_force = True
         self.notices.post(notice)
-        self._posted = notice, now
+        self._posted = _Posted(notice, now)
 
     def _withdraw(self) -> None:
         self._posted = None

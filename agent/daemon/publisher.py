@@ -3,9 +3,12 @@
 It runs on a thread of its own, and affects no decision. An agent publishes in two cases:
 
 - Its member leads. It then compares its settings with the bucket's when the term begins, when its CAs change, and
-  every `CHECK_INTERVAL`, because the entry may have been deleted.
+  every `CHECK_INTERVAL`, because the bucket's may have been deleted.
 - Nothing is published yet, and its member has seen no leader for `LEADERLESS_FOR`, or its instance has a notice. That
   lets an operator examine a cluster that cannot form.
+
+Each publication is a new numbered *entry* in the bucket, and the newest entry counts. It also has the certificates of
+the cluster's CAs (`authorities`), by which a command verifies etcd.
 """
 
 from __future__ import annotations
@@ -15,6 +18,7 @@ import threading
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
+from typing import NamedTuple
 
 from agent.bucket.publications import Publications
 from agent.interfaces import Clock
@@ -32,11 +36,21 @@ LEADERLESS_FOR = timedelta(minutes=1)
 CHECK_INTERVAL = timedelta(minutes=15)
 
 
+class _Occasion(NamedTuple):
+    """The circumstances of a comparison with the bucket. Another comparison is due once any of them changes."""
+
+    term: int | None  # None: the local member does not lead
+    authorities: str
+    period_began: datetime | None
+
+
 @dataclass(slots=True)
 class Publisher:
-    """The loop's thread calls `note` after each round, and the publisher's thread then `once`."""
+    """The loop's thread calls `note` after each round, which wakes the publisher's thread to call `once`."""
 
-    current: Callable[[bool], Publication]  # what this agent would publish; with True, unreadable CAs are an error
+    # Returns what this agent would publish. Its argument says whether the CAs are required: if their file cannot be
+    # read, it raises with True, and leaves them out with False.
+    current: Callable[[bool], Publication]
     publications: Publications
     clock: Clock
 
@@ -44,10 +58,10 @@ class Publisher:
     _leads_in: int | None = None  # the raft term in which the local member leads; None if it does not
     _leaderless_for_long: bool = False
     _leaderless_since: datetime | None = None
-    _period_began: datetime | None = None  # it moves on every `CHECK_INTERVAL`, which makes a comparison due
+    _period_began: datetime | None = None  # a new period begins every `CHECK_INTERVAL`
 
     # What the thread has done
-    _checked: tuple[int | None, str, datetime | None] | None = None  # the term, CAs and period of the last comparison
+    _last_compared: _Occasion | None = None  # None: this process has not compared yet
     _has_warned: bool = False
 
     # An agent without a certificate
@@ -85,18 +99,20 @@ class Publisher:
     def once(self) -> bool:
         """Publish if that is due. Return False after a failure."""
         term = self._leads_in
+        leads = term is not None
 
-        # With a notice, do not wait for `LEADERLESS_FOR`: `status --cluster` needs the settings to find the notice.
-        is_first = self._checked is None and (self._leaderless_for_long or self._has_notice)
-        if term is None and not is_first and not self._owes_authorities:
+        # An agent that does not lead tries once to write the cluster's first entry. With a notice, it does not wait
+        # for `LEADERLESS_FOR`: `status --cluster` needs the settings to find the notice.
+        tries_first_entry = self._last_compared is None and (self._leaderless_for_long or self._has_notice)
+        if not (leads or tries_first_entry or self._owes_authorities):
             return True
 
         # Only the leader's agent may supersede an entry. Any other writes the first one, or adds the CAs to an entry
         # that has the same settings.
         try:
-            publication = self.current(term is not None)
-            state = term, publication.authorities, self._period_began
-            if state != self._checked and self.publications.publish(publication, only_first=term is None):
+            publication = self.current(leads)
+            occasion = _Occasion(term, publication.authorities, self._period_began)
+            if occasion != self._last_compared and self.publications.publish(publication, only_first=not leads):
                 log.info("settings published")
         except CallError as trouble:
             if not self._has_warned:
@@ -105,6 +121,10 @@ class Publisher:
             self._has_warned = True
             return False
 
-        self._checked, self._has_warned = state, False
-        self._owes_authorities = not publication.authorities and (self._has_notice or self._owes_authorities)
+        self._last_compared = occasion
+        self._has_warned = False
+        if publication.authorities:
+            self._owes_authorities = False
+        elif self._has_notice:
+            self._owes_authorities = True
         return True

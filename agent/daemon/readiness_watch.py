@@ -1,7 +1,7 @@
 """Answers `/readyz` from a thread that asks the local etcd, so that the answer does not depend on the rounds.
 
-A round may wait minutes for AWS, fail, or be locked out of etcd. Clients must neither leave a healthy member for that,
-nor stay on a hung one. The first row that applies decides:
+A round may wait minutes for AWS, fail, or have its login to etcd refused. Clients must neither leave a healthy member
+for that, nor stay on a hung one. The first row that applies decides:
 
     the last round found a reason to avoid this member   not ready
     etcd gave its own verdict                            that verdict
@@ -34,7 +34,8 @@ class ReadinessWatch:
 
     def run(self, stop: threading.Event, find_address: Callable[[], str | None]) -> None:
         """Ask etcd at each interval, until `stop` is set. `find_address` returns the address of a running etcd."""
-        # The daemon sets the address when IMDS has answered. That may take long, and etcd may serve meanwhile.
+        # `run.py` sets `address` once IMDS has answered. That may take long, and an etcd that an earlier run of the
+        # agent has started may serve meanwhile. So begin with the address of that etcd.
         running_at = attempt(Where.TELEMETRY, find_address, self.on_exception)
         if isinstance(running_at, str) and self.address is None:
             self.address = running_at
@@ -59,6 +60,6 @@ class ReadinessWatch:
         return self._answer or self.ready_by_round()
 
     def ready_by_round(self) -> Verdict:
-        """Return whether the member served the agent's last round. An agent that is stuck or locked out fails this."""
-        alive = self.alive()
-        return self.reporter.ready() if alive[0] else alive
+        """Return whether the member served the agent's last round. That fails if the loop is stuck or cannot log in."""
+        is_alive, why = self.alive()
+        return self.reporter.ready() if is_alive else (is_alive, why)
