@@ -64,7 +64,7 @@ class SummaryClients:
     s3_time: Callable[[], datetime | None] = lambda: None  # S3's clock, from earlier answers; it makes no request
     notices: Callable[[], tuple[Notice, ...]] | None = None  # None: the cluster uses no TLS
     client_records: Callable[[], ClientRecords] | None = None  # None: the cluster has no CA of its own
-    healing: HealingCheck | None = None  # None: a command makes the summary
+    healing: HealingCheck | None = None  # None: a replacement's needs are not checked, as in a command's own summary
 
     def begin(self, read: Callable[[], T]) -> Future[T | Unknown]:
         """Start a read. If it fails, its result is Unknown."""
@@ -84,7 +84,7 @@ def _or_none(read: Callable[[], T], on_exception: OnException) -> T | None:
 
 
 def _or_unknown(read: Callable[[], T], on_exception: OnException) -> T | Unknown:
-    # A bug is caught too. Each refresh looks at a finished future again, so it would raise in every one.
+    # A bug's exception becomes Unknown too. A future that held it would raise it again in each later refresh.
     result = attempt(Where.READ, partial(try_read, read), on_exception)
     return Unknown(UnknownReason.FAILED, f"a bug in the agent: {result!r}") if isinstance(result, Exception) else result
 
@@ -105,7 +105,8 @@ def summary_clients(wiring: InstanceWiring, on_exception: OnException = reraise)
     # Only the path is needed, which does not depend on the boot.
     database = DataRoot(settings.etcd.data_root, wiring.clock, boot_id="").data / "member" / "snap" / "db"
 
-    # The role need not have the right to read the replication rule. A denial of a background client raises no alert.
+    # The role need not have the right to read the replication rule. So use the background session, in which a denied
+    # call raises no alert.
     replication = S3Replication(wiring.background_objects())
     chunks = wiring.chunks if policy.archive_interval else None
     copy_check = CopyCheck(replication, wiring.bucket, chunks, policy.archive_interval)

@@ -36,7 +36,7 @@ from agent.summary.views import (
 from agent.system.quoting import quoted
 
 WantedReads = dict[str, tuple[Callable[[], Facts], timedelta]]
-"""A read and the age at which its fact is read again, by the name of that field of `Facts`."""
+"""Maps the name of a field of `Facts` to the function that reads it, and to the age at which it is read again."""
 
 URGENT_EVERY = timedelta(seconds=1)
 """While an operator is looking: for a fact that a command may just have changed, such as the hold."""
@@ -56,7 +56,7 @@ class Known:
 
     last_round: Round
     facts: Facts
-    roster: Roster
+    roster: Roster  # the last member list that this agent has read
     summary: Summary | None  # the previous one
 
 
@@ -110,6 +110,7 @@ def _wanted_from_aws(clients: SummaryClients, known: Known, now: datetime, *, wa
     def fleet() -> Facts:
         members = known.roster.instances
         with_volume = [used.instance for used in facts.volumes.used] if facts.volumes else []
+        # EC2 is asked for these by ID if the listing omits them.
         by_id = frozenset(map(InstanceId, (*members, *with_volume)))
         listing = clients.cloud.fleet(by_id, True)  # True: read the groups too
         groups = rounds.groups_fact(listing, memory.cluster.membership, now)
@@ -130,7 +131,8 @@ def _wanted_from_aws(clients: SummaryClients, known: Known, now: datetime, *, wa
     def handover() -> Facts:
         return Facts(handover=rounds.handover_fact(bucket.handover(), now))
 
-    # After a scale-in, an outdated desired capacity would make the summary miss voters that are not wanted any more.
+    # Unwatched, only the groups are read, and only if voters seem to be missing. After a scale-in, an outdated desired
+    # capacity would make the summary report a lack of voters that are not wanted any more.
     if not watched:
         misses_voters = observed.local_is_leader and known.summary is not None and lacks_voters(known.summary)
         return {"groups": (fleet, GROUPS_EVERY)} if misses_voters else {}
@@ -169,8 +171,9 @@ def _later_generation(
     if loops_head is None:
         return Facts()
 
-    # Asking only for a successor takes one request, but does not notice that the known record is gone. So the same
-    # record is no news. If `facts` has lost the generation, because the clock was set back, read it from the start.
+    # `head(known)` asks only for a successor, which takes one request. It returns `known` itself even if that record
+    # has been deleted, so that answer must not renew the fact.
+    # `facts` loses its generation if the clock is set back. Then `head(None)` reads it from the start.
     has_generation = facts.generation is not None
     head = clients.bucket.head(loops_head if has_generation else None)
     if head is None or (head == loops_head and has_generation):

@@ -33,6 +33,7 @@ class NewClientWatch:
     def run(self, stop: threading.Event, on_exception: OnException) -> None:
         has_failed = False
         while not stop.wait(AFTER_FAILURE_SECONDS if has_failed else INTERVAL_SECONDS):
+            # `attempt` returns an exception if `once` raises. That is no failure of etcd.
             has_failed = attempt(Where.TELEMETRY, self.once, on_exception) is False
 
     def once(self) -> bool:
@@ -44,6 +45,8 @@ class NewClientWatch:
 
         # If this agent cannot even make the request, that says nothing against etcd. So it does not count as a failure.
         symptom = known_or(try_read(self.request), None)
+
+        # After a failure, read the limits that may explain it, such as etcd's limit on open files.
         failed = None if symptom is None else FailedRequest(symptom, read_limits(pid))
         self.watch.note_request(pid, failed, self.now())
         return failed is None

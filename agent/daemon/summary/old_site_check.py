@@ -15,7 +15,7 @@ from agent.model.bucket.sites import OldSite, Settlement
 from agent.model.known import NOT_ASKED, Unknown
 
 Answer = Settlement | Unknown | None
-"""None means that the old site is not settled yet."""
+"""The settlement; None if the bucket has none yet; or Unknown if it has not been read."""
 
 
 class OldSiteCheck:
@@ -24,7 +24,7 @@ class OldSiteCheck:
     def __init__(self) -> None:
         self.site: OldSite | None = None
         self._read: Future[Answer] | None = None
-        self._before: Answer = NOT_ASKED  # counts until `_read` has ended
+        self._before: Answer = NOT_ASKED  # the answer before `_read`, which counts until `_read` has ended
 
     @property
     def settlement(self) -> Answer:
@@ -34,7 +34,10 @@ class OldSiteCheck:
     def read(
         self, site: OldSite | None, bucket: Bucket, start: Callable[[Callable[[], Answer]], Future[Answer]]
     ) -> list[Future[Answer]]:
-        """Begin a read if one is needed, and return it in a list. `start` turns a failure into Unknown."""
+        """Begin a read if one is needed. Return the reads that the caller should wait for: that one, or none.
+
+        `site` is the old site that the newest record names, if any. `start` turns a failure into Unknown.
+        """
         if site != self.site:
             self.site, self._read, self._before = site, None, NOT_ASKED
         if site is None or (self._read is not None and not self._read.done()):

@@ -23,15 +23,17 @@ from agent.telemetry.log import facts
 
 log = logging.getLogger("agent.daemon")
 
+# The time between refreshes while no operator is looking.
 INTERVAL_SECONDS = 10.0
 HEALTHY_INTERVAL_SECONDS = 30.0
-"""A refresh costs as much CPU as several rounds, and a round notices most trouble sooner."""
+"""For a healthy cluster. A refresh costs as much CPU as several rounds, and a round notices most trouble sooner."""
 UNLISTED_INTERVAL_SECONDS = 60.0
-"""For an instance without a row in the summary. Hundreds of them must not keep the members' agents busy."""
+"""For an instance that the summary's table omits. A large fleet has hundreds, which would keep the members busy."""
+
 PAUSE_SECONDS = 0.5
-"""The shortest time between refreshes, however many requests arrive."""
+"""The shortest time between refreshes, however many operators ask for one."""
 LONGEST_WAIT_SECONDS = 4.0
-"""After this, a request gets the previous summary."""
+"""An operator who has waited this long for a refresh gets the previous summary."""
 
 
 class SummaryWatch:
@@ -75,12 +77,12 @@ class SummaryWatch:
             return self._requested
 
     def note(self, round_: Round, proof: Lost | NotProven | None) -> None:
-        """Take in a round, and refresh at once if it shows news. An instance without a row waits for its interval."""
+        """Take in a round, and refresh at once if it shows news. An unlisted instance waits for its interval."""
         if self.summariser.note(round_, proof) and self.summariser.is_listed():
             self._due.set()
 
     def note_request(self, pid: int, failed: FailedRequest | None, now: datetime) -> None:
-        """Take in a request on a new connection, and refresh at once if it begins or ends a fault."""
+        """Take in a test request of `new_client_watch`, and refresh at once if it begins or ends a fault."""
         if self.summariser.note_request(pid, failed, now):
             self._due.set()
 
