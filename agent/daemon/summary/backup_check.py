@@ -76,9 +76,10 @@ class BackupCheck:
         self._chunks = SeenChunks()
 
         # A missing backup counts only if no agent may have expired it, and the agents' retention can differ and change.
-        # `_retention` is the fleet's least at the last refresh, and `_least` the least since before `_last` was listed.
-        self._last: Listing | None = None
-        self._retention = self._least = vanished.retention_of(policy)
+        # So two listings are compared under the least retention that any agent has had between them.
+        self._last_listing: Listing | None = None  # the next listing is compared with this one
+        self._least_retention = vanished.retention_of(policy)  # the least since before `_last_listing` was made
+        self._previous_retention = self._least_retention  # the fleet's least at the previous refresh
 
         self._check: Future[ChunkCheck | None] | None = None  # the check of the chunks that is under way
         self._checked_at: datetime | None = None
@@ -100,11 +101,14 @@ class BackupCheck:
         with self._lock:
             self._chunks = self._chunks.after(round_)
             if not isinstance(observed.snapshots, Unknown):
-                self._pending.append(
-                    Listing(
-                        observed.snapshots, observed.now, observed.now + round_.took, observed.wall, self._generation
-                    )
+                listing = Listing(
+                    snapshots=observed.snapshots,
+                    began=observed.now,
+                    ended=observed.now + round_.took,
+                    wall=observed.wall,
+                    generation=self._generation,
                 )
+                self._pending.append(listing)
                 self._is_listed = True
             elif observed.snapshots.why is not UnknownReason.NOT_ASKED:
                 self._is_listed = False
@@ -126,23 +130,26 @@ class BackupCheck:
         return News(listings, check)
 
     def judge(self, news: News, retention: Retention, heard: Sequence[Vanished | None], now: datetime) -> None:
-        """Update `found` with the news and with what the other agents have found."""
-        self._least = vanished.least(self._least, retention)
-        policy = vanished.with_retention(self._policy, self._least)
+        """Update `found` with the news, and with what the other agents have found (`heard`).
+
+        `retention` is the least that any agent applies at this refresh.
+        """
+        self._least_retention = vanished.least(self._least_retention, retention)
+        policy = vanished.with_retention(self._policy, self._least_retention)
         own = (self._lost_chunk(news.check, policy, now), *self._lost_snapshots(news.listings, policy, now))
         self.found = vanished.merged((self.found, *own, *heard), now)
 
-        # The next comparison begins at the newest listing, so an earlier, lower retention no longer explains a loss.
-        # That listing was made after the previous refresh, so the retention of both refreshes counts. A check of the
-        # chunks that is still under way relies on older facts, and must be judged by the old value.
+        # Let `_least_retention` rise again, or one low value would hide losses for ever. The next comparison begins at
+        # the newest listing, which was made between the previous refresh and this one. So only those two count.
+        # A check of the chunks that is still under way began earlier, and needs the lower value until it has ended.
         if news.listings and self._check is None:
-            self._least = vanished.least(self._retention, retention)
-        self._retention = retention
+            self._least_retention = vanished.least(self._previous_retention, retention)
+        self._previous_retention = retention
 
     def _lost_snapshots(self, listings: Sequence[Listing], policy: Policy, now: datetime) -> Iterator[Vanished]:
         """Compare each listing with the one before, and keep the last. A finding names the oldest lost snapshot."""
         for listing in listings:
-            before, self._last = self._last, listing
+            before, self._last_listing = self._last_listing, listing
             if before is not None and (lost := vanished.lost_snapshots(before, listing, policy)):
                 yield Vanished(str(lost[0]), vanished.whole_at(before, lost[0], policy), now, now)
 
@@ -150,7 +157,8 @@ class BackupCheck:
         """Return the loss that a finished check shows, if any, and remember that the check was made."""
         if check is None:
             return None
-        found = check.missing and check.seen.lost(check.missing, check.listed, policy, now)
+
+        found = None if check.missing is None else check.seen.lost(check.missing, check.listed, policy, now)
         with self._lock:
             self._chunks = self._chunks.after_loss() if found else self._chunks.after_check(check.seen, check.at)
         return found
@@ -158,25 +166,31 @@ class BackupCheck:
     def check_chunks(self, news: News, store: ChunkStore, bucket: Bucket, start: Start, now: datetime) -> None:
         """Begin a check of the chunks if one is due.
 
-        A check follows only a round's listing of the snapshots, so an idle cluster makes one an hour.
+        A check needs a new listing of the snapshots. An idle cluster's rounds list them once an hour, so it checks
+        only that often.
         """
         if not news.listings or self._check is not None:
             return
 
         listing = news.listings[-1]
         seen = self._chunks
-        self._checked_at = self._checked_at or listing.began
+        self._checked_at = self._checked_at or listing.began  # the first check waits for a whole interval too
+
         # `is_doubted` means that the shipper has found chunks missing. That check does not wait for `CHECK_EVERY`.
         if not seen.is_doubted and listing.began - self._checked_at < CHECK_EVERY:
             return
 
-        if needed := seen.needed(listing.snapshots, vanished.with_retention(self._policy, self._least)):
+        policy = vanished.with_retention(self._policy, self._least_retention)
+        if needed := seen.needed(listing.snapshots, policy):
             self._checked_at = listing.began
             self._check = start(partial(_checked, store, bucket, seen, needed, now))
 
 
 def _checked(store: ChunkStore, bucket: Bucket, seen: SeenChunks, needed: Sequence[Place], now: datetime) -> ChunkCheck:
-    """Look for the newest chunks if the shipper has missed some, and for the oldest needed one."""
+    """Look for the newest chunks if the shipper has missed some, and for the oldest needed one.
+
+    `needed` has chunks that retention must keep, oldest first. A `Place` is a chunk's generation and number.
+    """
     missing = _last_missing(store, needed, *seen.newest) if seen.is_doubted else None
     if missing is None and store.header(*needed[0]) is None:
         missing = needed[0]

@@ -1,7 +1,7 @@
 """Reads the bucket's records of the clients' certificates from time to time, so that `status` can warn of an expiry.
 
-Each agent reads them itself, and does not take them from another agent's view. The warning has a command that an
-operator will run, and a view could be forged.
+`tls issue` writes such a record for each certificate. Each agent reads them itself, and does not take them from another
+agent's view. The warning has a command that an operator will run, and a view could be forged.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from concurrent.futures import Future
 from datetime import datetime, timedelta
+from typing import NamedTuple
 
 from agent.model.bucket.client_record import ClientRecords
 from agent.model.known import Unknown
@@ -16,6 +17,7 @@ from agent.summary.problems.client_certificates import ClientReads
 
 Read = Future[ClientRecords | Unknown]
 
+# The intervals between reads. The shorter one of each pair applies while an operator is looking.
 EVERY = timedelta(hours=1)
 WATCHED_EVERY = timedelta(seconds=15)
 
@@ -24,32 +26,38 @@ WARNING_EVERY = timedelta(minutes=5)
 WARNING_WATCHED_EVERY = timedelta(seconds=1)
 
 
+class _Begun(NamedTuple):
+    """A read that has begun, and may still run."""
+
+    at: datetime  # wall time
+    read: Read
+
+
 class ClientRecordsCheck:
     """The results of the reads, and their schedule. Only the summary's thread calls it."""
 
     def __init__(self) -> None:
-        self._last: tuple[datetime, Read] | None = None  # when the last read began, and that read, which may still run
-        self._before = ClientReads()  # what the reads before it have shown
+        self._last: _Begun | None = None
+        self._before = ClientReads()  # what the reads before `_last` have shown
 
     @property
     def reads(self) -> ClientReads:
         """What the reads that have ended show."""
-        if self._last is None:
+        if self._last is None or not self._last.read.done():
             return self._before
-        began_at, read = self._last
-        return self._before.after(read.result(), began_at) if read.done() else self._before
+        return self._before.after(self._last.read.result(), self._last.at)
 
     def read(self, start: Callable[[], Read], now: datetime, *, watched: bool) -> list[Read]:
-        """Begin a read if one is due, and return it in a list for the caller to wait on. Otherwise return no read."""
+        """Begin a read if one is due. Return the reads that the caller should wait for: that one, or none."""
         if self._last is not None:
-            began_at, read = self._last
             # `now` is the wall time. Without `abs`, a clock that is set back would delay the next read by as much.
-            if not read.done() or abs(now - began_at) < self._interval(now, watched=watched):
+            since_last = abs(now - self._last.at)
+            if not self._last.read.done() or since_last < self._interval(now, watched=watched):
                 return []
 
         self._before = self.reads
-        self._last = now, start()
-        return [self._last[1]]
+        self._last = _Begun(now, start())
+        return [self._last.read]
 
     def _interval(self, now: datetime, *, watched: bool) -> timedelta:
         certificates = self.reads.judged(now)

@@ -10,9 +10,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from datetime import datetime, timedelta
 from math import ceil
+from typing import NamedTuple
 
 from agent.archive.search import archive_end, chunk_with, reach_finder
 from agent.bucket.chunk_store import chunk_key
@@ -20,14 +20,15 @@ from agent.interfaces import Bucket, ChunkStore, Replication
 from agent.model.aws.replication import Arrival, SourceObject
 from agent.model.bucket.catalogue import newest_first
 from agent.model.bucket.generation import GenerationRecord
-from agent.model.bucket.log_archive import ChunkHeader
+from agent.model.bucket.log_archive import ChunkHeader, Series
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, ListedSnapshot, Manifest, SnapshotName
 from agent.model.faults import Refused, Unavailable
+from agent.model.ids import GenerationNumber
 from agent.model.known import UnknownReason
 from agent.summary.values import Copy, CopyGap
 
 MOST_ASKED = 2000
-"""The most objects that one check asks about. The check then fails, and the next goes on from there."""
+"""The most objects that one check asks about. The check then fails, and the next goes on with what it has cached."""
 DENIED_FOR = timedelta(hours=1)
 """After the role was denied a read of the replication rule, the check does not try again for this long."""
 
@@ -35,8 +36,27 @@ ARRIVED = SourceObject(Arrival.ARRIVED, 0)
 """Stands for every object that has arrived, because its age no longer matters. So it can be compared with `is`."""
 
 
+class _ArrivedChunks(NamedTuple):
+    """Consecutive chunks of one series that have all arrived."""
+
+    generation: GenerationNumber
+    series: Series
+    numbers: range
+
+
+class _ReplayStart(NamedTuple):
+    """The first chunk of a series that a replay on a snapshot needs."""
+
+    snapshot: SnapshotName
+    series: Series
+    number: int
+
+
 class CopyCheck:
-    """One agent's checks of the copy, one at a time. They raise `Unavailable` or `Refused`."""
+    """One agent's checks of the copy, one at a time. They raise `Unavailable` or `Refused`.
+
+    Asking S3 about an object takes one request. An object that has arrived stays so, which makes that answer cacheable.
+    """
 
     def __init__(
         self, replication: Replication, bucket: Bucket, chunks: ChunkStore | None, archive_interval: timedelta
@@ -48,16 +68,16 @@ class CopyCheck:
 
         # What is known to have arrived, so that no later check asks again.
         self._arrived = set[str]()  # the keys of all objects other than chunks
-        self._arrived_chunks: tuple[object, range] = (None, range(0))  # one series, and the numbers of its chunks
+        self._arrived_chunks: _ArrivedChunks | None = None
 
         # The present check
-        self._seen: dict[str, SourceObject | None] = {}  # by key; None: the object has left the bucket
-        self._asked = 0
+        self._seen: dict[str, SourceObject | None] = {}  # the answers by key; None: the object has left the bucket
+        self._asked = 0  # the number of requests
 
         # Other answers that save requests
         self._denied_at: datetime | None = None
         self._manifests: dict[SnapshotName, Manifest] = {}
-        self._first_chunk: tuple[object, int] = (None, 0)  # a snapshot and its series, and the first chunk to replay
+        self._replay_start: _ReplayStart | None = None  # the result of the last search for one
 
     def is_replicated(self, newest: SnapshotName | None, now: datetime) -> bool:
         """Return whether the bucket has a replication rule for this cluster. `newest` is the newest snapshot."""
@@ -92,7 +112,8 @@ class CopyCheck:
         base = next((snapshot for snapshot in restorable if self._have_arrived(_keys(snapshot))), None)
         behind = None if base is None else self._behind(base.name, restorable[0].name, head, now)
 
-        # 2. The first object that is stuck. The search stops there, and adds what it asks about to `_arrived`.
+        # 2. Find the first object that is stuck, among those of step 1 and all others that the copy should have.
+        #    The generator is lazy, so S3 is not asked about the objects after that one.
         needed = [*self._replication.documents(head), *(key for snapshot in valid for key in _keys(snapshot))]
         gaps = (self._gap(key) for key in (*self._seen, *needed))
         gap = next(filter(None, gaps), None)
@@ -103,8 +124,10 @@ class CopyCheck:
             snapshot.name: self._manifests[snapshot.name] for snapshot in restorable if snapshot.name in self._manifests
         }
 
-        copy = Copy(now, None if behind is None else ceil(behind.total_seconds()), is_empty=base is None, gap=gap)
-        return replace(copy, is_whole=copy.lag_seconds == 0 and self._arrived >= {*needed})
+        # Step 2 has put each needed object that has arrived into `_arrived`, unless it stopped at a gap.
+        lag_seconds = None if behind is None else ceil(behind.total_seconds())
+        is_whole = lag_seconds == 0 and self._arrived.issuperset(needed)
+        return Copy(now, lag_seconds, is_empty=base is None, is_whole=is_whole, gap=gap)
 
     def _behind(self, name: SnapshotName, newest: SnapshotName, head: GenerationRecord, now: datetime) -> timedelta:
         """Return the age of the oldest write that a restore from snapshot `name` lacks, or 0 if it lacks none.
@@ -113,40 +136,45 @@ class CopyCheck:
         """
         last = self._series_after(name)
         until = name.taken_at  # the copy has every write up to this time
+
+        # 1. The chunks after the snapshot. A restore ends at the first one that has not arrived.
         if last is not None:
-            # A chunk after the snapshot has not arrived. Its oldest write waited up to one interval for the upload.
-            if (key := self._first_lacking(self._numbers(name, last), last)) is not None:
-                found = self._seen[key]
-                if found is None:
+            lacking_key = self._first_lacking(self._numbers(name, last), last)
+            if lacking_key is not None:
+                lacking = self._seen[lacking_key]
+                if lacking is None:
                     return _at_least_a_second(now - until)  # it has left the bucket, so its time is unknown
-                return _at_least_a_second(timedelta(seconds=found.age_seconds) + self._archive_interval)
+                # Its oldest write had waited up to one interval for the upload.
+                return _at_least_a_second(timedelta(seconds=lacking.age_seconds) + self._archive_interval)
             until = max(until, last.at)
 
-        # No snapshot of the newest generation has arrived, so the copy lacks all of that generation. If a newer
-        # snapshot exists, the copy may also lack what followed `until` in the older generation.
+        # 2. No snapshot of the newest generation has arrived, so the copy lacks all of that generation. If a newer
+        #    snapshot exists, the copy may also lack what followed `until` in the older generation.
         if name.generation < head.generation:
             return _at_least_a_second(now - min(head.created_at, until if newest > name else head.created_at))
 
-        # All chunks of the series have arrived. Only a newer snapshot beyond the series' end can have further writes.
+        # 3. All chunks of the series have arrived. Only a newer snapshot beyond its end can have further writes.
         has_all = newest == name or (last is not None and self._manifest(newest).raft_index <= last.end.index)
         return timedelta(0) if has_all else _at_least_a_second(now - until)
 
     def _first_lacking(self, numbers: range, last: ChunkHeader) -> str | None:
-        """Return the key of the first of these chunks that has not arrived."""
+        """Return the key of the first of these chunks that has not arrived, or None. `last` names their series."""
         # Skip the chunks that an earlier check has found, if that was about the same series.
-        series, (known_series, arrived) = (last.generation, last.series), self._arrived_chunks
-        start = arrived.stop if series == known_series and numbers.start in arrived else numbers.start
+        start = numbers.start
+        known = self._arrived_chunks
+        if known is not None and (known.generation, known.series) == (last.generation, last.series):
+            start = known.numbers.stop if start in known.numbers else start
 
         for number in range(start, numbers.stop):
             key = chunk_key(last.generation, number)
             if (found := self._ask(key)) is not ARRIVED:
                 self._seen[key] = found
                 return key
-            self._arrived_chunks = series, range(numbers.start, number + 1)
+            self._arrived_chunks = _ArrivedChunks(last.generation, last.series, range(numbers.start, number + 1))
         return None
 
     def _series_after(self, name: SnapshotName) -> ChunkHeader | None:
-        """Return the last chunk of the series that continues the snapshot, if that has later entries."""
+        """Return the last chunk of the series that continues the snapshot. None: no series has later entries."""
         end = None if self._chunks is None else archive_end(self._chunks, name.generation)
         if self._chunks is None or end is None:
             return None
@@ -160,15 +188,17 @@ class CopyCheck:
     def _numbers(self, name: SnapshotName, last: ChunkHeader) -> range:
         """Return the numbers of the chunks that a replay on this snapshot needs, up to `last`."""
         assert self._chunks is not None
-        if self._first_chunk[0] != (name, last.series):
-            first = chunk_with(self._chunks, last, self._manifest(name).raft_index + 1)
+        start = self._replay_start
+        if start is None or (start.snapshot, start.series) != (name, last.series):
+            next_index = self._manifest(name).raft_index + 1
+            first = chunk_with(self._chunks, last, next_index)
             header = self._chunks.header(last.generation, first)
-            follows = isinstance(header, ChunkHeader) and header.first_index <= self._manifest(name).raft_index + 1
+            follows = isinstance(header, ChunkHeader) and header.first_index <= next_index
 
             # If the oldest stored chunk begins too late, the needed one before it has expired. Name that one all the
             # same, so that the caller finds it missing, and does not count the later chunks as restorable.
-            self._first_chunk = (name, last.series), first if follows else first - 1
-        return range(self._first_chunk[1], last.number + 1)
+            start = self._replay_start = _ReplayStart(name, last.series, first if follows else first - 1)
+        return range(start.number, last.number + 1)
 
     def _manifest(self, name: SnapshotName) -> Manifest:
         found = self._manifests.get(name) or self._bucket.manifest(name)
@@ -197,6 +227,7 @@ class CopyCheck:
         return self._seen[key]
 
     def _ask(self, key: str) -> SourceObject | None:
+        """Ask S3 about one object, and count the request against `MOST_ASKED`."""
         self._asked += 1
         if self._asked > MOST_ASKED:
             raise Unavailable(UnknownReason.FAILED, "more objects have arrived than one check asks about")

@@ -12,6 +12,7 @@ from concurrent.futures import Future
 from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import partial
+from typing import NamedTuple
 
 from agent.daemon.summary.copy_check import CopyCheck
 from agent.model.bucket.generation import GenerationRecord
@@ -22,8 +23,10 @@ from agent.summary.evidence import Evidence
 from agent.summary.values import Copy, Summary
 from agent.summary.views import Facts
 
+# How often a copy is measured. The shorter interval applies while an operator is looking.
 CHECK_EVERY = timedelta(minutes=1)
 WATCHED_EVERY = timedelta(seconds=15)
+
 RULE_EVERY = timedelta(hours=1)
 """How often the bucket's replication rule is read."""
 RETRY_AFTER = timedelta(minutes=5)
@@ -33,16 +36,23 @@ Start = Callable[[Callable[[], Facts]], Future[Facts]]
 """Begins a read on another thread."""
 
 
+class _WholeCopy(NamedTuple):
+    """A measurement which found that every needed object had arrived."""
+
+    backups: object  # identifies the record, the snapshot and the chunk that were the newest then; it is only compared
+    result: Copy
+
+
 class CopySchedule:
-    """The summary's thread calls `begin`. The check runs on another, one at a time."""
+    """The summary's thread calls `begin`. The check runs on another thread, and only one at a time."""
 
     def __init__(self, check: CopyCheck) -> None:
         self._check = check
         self._read: Future[Facts] | None = None  # the last check, which may still run
-        self._had_failed = False  # the outcome of the check before that one, which counts meanwhile
-        self._began_at: datetime | None = None
-        self._rule_seen_at: datetime | None = None
-        self._whole: tuple[object, Copy] | None = None  # the newest backups, and the result that found all arrived
+        self._had_failed = False  # the outcome of the check before `_read`, which counts until `_read` has a result
+        self._began_at: datetime | None = None  # of `_read`
+        self._rule_seen_at: datetime | None = None  # when this agent last found a replication rule; None: it knows none
+        self._whole: _WholeCopy | None = None  # the last measurement, if it found the copy whole
 
     @property
     def facts(self) -> Facts:
@@ -60,32 +70,28 @@ class CopySchedule:
     ) -> None:
         """Begin a check if one is due, and this agent is the one to make it."""
         known = evidence.facts.copy
-        now = evidence.now
-
-        # Only an agent that sees a quorum checks.
-        serving = {view.instance: view.checks_copy for view in evidence.recent_views if view.quorum}
-        checker = min((name for name, is_able in serving.items() if is_able), default=evidence.instance)
         is_replicated = known is not None and known.is_on
-        if head is None or evidence.instance not in serving or (self._read is not None and not self._read.done()):
+        is_under_way = self._read is not None and not self._read.done()
+        if head is None or is_under_way or not _is_checker(evidence, is_replicated=is_replicated, watched=watched):
             return
 
-        # While an operator looks, any agent may look for a replication rule that has just been added.
-        if evidence.instance != checker and (is_replicated or not watched):
-            return
-
-        # A result counts as fresh for `every`. After an attempt without a result, the next follows after `pause`.
-        every, pause = (CHECK_EVERY, CHECK_EVERY) if is_replicated else (RULE_EVERY, RETRY_AFTER)
-        if watched:
-            every = pause = WATCHED_EVERY if is_replicated else CHECK_EVERY
-
-        is_fresh = known is not None and not known.why_unknown and abs(now - known.read_at) < every
-        if not is_fresh and (self._began_at is None or abs(now - self._began_at) >= pause):
+        if self._is_due(known, evidence.now, is_replicated=is_replicated, watched=watched):
             self._had_failed = self.has_failed
-            self._began_at, self._read = now, start(partial(self._checked, summary, head, known))
+            self._began_at, self._read = evidence.now, start(partial(self._checked, summary, head, known))
+
+    def _is_due(self, known: Copy | None, now: datetime, *, is_replicated: bool, watched: bool) -> bool:
+        """Return whether no agent has a fresh result, and this agent's last attempt was long enough ago."""
+        # While no copy is known, a check only looks for a replication rule, and so is needed less often.
+        fresh_for, pause = (CHECK_EVERY, CHECK_EVERY) if is_replicated else (RULE_EVERY, RETRY_AFTER)
+        if watched:
+            fresh_for = pause = WATCHED_EVERY if is_replicated else CHECK_EVERY
+
+        is_fresh = known is not None and not known.why_unknown and abs(now - known.read_at) < fresh_for
+        return not is_fresh and (self._began_at is None or abs(now - self._began_at) >= pause)
 
     def _checked(self, summary: Summary, head: GenerationRecord, known: Copy | None) -> Facts:
         """Check the copy, and return the result as a fact. After a failure, the lag is unknown."""
-        found = try_read(partial(self._copy, summary, head, known))
+        found = try_read(partial(self._state_of_copy, summary, head, known))
         if not isinstance(found, Unknown):
             return Facts(copy=found)
 
@@ -94,14 +100,15 @@ class CopySchedule:
             return Facts()
         return Facts(copy=Copy(summary.at, None, gap=known.gap if known else None, why_unknown=found.cause))
 
-    def _copy(self, summary: Summary, head: GenerationRecord, known: Copy | None) -> Copy:
+    def _state_of_copy(self, summary: Summary, head: GenerationRecord, known: Copy | None) -> Copy:
         """Return the state of the copy. `known` is the last state that any agent has found."""
         newest = summary.backups.snapshots.newest if summary.backups.snapshots else None
         name = None if newest is None else SnapshotName.parse(newest.name)
 
         # Read the replication rule now and then. A gap calls for that too, because the rule may have been removed.
-        is_sure = known is not None and known.is_on and known.gap is None
-        if not is_sure or self._rule_seen_at is None or abs(summary.at - self._rule_seen_at) >= RULE_EVERY:
+        replication_works = known is not None and known.is_on and known.gap is None
+        is_rule_recent = self._rule_seen_at is not None and abs(summary.at - self._rule_seen_at) < RULE_EVERY
+        if not (replication_works and is_rule_recent):
             self._whole = None
             if not self._check.is_replicated(name, summary.at):
                 self._rule_seen_at = None
@@ -110,9 +117,23 @@ class CopySchedule:
 
         # If the copy had everything and nothing was stored since, it still has. So an idle cluster measures nothing.
         backups = head.nonce, name, summary.backups.log_archive and summary.backups.log_archive.chunk
-        if self._whole is not None and self._whole[0] == backups and summary.backups.unsaved_seconds == 0:
-            return replace(self._whole[1], read_at=summary.at)
+        if self._whole is not None and self._whole.backups == backups and summary.backups.unsaved_seconds == 0:
+            return replace(self._whole.result, read_at=summary.at)
 
         found = self._check.measure(head, summary.at)
-        self._whole = (backups, found) if found.is_whole else None
+        self._whole = _WholeCopy(backups, found) if found.is_whole else None
         return found
+
+
+def _is_checker(evidence: Evidence, *, is_replicated: bool, watched: bool) -> bool:
+    """Return whether this agent is the one to check the copy."""
+    # Only an agent that sees a quorum checks. `checks_copy` is False after an agent's check has failed.
+    is_able = {view.instance: view.checks_copy for view in evidence.recent_views if view.quorum}
+    sees_a_quorum = evidence.instance in is_able
+
+    # If no agent is able, each takes itself for the checker.
+    checker = min((instance for instance in is_able if is_able[instance]), default=evidence.instance)
+
+    # While an operator looks, any agent may look for a replication rule that has just been added.
+    any_agent_may = watched and not is_replicated
+    return sees_a_quorum and (evidence.instance == checker or any_agent_may)

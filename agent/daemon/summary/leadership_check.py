@@ -28,7 +28,10 @@ class LeadershipCheck:
         self._process = ""  # names the running etcd; its count of transfers begins at 0
         self._led_in: int | None = None  # the term in which the local member was last seen leading
         self._losses = deque[tuple[str, Change]](maxlen=MOST_PENDING)  # each with the process that lost
-        self._transfers: dict[str, int] = {}  # one entry: a process, and its count when it was last asked
+
+        # etcd's count of transfers when it was last asked, and the process that gave it.
+        self._counted_transfers = 0
+        self._counted_in: str | None = None
 
     def note(self, observed: Observation) -> None:
         """Take in a round, and note a loss of the leadership."""
@@ -48,6 +51,7 @@ class LeadershipCheck:
 
     def unplanned(self, etcd: Etcd, local: ClientUrl) -> list[Change]:
         """Return, once, the losses that no transfer explains. Ask etcd only after a loss."""
+        # Take the losses one by one, because the loop's thread may append another meanwhile.
         pending = [self._losses.popleft() for _ in range(len(self._losses))]
         process = self._process
 
@@ -56,13 +60,13 @@ class LeadershipCheck:
         if not losses:
             return []
 
-        # If etcd does not answer, the next refresh asks again. If it answers without the count, nothing can be judged.
         metrics = try_read(partial(etcd.metrics, local))
         if isinstance(metrics, Unknown):
-            self._losses.extend((process, change) for change in losses)
+            self._losses.extend((process, change) for change in losses)  # the next refresh asks again
         if isinstance(metrics, Unknown) or metrics.transfers is None:
-            return []
+            return []  # without the count, the losses cannot be judged
 
-        # Each new transfer explains one loss. Which one is unknown, so the oldest are taken.
-        explained, self._transfers = metrics.transfers - self._transfers.get(process, 0), {process: metrics.transfers}
-        return losses[explained:]
+        # Each new transfer explains one loss. Which one is unknown, so the oldest losses are taken as explained.
+        counted_before = self._counted_transfers if self._counted_in == process else 0
+        self._counted_transfers, self._counted_in = metrics.transfers, process
+        return losses[metrics.transfers - counted_before :]

@@ -3,6 +3,9 @@
 A refresh asks each member for its status and each other agent for its view, adds what the rounds have seen, and passes
 all of it to `agent.summary`. It calls AWS only as `fact_reads.py` and the checks in this folder decide.
 
+Two values are kept between refreshes. The *roster* is the last member list that this agent has read itself. The
+*facts* are what is known of AWS and the bucket, each with its time: agents share them, and keep the newest of each.
+
 Several threads meet here:
 
 - The loop's thread calls `note` and `outdated`.
@@ -110,7 +113,7 @@ class Summariser:
         self._roster = Roster()
         self._facts = Facts()
         self._answered_at: dict[str, datetime] = {}  # when each member last answered, by its ID
-        self._made: list[Change] = []  # what the rounds have done since the last refresh
+        self._made: list[Change] = []  # the changes that the rounds have made or seen, and that `history` lacks so far
         self._outdated = frozenset[Reads]()  # the facts that the next round should read
         self.new_clients = NewClients()
         self.history = tuple(history)
@@ -128,7 +131,7 @@ class Summariser:
         self._old_site = OldSiteCheck()
         self._client_records = ClientRecordsCheck()
         self._checks_copy = True  # False after this agent's check of the bucket copy has failed
-        self._fenced = frozenset[tuple[int, str]]()  # excluded instances that can serve no more, with the generation
+        self._fenced = frozenset[tuple[int, str]]()  # (generation, ID) of each excluded instance that can serve no more
         self.summary: Summary | None = None
 
         # The loop's thread feeds these, and the summary's thread asks them.
@@ -158,13 +161,15 @@ class Summariser:
             settings_file=self.settings_file,
         )
 
-        # Reports and heartbeats interrupt a wait or an alert every few seconds. The view keeps that wait or alert.
+        # During a wait or an alert, a round files a report or sends a heartbeat every few seconds. The view goes on
+        # showing the wait or the alert, because that is what the agent is still doing.
         before = self._view
         if before is not None and isinstance(round_.decision.action, FileReport | HeartbeatHook):
             view = replace(view, activity=before.activity)
 
         events = (self._exits.found, changes.made_by(round_), *changes.reasons_in(round_))
         made = [*filter(None, events)] if carried_out else []
+
         with self._lock:
             urgent_before = self._urgent_state()
             self._round, self._view = round_, view
@@ -224,19 +229,26 @@ class Summariser:
     # ---- what other threads ask --------------------------------------------------------------------------------------
 
     def view(self, sent_at: datetime | None = None) -> AgentView | None:
-        """Return what this agent shares with the others, or None before its first round has ended."""
+        """Return what this agent shares with the others, or None before its first round has ended.
+
+        `sent_at` is the wall time of an answer at `/view`, by which the receiver compares the two clocks.
+        """
         view = self._view
         summary = self.summary
         if view is None:
             return None
 
-        # Without a quorum, this instance may be the one that is cut off. Every member then looks silent from here.
+        # The members that this agent's summary shows as silent, with the time since when.
         rows = () if summary is None else summary.members
         silent = tuple((row.member, row.silent_since) for row in rows if row.member and row.silent_since)
-        sees_a_quorum = summary is not None and summary.no_quorum_since is None
 
-        # Another agent may have missed that a member answered between two silences, and date the second too early.
-        # The time of the last answer corrects that.
+        # They are shared only beside a quorum. Without one, this instance may be the one that is cut off, and every
+        # member then looks silent from here.
+        sees_a_quorum = summary is not None and summary.no_quorum_since is None
+        shared_silent = silent if sees_a_quorum else ()
+
+        # A member may fall silent, answer, and fall silent again. An agent that missed the answer would date the second
+        # silence from the first. The time of the last answer lets that agent correct it.
         last_answers = tuple((member, at) for member, at in self._answered_at.items() if member in dict(silent))
 
         is_recent = summary is not None and abs(view.at - summary.at) <= LONGEST_GAP
@@ -244,7 +256,7 @@ class Summariser:
             view,
             awaited=summary.awaited if summary is not None and is_recent else (),  # the waits, with their lengths
             stuck=self._local_state() is AgentState.STUCK,
-            silent_since=view.silent_since + (silent if sees_a_quorum else ()),
+            silent_since=view.silent_since + shared_silent,
             answered_at=last_answers,
             facts=self._facts,
             changes=changes.shared(self.history),
@@ -256,7 +268,7 @@ class Summariser:
         )
 
     def changes_so_far(self) -> tuple[Change, ...]:
-        """Return the history, with what the rounds have done since the last refresh: the next may come too late."""
+        """Return the history, including the changes since the last refresh: the agent may stop before the next one."""
         with self._lock:
             return (*self.history, *self._made)
 
@@ -276,7 +288,7 @@ class Summariser:
         return outdated
 
     def expect_restart(self) -> None:
-        """Have the next round read the request for a restart. Only that request, in the bucket, can cause one."""
+        """Have the next round read the bucket's request for a restart. This call alone restarts nothing."""
         with self._lock:
             self._outdated |= {Reads.RESTART}
 
@@ -293,7 +305,7 @@ class Summariser:
         if last is None:
             return None
 
-        # 1. Ask. The news of the backups come first, because they must be older than the agents' retention.
+        # 1. Ask. Take the listings of the backups before the agents state their retention: see `BackupCheck.news`.
         backup_news = self._backups.news()
         answers = self._ask_everyone(clients, last, watched=watched)
         self._learn_facts(clients, answers)
@@ -385,11 +397,13 @@ class Summariser:
         leaders = (url for url, status in answered.items() if status.leads and status.cluster_id == roster.cluster_id)
         leader = next(leaders, None)
 
-        # By an outdated list, a cluster that has just shrunk may seem to have no quorum. An operator also gets a fresh
-        # list, unless the rounds show that reading it would only time out.
+        # Read the member list again in two cases:
+        # - Too few members answer. By an outdated list, a cluster that has just shrunk would seem to have no quorum.
+        # - An operator is looking, unless the rounds show that the read would only time out.
         few_answer = sum(status.sees_a_leader for status in answered.values()) < roster.quorum
         reads_fail = last.memory.cluster.reads_keep_failing(last.observation)
-        if leader is None or not (few_answer or (watched and not reads_fail)):
+        needs_fresh_list = few_answer or (watched and not reads_fail)
+        if leader is None or not needs_fresh_list:
             return roster, statuses
 
         membership = try_read(partial(clients.etcd.membership, leader))
@@ -429,8 +443,8 @@ class Summariser:
         with self._lock:
             before = self._facts
 
-            # Of two equally new versions, this agent's own wins: an agent of an older release passes a fact on without
-            # the fields that it does not know.
+            # `updated` lets its argument win a tie, so of two equally new versions this agent's own stays. An agent of
+            # an older release passes a fact on without the fields that it does not know.
             for facts in news:
                 self._facts = facts.updated(self._facts, now)
 
@@ -441,7 +455,7 @@ class Summariser:
             if head is not None and record and record.generation == head.number:
                 self._facts = replace(self._facts, generation=replace(head, excluded=record.excluded))
 
-            self._outdated |= {*_changed(before, self._facts)}
+            self._outdated |= {*_reads_for_changes(before, self._facts)}
 
     def _evidence(self, clients: SummaryClients, last: Round, answers: _Answers) -> Evidence:
         """Return the input of the summary: the answers, and all that this agent remembers."""
@@ -495,12 +509,12 @@ class Summariser:
         return Roster() if handover is not None and handover.phase is HandoverPhase.HANDED_OVER else roster
 
 
-def _changed(before: Facts, after: Facts) -> Iterator[Reads]:
+def _reads_for_changes(before: Facts, after: Facts) -> Iterator[Reads]:
     """Yield the facts that the loop should read again, because the summary has seen them change."""
     if before.generation and after.generation and before.generation.number < after.generation.number:
         yield Reads.HEAD
 
-    # A newer snapshot is no reason. But if the newest has gone, another may be due.
+    # The loop need not hear of a new snapshot. But if the newest one has gone, another may be due.
     was_newest, newest = (facts.snapshots.newest if facts.snapshots else None for facts in (before, after))
     if was_newest is not None and (newest is None or newest.name < was_newest.name):
         yield Reads.SNAPSHOTS
