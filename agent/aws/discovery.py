@@ -60,7 +60,7 @@ class Discovery:
 
         # Earlier answers that stand in for the listing while it fails.
         self._seen = dict[InstanceId, Instance]()  # every described instance, even one outside the fleet
-        self._listed_last = frozenset[InstanceId]()  # those of the last listing; only their groups count
+        self._listed_last = frozenset[InstanceId]()  # the instances of the last listing, whose groups are the fleet's
 
     def fleet(self, also: frozenset[InstanceId], *, read_groups_again: bool) -> Fleet:
         """Return every instance of the fleet, and what AWS knows about those in `also`, such as the members' instances.
@@ -83,7 +83,8 @@ class Discovery:
             self._own_group = None  # the instance may have moved to another group, so look that up again
             raise Unavailable(UnknownReason.MALFORMED, f"EC2's listing does not contain this instance ({self._me})")
 
-        # 3. Ask by ID for each instance that a group or the caller names, but that the listing omits.
+        # 3. Ask by ID for each instance that a group or the caller names, but that the listing omits. One that does not
+        #    belong to the fleet is marked as an outsider.
         groups = self._current_groups(listed, read_groups_again)
         omitted = frozenset(groups.lifecycle).union(_instance_ids(also)) - set(listed)
         described = {**listed, **self._instances.known(omitted, partial(self._belongs, groups))}
@@ -157,6 +158,8 @@ class Discovery:
         """Return what can be read without a listing, or None if nothing can."""
         if self._me is None:
             return None
+
+        # This instance's description names its group, so get that first. None: its zone is not known.
         if self._me not in self._seen:
             self._seen |= self._instances.outside_impaired_zones({self._me: None})
 
@@ -164,6 +167,7 @@ class Discovery:
         in_fleet = self._listed_last | {self._me}
         listed_earlier = {name: instance for name, instance in self._seen.items() if name in in_fleet}
         try:
+            # If EC2 has never described this instance, only Auto Scaling can name its group.
             if self._me not in listed_earlier and self._own_group_without_ec2() is None:
                 return None
             groups = self._current_groups(listed_earlier, read_again=True)
@@ -207,8 +211,8 @@ class Discovery:
             tagged = describe_groups(self._aws, Filters=self._tag_filters())
             groups = {name: group for name, group in tagged.items() if self._has_further_tags(group)}
 
-        # The settings may select by the tag in which AWS names an instance's group. The group itself lacks that tag,
-        # and may have no instance at the moment, so it is asked for by name.
+        # `discovery.tags` may have `aws:autoscaling:groupName`. Only instances have that tag, so the filter above finds
+        # no group. The group may also have no instance that would name it. So it is asked for by the tag's value.
         named_by_tag = dict(self._tags).get(GROUP_TAG)
         own = self._own_group_in(listed)
         names = (own, named_by_tag, *(instance.group for instance in listed.values()))

@@ -19,7 +19,9 @@ from agent.model.known import UnknownReason
 
 
 class Ec2Cloud:
-    """`agent.interfaces.Cloud` on AWS. It caches earlier answers without a lock, so each thread needs its own.
+    """`agent.interfaces.Cloud` on AWS, which documents the methods.
+
+    It caches earlier answers without a lock, so each thread needs its own.
 
     `me` is None if the caller does not run on an instance of the fleet. Without `tags`, the fleet is this instance's
     Auto Scaling group. `hooks` names the lifecycle hooks that the agent handles; if it is empty, that is all of them.
@@ -34,6 +36,7 @@ class Ec2Cloud:
         self._hooks = LifecycleHooks(aws, me, hooks, self._discovery.current_group)
 
     def fleet(self, also: frozenset[InstanceId], desired_capacity_too: bool) -> Fleet:
+        # The desired capacity is part of a group's description, so a fresh one takes a read of the groups.
         return self._discovery.fleet(also, read_groups_again=desired_capacity_too)
 
     def has_hook(self, transition: Transition) -> bool:

@@ -27,7 +27,7 @@ DescribedGroups = dict[str, Mapping[str, Any]]
 
 @dataclass(frozen=True, slots=True)
 class Groups:
-    """The groups of a fleet, and what they say about each of their instances, which EC2 does not know."""
+    """The groups of a fleet, and the states of their instances that only Auto Scaling knows, and EC2 does not."""
 
     groups: tuple[Group, ...]
     lifecycle: Mapping[InstanceId, str]  # such as "InService"; it has every instance of these groups
@@ -81,7 +81,7 @@ def with_their_instances(aws: Aws, described: DescribedGroups) -> Groups:
 
 
 def group_in(name: str, raw: Mapping[str, Any]) -> Group:
-    """Parse AWS's description of one group."""
+    """Parse AWS's description of one group. `Group` says what each field means."""
     reuse_policy = (raw.get("WarmPoolConfiguration") or {}).get("InstanceReusePolicy") or {}
     hold = from_tag(tags_of(raw).get(HOLD_TAG), f"group {name}")
     retention_triggers = (raw.get("InstanceLifecyclePolicy") or {}).get("RetentionTriggers") or {}

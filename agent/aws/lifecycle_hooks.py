@@ -33,6 +33,7 @@ class LifecycleHooks:
         self._me = me
         self._own_names = frozenset(own_names)
         self._current_group = current_group
+        # The hooks of each transition whose last heartbeats were all accepted. The next heartbeat reuses them.
         self._accepted_last_heartbeat = dict[Transition, list[Hook]]()
 
     def has_one(self, transition: Transition) -> bool:
@@ -57,6 +58,7 @@ class LifecycleHooks:
 
     def heartbeat(self, transition: Transition) -> None:
         """Restart the timeout of each of the agent's hooks. Raise `Refused` if there is none for this transition."""
+        # `pop`: if a call below fails, the next heartbeat looks the hooks up again.
         hooks = self._accepted_last_heartbeat.pop(transition, None) or self._own_hooks(transition)
         if not hooks:
             raise Refused(
@@ -97,7 +99,8 @@ class LifecycleHooks:
         names = {hook["LifecycleHookName"] for hook in described if hook.get("LifecycleTransition") == transition}
         handled = names & self._own_names if self._own_names else names
 
-        # With a misspelt name in the settings, the agent would ignore its hook, which would time out unexplained.
+        # Refuse if the group has hooks for this transition, the settings name none of them, and they name one that does
+        # not exist. That is probably a typo. The agent would ignore its hook, which would time out unexplained.
         absent = self._own_names - {hook["LifecycleHookName"] for hook in described}
         if names and not handled and absent:
             message = f"group {group} waits for {', '.join(sorted(names))}, and has no {', '.join(sorted(absent))}"
