@@ -6,8 +6,8 @@ The functions work on a listing of the bucket's snapshots, and make no request.
   not valid (see `rollback`).
 - A generation is restored only from its history: its own snapshots, its source snapshot, or a snapshot that is older
   than that source. What a fenced generation wrote after its successor started never qualifies, whatever its revision.
-- Retention and the revision bump do not use this order. They read the whole listing, because undone snapshots count
-  for them.
+- The snapshots of a history are tried from the newest (`history_order`). Retention and the revision bump do not use
+  this module's selection. They read the whole listing, because undone snapshots count for them.
 """
 
 from __future__ import annotations
@@ -100,7 +100,8 @@ def source_snapshot_of(record: GenerationRecord) -> SnapshotName | None:
 def is_in_history(name: SnapshotName, record: GenerationRecord) -> bool:
     """Return whether the snapshot is the generation's own, is its source, or comes before that source."""
     source = source_snapshot_of(record)
-    # Names sort by generation, then by revision. An import that is not the source may have been abandoned.
+    # Names sort by generation, then by revision. So a snapshot that an operator has imported, which has generation 0,
+    # precedes every other. It counts only as the source itself, because the operator may have abandoned it.
     precedes_source = source is not None and name <= source and name.generation != IMPORTED_GENERATION
     return name.generation == record.generation or name == source or precedes_source
 
@@ -133,7 +134,10 @@ def leads_to(base: Manifest, chunk: ChunkHeader) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Reach:
-    """How far the log archive leads beyond a snapshot. A replay tries `at_most`; a forecast promises `expected`."""
+    """How far the log archive leads beyond a snapshot.
+
+    A replay tries to get as far as `at_most`. A forecast for an operator promises only `expected`.
+    """
 
     base: Manifest  # the snapshot
     at_most: ChunkHeader | UnreadEnd  # the end of the log archive
@@ -149,8 +153,8 @@ class Reach:
         if isinstance(end, UnreadEnd):
             return None
 
-        # `continues` is false for every replay, because its database has the raft indexes of a temporary etcd.
-        # But a replay that went into this series without stopping has shown that no gap lies before the series.
+        # `base` may itself be the result of a replay. `continues` is then false, because such a database has the raft
+        # indexes of a temporary etcd. But if that replay got into this series without stopping, no gap lies between.
         replay_reached_series = (
             replayed is not None and not replayed.stopped and replayed.chunk >= end.series.first_chunk
         )
@@ -160,6 +164,7 @@ class Reach:
 
 def reach_beyond(base: Manifest, archive: ArchiveEnd, listed: Iterable[ListedSnapshot]) -> Reach | None:
     """Return how far the log archive leads beyond the snapshot `base`, or None if a replay would add nothing."""
+    # Without the last chunk's header, a replay may add something, so it is tried.
     end = archive.last or UnreadEnd(base.name.generation, archive.newest.number)
     if isinstance(end, ChunkHeader) and not archive.extends(base, listed):
         return None

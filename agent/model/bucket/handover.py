@@ -24,7 +24,7 @@ UNMANAGED = InstanceId("unmanaged")
 """The name under which an operator excludes all unmanaged members at once."""
 
 GUARD = "handovers-need-a-newer-agent.json"
-"""The name of an object among a generation's exclusions, which is no valid exclusion.
+"""The name of an object that is put among a generation's exclusions, and is deliberately not a valid exclusion.
 
 An older agent that knows no handover fails to parse it. So that agent cannot prove a loss, and starts no recovery.
 """
@@ -85,7 +85,7 @@ class Handover:
 
     @property
     def is_open(self) -> bool:
-        """Whether unmanaged members may be serving. So a cluster that is `HANDED_OVER` stays open."""
+        """Whether unmanaged members may be serving. That is also true after `HANDED_OVER`, when only they serve."""
         return self.phase is not Phase.TAKEN_OVER
 
     @property
@@ -94,7 +94,7 @@ class Handover:
         return self.phase in (Phase.HANDING_OVER, Phase.HANDED_OVER)
 
     def find(self, member: Member | MemberEntry) -> UnmanagedMember | None:
-        """Return the unmanaged member that this entry names for the member, or None."""
+        """Return this entry's description of a listed member, or None if the entry does not name it as unmanaged."""
         return next((unmanaged for unmanaged in self.members if unmanaged.matches(member)), None)
 
     def without(self, managed: Collection[MemberId | None]) -> Handover:
@@ -156,7 +156,7 @@ def named_members(record: GenerationRecord | None, handover: Handover | None) ->
 
 
 def marked(membership: Membership, named: Collection[UnmanagedMember]) -> Membership:
-    """Return the member list with `in_handover`, which means unmanaged, set for exactly the named members."""
+    """Return the member list with `Member.in_handover` set for the `named` members, and cleared for all others."""
     members = (
         replace(member, in_handover=any(unmanaged.matches(member) for unmanaged in named))
         for member in membership.members

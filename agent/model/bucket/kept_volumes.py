@@ -19,10 +19,10 @@ from agent.model.etcd.cluster import Member
 from agent.model.ids import GenerationNumber, InstanceId, MemberId, VolumeId
 
 SMALLEST_TO_MOVE = 3
-"""A cluster with fewer voters has no quorum while one of them moves, so it replaces the member instead."""
+"""The fewest voters with which a member can move. Fewer have no quorum during the move, so the member is replaced."""
 
 GUARD = "kept-volumes-need-a-newer-agent.json"
-"""The name of an object among a generation's exclusions, which is no valid exclusion.
+"""The name of an object that is put among a generation's exclusions, and is deliberately not a valid exclusion.
 
 An older agent that knows no kept volumes fails to parse it. So that agent cannot prove a loss, and starts no recovery.
 """

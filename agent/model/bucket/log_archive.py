@@ -40,7 +40,7 @@ class Series:
     first_chunk: int  # the number of its first chunk
     first_index: int  # the raft index of its first entry
     cluster_id: ClusterId
-    etcd_version: str  # see `versions.version_needed`; up to release 0.2.0 always the shipper's
+    etcd_version: str  # needed to read it (`versions.version_needed`); up to release 0.2.0, the shipping member's own
     rolled_back_at: datetime | None = None
     """When the last rollback before this series was noticed, or None if there was none.
 
@@ -145,7 +145,11 @@ class UnreadEnd:
 
 @dataclass(frozen=True, slots=True)
 class ArchiveEnd:
-    """What the newest few chunks show of the end of a generation's log archive. Usually all fields are of one chunk."""
+    """What the newest few chunks show of the end of a generation's log archive.
+
+    Usually `newest`, `header` and `last` are all of one chunk. If chunk 9 is damaged, `newest` is 9, and `header` and
+    `last` are of chunk 8. If S3 has archived chunk 9 instead, `last` is None, because that chunk may be good.
+    """
 
     newest: ListedChunk  # the chunk with the highest number, which may be damaged or unreadable
     header: ChunkHeader | None  # of the newest chunk that can be read; None: no recent chunk can be read
@@ -163,17 +167,18 @@ class ArchiveEnd:
         if header is None or manifest.name.generation != header.generation or header.end <= manifest.end:
             return False
 
-        # The first sign of a rollback: a running member's snapshot is clearly later than the last chunk, and yet has
-        # fewer entries, although a quorum has confirmed its raft index. This sign needs no revision. Both clocks must
-        # agree, because a slow upload or a copied bucket distorts S3's dates, and an instance's clock may be wrong.
+        # The first sign of a rollback: the raft log went back. A running member's snapshot is clearly later than the
+        # last chunk, and yet has fewer entries, although a quorum has confirmed its raft index.
+        # It must be later by both clocks: a slow upload or a copied bucket distorts S3's dates, and an instance's clock
+        # may be wrong.
         ages = (snapshot.age_seconds for snapshot in listed if snapshot.name == manifest.name)
         later_by_s3 = timedelta(seconds=self.newest.age_seconds - min(ages, default=0.0))
         later_by_instances = manifest.name.taken_at - header.at
         raft_log_went_back = manifest.is_of_a_running_member and min(later_by_s3, later_by_instances) >= CLEARLY_AFTER
 
         # The second sign: a snapshot was marked as undone after the last chunk was stored.
-        # If the series began after a rollback, the snapshots from before that rollback are no evidence against the
-        # series: their marks may be written later than its last chunk.
+        # Skip the snapshots from before a rollback that the series already follows. They may be marked after its last
+        # chunk, but their marks are about the history before the series.
         noticed_at = header.series.rolled_back_at
         since_noticed = (snapshot for snapshot in listed if noticed_at is None or snapshot.name.taken_at >= noticed_at)
         ended_before_a_mark = seconds_since_rollback(since_noticed, header.generation) < self.newest.age_seconds
@@ -250,7 +255,7 @@ class Assignment:
 
     @property
     def start(self) -> SnapshotStart | None:
-        """A snapshot's start, at which a series can begin without a new snapshot. None: no such snapshot is known."""
+        """Where a new series can begin, so that a snapshot already covers its start. None: it needs a new snapshot."""
         stored = self.snapshot
         if stored is None or not stored.is_of_a_running_member:
             return self.begun

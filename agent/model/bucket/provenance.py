@@ -83,11 +83,11 @@ class UsedReport(_Stored):
     roll_call: str | None = _at("roll_call", Document.text)
     volume: str | None = _at("volume", Document.text)
     parked: bool | None = _at("parked", Document.flag)
-    # A value that is no text is converted to one. As None, it would read as "no trouble".
+    # Any value is accepted and converted to text. If an invalid one gave None, it would read as "no trouble".
     trouble: str | None = _at("trouble", lambda doc, key: str(doc.value.get(key) or "") or None)
 
     def to_document(self) -> dict[str, Any]:
-        """Return the fields as they are stored. One that is None is left out, unless it is named here."""
+        """Return the fields as they are stored. A field that is None is left out, except those in `stored_as_null`."""
         stored_as_null = ("member_id", "position", "leaderless_since", *(["volume"] if self.parked else []))
         return self.added_to(dict.fromkeys(stored_as_null))
 
@@ -127,7 +127,8 @@ class Provenance(_Stored):
     point_revision: int | None = _at("point.revision", Document.integer)
     kept_locks: bool | None = _at("kept.locks", Document.flag)
     kept_prefixes: Sequence[str] | None = _at("kept.prefixes", _list(Document.text))
-    kept_in: str | None = _at("kept.in", Document.text)  # the key of the source's manifest, before keys were added
+    # `recover` has added the kept keys to a snapshot, which gave the source. This is that snapshot's manifest key.
+    kept_in: str | None = _at("kept.in", Document.text)
     gave_up: str | None = _at("gave_up", Document.text)  # the value of `--give-up`
 
     # `recover --records`. Its notes are for people.

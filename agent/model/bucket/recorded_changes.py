@@ -32,10 +32,11 @@ EXPIRES_AFTER = timedelta(days=30)
 LARGEST_SKEW = timedelta(minutes=15)
 """How far a writer's clock can be ahead: S3 refuses a request from a clock that differs more from its own."""
 
+# A key's COUNTDOWN is `_COUNTDOWN_FROM` minus the microseconds (ticks) since 1970.
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _TICK = timedelta(microseconds=1)
 _COUNTDOWN_FROM = 10**18 - 1
-_LAST_TICK = (datetime(YEARS.stop, 1, 1, tzinfo=UTC) - _EPOCH) // _TICK
+_LAST_TICK = (datetime(YEARS.stop, 1, 1, tzinfo=UTC) - _EPOCH) // _TICK  # the end of the years that documents accept
 _KEY = re.compile(rf"{FOLDER}(\d{{18}})\.([\w-]{{1,64}})\.(\w{{1,64}})\.json", re.ASCII)
 
 _MAY_BE_DATA = re.compile(
@@ -108,7 +109,10 @@ class Batch:
 
 
 def for_viewers(change: Change) -> Change:
-    """Return the change as the bucket has it. Applied twice, it changes nothing more."""
+    """Return the change as the bucket has it: shortened, and with "…" in place of what may be a client's data.
+
+    A second call changes nothing more, so a change that was read back equals the one that was stored.
+    """
     short = change.clipped()
     if not change.may_quote_etcd:
         return short

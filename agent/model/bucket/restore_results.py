@@ -16,7 +16,7 @@ CARRIED = "an earlier test of this snapshot failed, and this one could not compa
 """Begins the detail of a failure that is carried over from an earlier test. Stored records are recognised by it."""
 
 RESTORE_AN_OLDER = "restore an older one (`etcd-asg-agent snapshot list`)"
-"""Ends the error about a damaged snapshot. It is advice for a restore, and would harm a cluster that serves."""
+"""Ends the error about a damaged snapshot. After a restore test it is cut off: a serving cluster needs no restore."""
 
 
 def why_not_passed(record: RestoreTestRecord) -> str:
@@ -38,9 +38,11 @@ def with_earlier_failure(
     if is_disproof or _has_failed(record):
         return record
 
-    # This test was skipped or incomplete, so the last conclusive one counts. Of two in one second, the failure counts.
-    # A stored pass that follows a failure was complete: otherwise this function would have stored it as failed.
+    # This test was skipped or incomplete, so the last conclusive one counts. A stored pass that follows a failure is
+    # conclusive: had it been incomplete, this function would have stored it as failed.
     conclusive = (test for test in earlier if _has_failed(test) or _has_compared_and_passed(test))
+
+    # S3 dates objects in whole seconds. Of two tests in one second, the failed one sorts first, and so counts.
     last = min(conclusive, key=lambda test: (test.age_seconds, not _has_failed(test)), default=None)
     if last is None or not _has_failed(last):
         return record

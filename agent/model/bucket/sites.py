@@ -5,7 +5,7 @@ the old site is fenced, both sites may serve.
 
 - The copy names the bucket that it is made of in a tag, which no instance can change (`Origin`).
 - The new site's records name the old site (`OldSite`). It counts as unfenced until a `Settlement` says otherwise.
-- The old site gets one more record, which fences it (`Move`). No agent starts that record (see `nowhere`).
+- The old site gets one more record, which fences it (`Move`). No agent starts a member in it (see `nowhere`).
 """
 
 from __future__ import annotations
@@ -67,7 +67,8 @@ class OldSite:
     copy: str  # s3://BUCKET/PREFIX/NAME
     generation: GenerationNumber  # the one that began from the copy; its folder gets the settlement
     old_generation: GenerationNumber = FIRST  # the old site's newest in the copy
-    marks: tuple[str, ...] = ()  # that generation's token and cluster ID, by which the old site's bucket is recognised
+    # The token and the cluster ID of `old_generation`. A bucket that has one of them is the old site's.
+    marks: tuple[str, ...] = ()
 
     @property
     def command(self) -> str:
@@ -115,7 +116,7 @@ class Move:
 
     to: str  # the new site, as s3://BUCKET/PREFIX/NAME
     last_index: int = 0  # in a planned move, the raft index of the stopped cluster's last entry; 0: it was unplanned
-    after: GenerationNumber = FIRST  # the number of the last record that began a generation; 0: none is left
+    after: GenerationNumber = FIRST  # the number of the fenced site's last record that began a generation; 0: none left
 
     def to_evidence(self) -> Mapping[str, Any]:
         return asdict(self)
