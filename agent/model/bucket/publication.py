@@ -19,7 +19,7 @@ class Publication:
     """One agent's effective settings."""
 
     values: Mapping[str, Any]  # by dotted key, as TOML has them
-    authorities: str  # the certificates that sign those of etcd's client port, as PEM; empty without TLS
+    authorities: str  # the CAs by which a client verifies etcd's client port, as PEM; empty without TLS
     instance: str
     agent_version: str
     written_at: datetime
@@ -42,5 +42,11 @@ class Publication:
     @classmethod
     def from_json(cls, text: str) -> Publication:
         doc = Document(text)
-        written = doc.name("instance"), doc.name("agent_version"), doc.time("written_at")
-        return cls(doc.mapping("settings"), doc.text("authorities"), *written, Location.within(doc))
+        return cls(
+            instance=doc.name("instance"),
+            agent_version=doc.name("agent_version"),
+            written_at=doc.time("written_at"),
+            values=doc.mapping("settings"),
+            authorities=doc.text("authorities"),
+            location=Location.within(doc),
+        )

@@ -43,7 +43,7 @@ def above_revision(listed: Iterable[ListedSnapshot], generation: GenerationNumbe
     names = (
         snapshot.name
         for snapshot in listed
-        if snapshot.sound and snapshot.name.generation == generation != IMPORTED_GENERATION
+        if snapshot.sound and snapshot.name.generation == generation and generation != IMPORTED_GENERATION
     )
     return sorted(name for name in names if name.revision > revision)
 
@@ -53,7 +53,8 @@ def undone_by(
 ) -> list[SnapshotName]:
     """Return the snapshots that are still to be marked as undone: none, unless a majority of the voters has answered.
 
-    Their revision is above this member's, and above the highest that this majority can have at this member's index.
+    `status` is the local member's. A snapshot is undone if its revision is above this member's, and also above what a
+    majority can have at this member's raft index. That limit allows for voters that only lag.
     """
     of_majority = comparison.highest_revision(status.committed_index)
     return [] if of_majority is None else above_revision(listed, generation, max(of_majority, status.revision))
