@@ -34,6 +34,7 @@ def encode(chunk: Chunk) -> bytes:
 
     header = chunk.header.to_json().encode()
     packed = zstandard.ZstdCompressor(level=1).compress(plain)
+    # `decode` applies this limit to the unpacked entries and to the stored object, so both must fit.
     CHUNK.check(max(len(plain), HEADER_BYTES + len(packed)))
 
     checksums = google_crc32c.value(header), google_crc32c.value(packed)
@@ -76,6 +77,7 @@ def _split(stored: bytes) -> tuple[ChunkHeader, int, bytes]:
     if magic != MAGIC:
         raise ValueError("it is not a chunk of the log archive")
 
+    # `length` counts from the checksums on, which are the last part of `PREFIX`.
     end = PREFIX.size - CHECKSUM_BYTES + length
     header = stored[PREFIX.size : min(end, HEADER_BYTES)]
     if google_crc32c.value(header) != header_checksum:

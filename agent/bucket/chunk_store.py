@@ -36,7 +36,7 @@ FOLDER = re.compile(r"log/(\d{6}|[1-9]\d{6,})/")
 NAME = re.compile(r"(\d{12})\.zst")
 
 # A replay reads chunks ahead in two stages. Most chunks are small, so their rate depends on S3's latency, and needs
-# many requests at once. But as many large or unpacked chunks could fill the memory.
+# many requests at once. But the same number of large or unpacked chunks could fill the memory.
 SMALL_READS = 56
 """The first stage: so many chunks are fetched ahead, and stay compressed."""
 
@@ -79,7 +79,7 @@ class S3ChunkStore:
         after = "" if up_to is None else chunk_key(generation, up_to + 1)
         for stored in self._objects.listed(folder, after, page_size):
             match = NAME.fullmatch(stored.key.removeprefix(folder))
-            if match is not None and int(match[1]) < LAST_NUMBER:
+            if match is not None and int(match[1]) < LAST_NUMBER:  # `LAST_NUMBER` itself would be chunk 0
                 yield ListedChunk(LAST_NUMBER - int(match[1]), stored.age_seconds, stored.stored_at)
 
     def header(
@@ -130,7 +130,7 @@ class S3ChunkStore:
         except InArchive:
             archived = snapshot_archive.state_of(self._objects, chunk_key(generation, number))
             if archived is None:
-                raise
+                raise  # HeadObject has failed, or says that the chunk can be read by now
             return archived
 
         header = decoded.header if isinstance(decoded, Chunk) else decoded
@@ -180,7 +180,8 @@ def _read_ahead(read: Callable[[Item], Result], items: Iterable[Item], most: int
         pending: deque[Future[Result]] = deque()
         for begun, item in enumerate(items):
             pending.append(pool.submit(read, item))
-            # Read one more ahead with every third item, so that a short run opens few connections.
+            # The number of reads ahead begins at `PARALLEL_READS`, and grows by one with every third item, up to
+            # `most`. So a short run opens few connections.
             if len(pending) > min(most, PARALLEL_READS + begun // 3):
                 yield pending.popleft().result()
         while pending:

@@ -99,7 +99,10 @@ class S3Bucket:
     # ---- bucket checks -----------------------------------------------------------------------------------------------
 
     def verdict(self) -> BucketVerdict:
-        """Write a probe twice and expect a rejection. If the probe already exists, the first write is rejected."""
+        """Test whether the bucket honours `If-None-Match`: write `probe.json` twice, and expect a rejection.
+
+        If an earlier test has left that object, the first write is already rejected.
+        """
         try:
             self._objects.put("probe.json", '{"probe": "If-None-Match"}\n', once=True)
             self._objects.put("probe.json", '{"probe": "If-None-Match, ignored"}\n', once=True)
@@ -147,7 +150,11 @@ class S3Bucket:
         return None
 
     def _successor(self, record: GenerationRecord) -> GenerationRecord | None:
-        """Return the next record, or None. If it is invalid, return the newest record, which may stand in for it."""
+        """Return the next record, or None if there is none.
+
+        If the next one is invalid, `recover --records` may have filed another under a later number. Return the newest
+        record then.
+        """
         try:
             return self._record(record.successor)
         except Unavailable as error:
@@ -174,14 +181,15 @@ class S3Bucket:
         by_number = {number: answer for number, answer in zip(numbers, answers, strict=True) if answer is not None}
         valid = [record for record in by_number.values() if isinstance(record, GenerationRecord)]
 
-        # A valid record covers the numbers from its generation to its key: generation 3 filed as 5 covers 3, 4 and 5.
-        # So this leaves only the invalid records for which no other stands in.
+        # A record that stands in for invalid ones is filed after them: generation 3 filed as 5 covers the numbers 3, 4
+        # and 5. Every other valid record covers its own number. So this keeps only the uncovered invalid records.
         shown = {
             number: answer
             for number, answer in by_number.items()
             if not any(record.generation <= number <= record.number for record in valid)
         }
-        # If a generation has several valid records, the later ones only stand in. In reverse order, the original wins.
+
+        # Add the valid records by generation. If a generation has several, the first filed wins, hence `reversed`.
         shown |= {record.generation: record for record in reversed(valid)}
         return tuple(shown[generation] for generation in sorted(shown))
 
@@ -288,7 +296,9 @@ class S3Bucket:
         Call this only after the record with this number is known to be the fence. If a real generation had won that
         number, the guard would block the older agents' proof of its loss.
         """
-        self._objects.put_once(_exclusions_folder(generation) + sites.GUARD, sites.GUARD_TEXT, str)
+        self._objects.put_once(
+            _exclusions_folder(generation) + sites.GUARD, sites.GUARD_TEXT, str
+        )  # `str` as the parser: any text
 
     def settlement(self, generation: GenerationNumber) -> sites.Settlement | None:
         return self._objects.read(settlement_key(generation), sites.Settlement.from_json)
@@ -438,8 +448,8 @@ class S3Bucket:
             return StoredHold()
         stored = StoredHold.from_json(answer["Body"].decode(errors="replace"), answer.get("ETag"))
         # Another cluster's record can never be written here, so it must not keep the hold from being released.
-        is_foreign = stored.decided is not None and stored.decided.cluster != self._objects.cluster
-        return replace(stored, decided=None) if is_foreign else stored
+        is_of_another_cluster = stored.decided is not None and stored.decided.cluster != self._objects.cluster
+        return replace(stored, decided=None) if is_of_another_cluster else stored
 
     def swap_hold(self, current: StoredHold, new: StoredHold) -> bool:
         """Write `new`, unless the hold has changed since `current` was read. Return whether `new` is the hold now."""
@@ -488,6 +498,7 @@ def _number_in(key: str) -> GenerationNumber | None:
     if match is None:
         return None
     number = GenerationNumber(int(match[1]))
+    # Only the spelling that agents write counts, and not `0000001.json`.
     return number if number >= FIRST_GENERATION and numbered(number) == match[1] else None
 
 

@@ -57,6 +57,7 @@ class PastChunks:
         """Yield the blocks that may have chunks, deleted or not, that were stored at or after this time."""
         for block in self._blocks(folder, ""):
             yield block
+            # `block.end` dates the block's oldest chunks. If those are from before `time`, so are all further blocks.
             if block.end is not None and block.end.latest < time and self._precedes_only_older(folder, block):
                 return
 
@@ -78,7 +79,7 @@ class PastChunks:
 
     def _precedes_only_older(self, folder: str, block: PastListing) -> bool:
         """Return whether all chunks with lower numbers than this block's were uploaded before it."""
-        # A few stray chunks do not date a block.
+        # The dates of only a few keys prove nothing, because those may be strays.
         if block.end is None or block.end.keys < DATED_KEYS:
             return False
 
@@ -95,7 +96,8 @@ def _block_number(key: str) -> int | None:
 def _have_expired(newer: PastListing, older: PastListing) -> bool:
     """Return whether retention has deleted both blocks: both are empty, and the older one was deleted clearly first.
 
-    A deletion by hand must not count, because older chunks may remain. `aws s3 rm` deletes the newest chunks first.
+    Each cleanup of retention deletes newer chunks than the cleanup before, which gives that order. `aws s3 rm` goes the
+    other way, from the newest chunks. Such a deletion by hand must not count, because older chunks may remain.
     """
     if newer.objects or older.objects or newer.last_deletion is None or older.last_deletion is None:
         return False

@@ -24,7 +24,10 @@ from agent.model.units import timestamp
 
 
 class PastObjects(ReadOnlyObjects):
-    """The objects of `live` as of `time`. Ages still count to the present. Thread-safe."""
+    """The objects of `live` as of `time`. Ages still count to the present. Thread-safe.
+
+    `watch` shows the progress of a listing; the default shows nothing. `name` is what messages call `live`.
+    """
 
     def __init__(
         self,
@@ -94,5 +97,5 @@ class PastObjects(ReadOnlyObjects):
 
     def _listing_with(self, key: str) -> PastListing:
         """Return the listing that covers this key or prefix: that of its block of chunks, or else of its top folder."""
-        top_folder = "".join(key.partition("/")[:2])
+        top_folder = "".join(key.partition("/")[:2])  # `snapshots/` for `snapshots/000001/…`; else the whole key
         return self._listings.of(block_prefix(key) or top_folder)

@@ -23,7 +23,7 @@ class Publications:
 
     def __init__(self, objects: Objects) -> None:
         self._objects = objects
-        self._written: dict[int, Publication] = {}  # the last entry that this process wrote
+        self._written: dict[int, Publication] = {}  # by number; it has only the last entry that this process wrote
 
     def newest(self) -> Publication | None:
         """Return None if no agent has published. Raise Unavailable if the newest entry is invalid."""
@@ -33,8 +33,10 @@ class Publications:
     def publish(self, publication: Publication, *, only_first: bool = False) -> bool:
         """Append the entry unless the newest says the same. Return whether it was written.
 
-        Any agent but the leader's passes `only_first`. It then writes only the first entry, so that a cluster that
-        cannot form can be examined too, or an entry that adds the CAs that the newest lacks.
+        Every agent but the leader's passes `only_first`. The entry is then written in only two cases:
+
+        - There is none yet. So a cluster that cannot form can be examined too.
+        - The newest entry has the same settings, and lacks only the CAs.
         """
         number = self._last_number()
         if number and only_first and not self._adds_authorities(number, publication):
@@ -47,7 +49,8 @@ class Publications:
             self._written = {number + 1: publication}
             return True
 
-        # The number is taken: by another agent, or by this very write, if its reply was lost.
+        # The number is taken: by another agent, or by this very write, if its reply was lost. Only in the latter case
+        # is `stored` equal in all fields. If the leader's agent has lost to other settings, it must try again.
         if only_first or stored.says_the_same(publication):
             return stored == publication
         raise Unavailable(UnknownReason.FAILED, "another agent has published other settings at the same time")

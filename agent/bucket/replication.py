@@ -24,7 +24,10 @@ ARRIVALS = {
     "PENDING": Arrival.PENDING,
     "FAILED": Arrival.FAILED,
 }
-"""By S3's `ReplicationStatus`. Any other status, or none, means `SKIPPED`. So does REPLICA: no rule passes it on."""
+"""By S3's `ReplicationStatus`. Any other status, or none, means `SKIPPED`.
+
+That includes REPLICA, which marks an object that is itself a copy: S3 does not replicate it again.
+"""
 
 
 class S3Replication:
@@ -53,7 +56,9 @@ class S3Replication:
         objects = self._objects
         try:
             answer = objects.aws.call(objects.request("HeadObject", key), **objects.address(key))
-        except Unavailable as error:  # a 404 to HEAD has no error code, so only a GET can confirm it
+        except Unavailable as error:
+            # An answer to HEAD has no body. So a 404 lacks S3's error code, and arrives as MALFORMED. A GET then tells
+            # whether the object is really gone.
             if error.unknown.why is UnknownReason.MALFORMED and objects.get(key, first_bytes=1) is None:
                 return None
             raise

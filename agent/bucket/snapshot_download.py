@@ -4,7 +4,7 @@
   with `--skip-hash-check`.
 - The file is either complete or absent. It is named `NAME.partial` until all checks pass. The next download overwrites
   a leftover one.
-- The file is not synced, so it may not survive a power loss. The data restored from it is (`disk.put_in_place`).
+- The file is not synced, so it may not survive a power loss. `disk.put_in_place` syncs the data restored from it.
 - A permanently invalid snapshot raises `Unusable`, a kind of `Refused`. In its message, `what` names the snapshot, and
   `hint` says what to do.
 """
@@ -110,7 +110,10 @@ def counted(pieces: Iterator[bytes], digest: SnapshotDigest, on_bytes: OnBytes) 
 
 
 def no_trailer(what: str) -> Callable[[int], Refused]:
-    """Return a function that builds the error for an imported file without etcd's trailer, from the file's size."""
+    """Return the `cut_short` of `snapshot_stream.check` for an imported file: it builds the error from the file's size.
+
+    A file without etcd's trailer may be a member's database, and no truncated snapshot. The hint is about that case.
+    """
     hint = "a member/snap/db file has no digest, so checking it needs twice its size in TMPDIR"
     return lambda size: refused(
         what, f"its {size} bytes do not end in etcd's digest (size % {SECTOR} must be {TRAILER_BYTES})", hint

@@ -27,7 +27,8 @@ def inspect_file(what: str, known: BackupInspection, fetch: Callable[[Path], Non
             fetch(file)
             return bolt.backup_inspection(file)
     except Damage as damage:
-        # Only a manifest gives a size. The file matches that manifest, so leave the verdict to etcd's restore tool.
+        # If the size is known, there is a manifest, and `fetch` has verified the file against it. So the download is
+        # intact, and etcd's restore tool decides whether it is usable.
         if known.size_bytes is not None:
             return replace(known, users=Unknown(UnknownReason.MALFORMED, str(damage)))
         raise Refused(f"{what}: {damage}", UnknownReason.MALFORMED) from damage

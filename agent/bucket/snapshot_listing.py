@@ -55,6 +55,7 @@ def _listed(
     """Return the snapshot that has these objects. `parts` has them by suffix, and `in_archive` is by key."""
     data = parts.get(snapshot.DATA)
     # `.undone` has no effect until `.bad` follows. So it must not make a snapshot that is still valid look younger.
+    # It gives the age only if it is the snapshot's only object.
     dated = [part for suffix, part in parts.items() if suffix != snapshot.UNDONE]
     return snapshot.ListedSnapshot(
         name=name,
@@ -71,7 +72,8 @@ def _listed(
 def manifest(objects: Objects, name: snapshot.SnapshotName) -> snapshot.Manifest | None:
     """Return the manifest, or None if there is none. Raise Unavailable(MALFORMED) if it is invalid or misplaced.
 
-    MALFORMED gets the snapshot marked as bad, so a response that may not come from S3 raises FAILED instead.
+    Callers take MALFORMED as proof, and mark the snapshot as bad. So an answer that may be a proxy's, and not S3's,
+    raises Unavailable(FAILED) instead.
     """
     answer = objects.get_from_s3(name.manifest_key)
     stored = None if answer is None else objects.parsed(name.manifest_key, answer["Body"], snapshot.Manifest.from_json)
@@ -88,7 +90,10 @@ def mark_bad(objects: Objects, name: snapshot.SnapshotName, why: str) -> None:
 
 
 def mark_undone(objects: Objects, name: snapshot.SnapshotName, by: snapshot.SnapshotName) -> None:
-    """Mark a snapshot of an abandoned history. `.bad` is the commit point, because all agent versions honour it."""
+    """Mark a snapshot of an abandoned history. `by` is a snapshot of the current history.
+
+    `.bad` is written last, and only then does the mark take effect: older agents know `.bad`, but not `.undone`.
+    """
     with suppress(AlreadyExists):
         objects.put(name.undone_key, dump(snapshot=str(name), by=str(by)), once=True)
     mark_bad(

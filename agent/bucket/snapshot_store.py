@@ -90,12 +90,13 @@ class SnapshotStore:
         return self._upload(name, CompressedSnapshot(blobs, self._transfers.part_bytes, on_bytes))
 
     def upload_database(self, name: SnapshotName, database: Path, on_bytes: OnBytes) -> Uploaded:
-        """Upload an idle database as a snapshot. One pass of SHA-256 gives the trailer and the manifest's digest."""
+        """Upload a database file that no etcd has open, as a snapshot: its pages, and then etcd's trailer."""
 
         def blobs() -> Iterator[bytes]:
             with database.open("rb", buffering=0) as file:
                 yield from bolt.pages_of(file)
-            # This runs only once `stream` has read all pages, so its digest covers exactly the database.
+            # This runs only once `stream` has read all pages, so its digest covers exactly the database. Taking the
+            # trailer from there saves a second pass of SHA-256.
             yield stream.plain.trailer()
 
         stream = CompressedSnapshot(blobs(), self._transfers.part_bytes, on_bytes)
@@ -107,7 +108,7 @@ class SnapshotStore:
             with heap.trimming(), translating_errors(self._objects.request("PutObject", name.data_key)):
                 self._send(name.data_key, stream)
         except CallError:
-            # If the whole stream was read, the upload may have succeeded, and only its reply was lost.
+            # `passed` is set once the whole stream was read. The upload may then have succeeded, with its reply lost.
             sent = stream.passed
             if sent is None or not self._is_stored(name.data_key, sent, stream.stored.checksum):
                 raise  # the object is missing or has other content
@@ -124,7 +125,7 @@ class SnapshotStore:
             sending = manager.upload(
                 cast(IO[bytes], stream), self._objects.bucket, self._objects.root + key, extra_args
             )
-            # A transfer that is done while the stream is still being read has failed. So the stream may stop then.
+            # Stop reading the source as soon as the transfer is done. If that happens before the end, it has failed.
             stream.cancelled = sending.done
             sending.result()
 
@@ -232,7 +233,10 @@ class SnapshotStore:
             check(digest, download.no_trailer(url))
 
     def inspect(self, backup: Manifest | str, on_bytes: OnBytes = lambda _: None) -> BackupInspection:
-        """Inspect a snapshot or a file at a URL. A file's KMS key is not reported, because `adopt` copies the file."""
+        """Inspect a stored snapshot, or a file at a URL.
+
+        Only a snapshot's KMS key is reported. The instances never read a file itself, but the copy that `adopt` makes.
+        """
         if isinstance(backup, str):
             return inspect_file(backup, BackupInspection(), lambda file: self.fetch_url(backup, file, on_bytes))
         known = BackupInspection(backup.size_bytes, backup.name.revision)

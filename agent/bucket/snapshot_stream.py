@@ -19,7 +19,10 @@ from agent.model.faults import CallError, Unavailable, Unusable
 from agent.model.known import UnknownReason
 
 LEVEL = 1
-"""The zstd level. Per GB, 1 takes 0.6 s for random values and 1.8 s for JSON; 3 takes 50% longer and saves a few %."""
+"""The zstd level.
+
+Level 1 takes 0.6 s for each GB of random values, and 1.8 s for JSON. Level 3 takes 50% longer, and saves a few percent.
+"""
 
 REPORTED_EVERY_BYTES = 1 << 20
 
@@ -163,7 +166,7 @@ class CompressedSnapshot:
 
 
 def check(digest: SnapshotDigest, cut_short: Callable[[int], CallError]) -> None:
-    """Raise the error of `cut_short` if the stream had no trailer of etcd, or `Unusable` if that does not match."""
+    """Verify a stream that has ended. Raise `cut_short`'s error if etcd's trailer is missing, `Unusable` if wrong."""
     if not digest.has_trailer:
         raise cut_short(digest.size_bytes)
     if not digest.agrees:

@@ -29,7 +29,10 @@ STAMP = "%Y%m%dT%H%M%SZ"
 NAME = re.compile(r"snapshots/(\d{6,})/(\d{20})-(\d{8}T\d{6}Z)")
 
 IMPORTED_GENERATION = GenerationNumber(0)
-"""The generation in the name of an imported snapshot. An import is only in the history of a generation that uses it."""
+"""The generation in the name of a snapshot that an operator has imported.
+
+Such a snapshot counts only for a generation that was restored from it.
+"""
 
 CLEARLY_LATER = timedelta(minutes=15)
 """The most that the time in a snapshot's name can be wrong: S3 rejects requests from a clock that is off by more."""
@@ -208,7 +211,7 @@ class Manifest:
     origin: Origin
     instance: InstanceId  # the instance that took it
     agent: str  # the version of the agent that took it
-    etcd_version: str  # see `versions.version_needed`; up to release 0.2.0 always the writer's
+    etcd_version: str  # needed to read it (`versions.version_needed`); up to release 0.2.0, the writer's own
 
     # Its data.
     size_bytes: int  # etcd's snapshot with its trailing digest, uncompressed
@@ -226,13 +229,14 @@ class Manifest:
     # How it was made, unless a running member streamed it.
     rescued: Rescued | None = None  # None: it is not a rescue
     replayed: Replayed | None = None  # None: it is not a replay
-    imported: Imported | None = None  # None: it is no import, or it was streamed from S3 unread
+    imported: Imported | None = None  # None also for some imports, such as a file that was streamed from S3
     kept_from: GenerationNumber | None = None  # the generation whose keys `recover` has added to it; None: none
 
-    compact_revision: int | None = None  # its history reaches back at least this far; None: see `fingerprint`
+    # Revisions from this one on are not compacted in it. None: unknown. If there is a `fingerprint`, its value counts.
+    compact_revision: int | None = None
 
     def has_revision(self, revision: int) -> bool:
-        """Return whether the revision is known not to be compacted in this snapshot. Pass none above its own."""
+        """Return whether this revision is known not to be compacted. It must not be above the snapshot's own."""
         oldest = self.compact_revision if self.fingerprint is None else self.fingerprint.compact_revision
         return revision == self.name.revision or (oldest is not None and oldest <= revision)
 
