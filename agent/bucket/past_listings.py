@@ -59,44 +59,64 @@ class End(NamedTuple):
     latest: datetime
 
 
+class _Deletion(NamedTuple):
+    """The objects directly in one folder that were deleted in one second."""
+
+    folder: str
+    at: datetime
+
+
 class PastListing:
-    """One prefix as of a time. No upload or deletion after that time counts."""
+    """One prefix as of a time. No upload or deletion after that time counts.
+
+    `listed` are the prefix's versions and delete markers: sorted by key, and each key's newest first.
+    """
 
     def __init__(self, listed: Iterable[Version], time: datetime) -> None:
         self._time = time
-        # For each folder and time of a deletion: when the newest of the deleted objects had been stored.
-        self._deleted: dict[tuple[str, datetime], datetime] = {}
+        self._newest_deleted: dict[_Deletion, datetime] = {}  # when the newest of its objects had been stored
         self.last_deletion: datetime | None = None
 
-        # The versions are read in one pass, because they may not fit into memory. `_as_of` reads each key's history
-        # to its end. Meanwhile `_noting_dates` fills `last_dates`, `_deleted` and `last_deletion`.
+        # The versions may not fit into memory, not even those of one key. So a single pass serves two purposes: each
+        # version goes through `_noting_dates`, which notes what it shows, on its way to `_as_of`.
         last_dates = deque[datetime](maxlen=DATED_KEYS)
-        by_key = (_as_of(time, self._noting_dates(history, last_dates)) for _, history in groupby(listed, KEY))
-        self.objects = sorted(filter(None, by_key), key=KEY)
+        existing = []
+        for _, history in groupby(listed, KEY):
+            past = _as_of(time, self._noting_dates(history, last_dates))
+            if past is not None:
+                existing.append(past)
+        self.objects = sorted(existing, key=KEY)
 
         # None: the prefix had no version and no delete marker by that time.
         self.end = End(len(last_dates), min(last_dates), max(last_dates)) if last_dates else None
 
     def deletions(self, folder: str, stored_since: datetime) -> list[datetime]:
-        """Return the times at which objects directly in this folder were deleted, of those stored since a time."""
-        return [at for (where, at), stored in self._deleted.items() if where == folder and stored >= stored_since]
+        """Return when objects directly in this folder were deleted. Only objects stored since `stored_since` count."""
+        return [
+            deletion.at
+            for deletion, stored_at in self._newest_deleted.items()
+            if deletion.folder == folder and stored_at >= stored_since
+        ]
 
     def _noting_dates(self, history: Iterable[Version], dates: deque[datetime]) -> Iterator[Version]:
         """Yield one key's versions unchanged, newest first. Note its deletions, and add its date to `dates`."""
-        deleted_at: datetime | None = None
-        uploaded_at: datetime | None = None
+        deleted_at: datetime | None = None  # of the last marker so far, which has deleted the versions that follow
+        uploaded_at: datetime | None = None  # of the newest version
         for version in history:
             yield version
             if version.stored_at >= self._time:
                 continue
+
             if version.size_bytes is None:  # a delete marker
                 deleted_at = version.stored_at
                 self.last_deletion = max(deleted_at, self.last_deletion or deleted_at)
                 continue
+
             uploaded_at = uploaded_at or version.stored_at
-            if deleted_at is not None:  # a newer marker has deleted this version
-                deletion = (f"{version.key.rpartition('/')[0]}/", deleted_at)
-                self._deleted[deletion] = max(version.stored_at, self._deleted.get(deletion, version.stored_at))
+            if deleted_at is not None:
+                deletion = _Deletion(f"{version.key.rpartition('/')[0]}/", deleted_at)
+                noted = self._newest_deleted.get(deletion, version.stored_at)
+                self._newest_deleted[deletion] = max(version.stored_at, noted)
 
         if date := uploaded_at or deleted_at:
             dates.append(date)
@@ -146,10 +166,13 @@ def _counted(listed: Iterable[Version], on_count: Callable[[int], None]) -> Iter
 def _as_of(time: datetime, history: Iterable[Version]) -> PastObject | None:
     """Return what one key was at that time, or None if it did not exist.
 
+    For example, a key is uploaded on Monday, deleted on Tuesday, uploaded on Wednesday and overwritten on Thursday.
+    As of Friday, it is Wednesday's version: the oldest one after the last deletion.
+
     `history` has its newest entry first. It must be read to its end, because `PastListing` notes dates meanwhile.
     """
-    oldest: PastObject | None = None
-    next_change_at: datetime | None = None
+    oldest: PastObject | None = None  # of the versions so far that count
+    next_change_at: datetime | None = None  # the time of the previous entry, which is the next newer one
     is_behind_a_deletion = False
     for version in history:
         if version.stored_at < time and not is_behind_a_deletion:

@@ -51,7 +51,7 @@ class RecordedChanges:
 
     def written_by(self, writer: str) -> list[tuple[BatchName, float]]:
         """Return this writer's objects among the newest, with their ages in seconds. It takes one request."""
-        named = ((_name_of(stored), stored.age_seconds) for stored in self._listed(PAGE))
+        named = ((_valid_name(stored), stored.age_seconds) for stored in self._listed(PAGE))
         return [(name, age_seconds) for name, age_seconds in named if name is not None and name.writer == writer]
 
     def newest(self, most: int, since: datetime | None = None) -> Recorded:
@@ -64,9 +64,9 @@ class RecordedChanges:
         size_bytes = 0
         cut_off_at = None
         for count, stored in enumerate(self._listed(MOST_LISTED), start=1):
-            name = _name_of(stored)
+            name = _valid_name(stored)
             if name is None:
-                failures.append(self._odd(stored))
+                failures.append(self._invalid(stored))
             elif since is not None and name.newest_at < since:
                 break
             elif len(chosen) == most or size_bytes + stored.size_bytes > MOST_BYTES:
@@ -86,8 +86,8 @@ class RecordedChanges:
     def _listed(self, most: int) -> Iterator[StoredObject]:
         return islice(self._objects.listed(FOLDER, page_size=PAGE), most)
 
-    def _odd(self, stored: StoredObject) -> Unknown:
-        """Return the failure for an object that `_name_of` rejects."""
+    def _invalid(self, stored: StoredObject) -> Unknown:
+        """Return the failure for an object that `_valid_name` rejects."""
         return Unknown(UnknownReason.MALFORMED, f"{self._objects.url}/{stored.key} is not from an agent or a command")
 
     def _read(self, deadline: datetime, name: BatchName) -> Batch | Unknown | None:
@@ -101,7 +101,7 @@ class RecordedChanges:
         return self._objects.parsed(name.key, answer["Body"], partial(Batch.from_json, name))
 
 
-def _name_of(stored: StoredObject) -> BatchName | None:
+def _valid_name(stored: StoredObject) -> BatchName | None:
     """Return what the key says, or None if the listing already shows that the object is invalid."""
     name = BatchName.in_key(stored.key)
     if name is None or stored.size_bytes > DOCUMENT.most:

@@ -35,7 +35,7 @@ class StoredHold:
     hold: Hold | None = None  # None: no hold is set
     writer: str = ""  # a nonce of the command that stops the cluster, or that completes the stop
     decided: GenerationRecord | None = None  # the record that replaces the stopped generation
-    completed: str = ""  # the nonce of the last decided record that was written while its hold lasted
+    completed: str = ""  # the nonce of the last `decided` record that has reached `generations/` (stage 3)
     # Who released the hold, why and when. It is written if `hold` is None, and is never read back.
     released_by: Hold | None = field(default=None, compare=False)
     # The ETag for the compare-and-swap. "": there is no object. None: the ETag is unknown, so a write is unconditional.
@@ -47,14 +47,21 @@ class StoredHold:
         return self.hold is not None and (bool(self.writer) or self.hold.why.startswith(STOP_REASON))
 
     def has_held_for(self, record: GenerationRecord) -> bool:
-        """Return whether the stop lasted until this record was written. Read the hold after writing the record."""
+        """Return whether the stopped cluster stayed stopped until this record was written.
+
+        The hold must have been read after the record was written.
+        """
         return self.completed == record.nonce or (self.decided is not None and self.decided.nonce == record.nonce)
 
     def to_json(self) -> str:
-        stamp = self.hold or self.released_by
-        assert stamp is not None
-        assert stamp.since is not None
-        for_agents = released(stamp.who, stamp.why, stamp.since) if self.hold is None else stamp.to_json()
+        # The part that agents read: the hold, or else who has released it. Both have a `who`, a `why` and a `since`.
+        last_change = self.hold or self.released_by
+        assert last_change is not None
+        assert last_change.since is not None
+        if self.hold is None:
+            for_agents = released(last_change.who, last_change.why, last_change.since)
+        else:
+            for_agents = last_change.to_json()
 
         of_stop = {
             "writer": self.writer,
