@@ -58,7 +58,10 @@ class Session(botocore.session.Session):
         return self._guarded
 
     def _exports_a_login(self, credentials: Any) -> bool:
-        """Return whether the credentials come from a profile of `aws login`, by way of the AWS CLI."""
+        """Return whether the credentials come from a profile of `aws login`, by way of the AWS CLI.
+
+        They are then renewed as late as those of `aws login` itself: see `RENEWED_LATE_WITHIN`.
+        """
         if credentials.method != "custom-process":
             return False
         asks = ASKS_THE_CLI.search(self.get_scoped_config().get("credential_process", ""))
@@ -71,6 +74,7 @@ class Session(botocore.session.Session):
         keys until shortly before their expiry, and those of a file for ever. A refused request had no effect, so a
         write can be repeated too.
         """
+        # `response` is None after a connection error, and otherwise the HTTP response and its parsed body.
         code = None if response is None else response[1].get("Error", {}).get("Code")
         # `DENIED` counts too, because a revoked session gets the same answer as a missing permission.
         if self._guarded is None or attempts > 1 or code not in LOCAL_FAULTS | DENIED:
@@ -106,7 +110,7 @@ class GuardedCredentials:
                 keys: ReadOnlyCredentials = self._credentials.get_frozen_credentials()
             except Exception:
                 # If a renewal fails, botocore gives up valid keys 10 minutes early. Use them until they have expired.
-                if self._last is None or self._credentials.refresh_needed(0):
+                if self._last is None or self._credentials.refresh_needed(0):  # within 0 s: they have expired
                     raise
                 return self._last
         self._last = keys

@@ -60,6 +60,8 @@ class Ebs:
         request = ApiCall("ec2", "CreateVolume", f"a {size.type} volume of {size.gib} GiB in {zone}")
         tags = {**self.owner.tags, ebs.CREATED_FOR_TAG: instance, ebs.NAME_TAG: f"{self.owner.cluster}-etcd-data"}
         optional = {"Iops": size.iops, "Throughput": size.throughput_mib_s, "KmsKeyId": self._kms_key_id}
+
+        # The client token identifies the request. EC2 limits it to 64 characters, so it has a digest of the cluster.
         cluster_digest = hashlib.sha256(f"{self.owner.bucket}/{self.owner.cluster}".encode()).hexdigest()[:16]
 
         answer = self._aws.call(
@@ -99,7 +101,7 @@ class Ebs:
 
 
 def described(aws: Aws, filters: Mapping[str, Sequence[str]]) -> list[ebs.EbsVolume]:
-    """Return the volumes that match the filters, sorted by ID."""
+    """Return the volumes that match the filters, each once, sorted by ID."""
     asked = [{"Name": name, "Values": list(values)} for name, values in filters.items()]
     by_id = {
         volume.id: volume

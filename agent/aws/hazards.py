@@ -82,6 +82,7 @@ def _group(
     return GroupSettings(
         name=name,
         agentless=group.agentless,
+        # If the desired capacity is no number of instances, the present number stands in for it.
         desired=int(raw["DesiredCapacity"]) if group.uncounted is None else len(raw.get("Instances", ())),
         uncounted=why_uncounted(raw.get("DesiredCapacityType") or "", weights),
         unweighted=_policy_without_weights(raw),
@@ -128,7 +129,10 @@ def _policy_without_weights(raw: Mapping[str, Any]) -> str:
 
 
 def _instances_with_old_weights(raw: Mapping[str, Any]) -> tuple[str, ...]:
-    """Return the instances that keep a weight from their launch, but only if the group itself counts instances."""
+    """Return the instances that still have the weight that they were launched with, although the group sets none.
+
+    Return none while the group itself counts weights, vCPUs or memory: that setting must be fixed first.
+    """
     if raw.get("DesiredCapacityType") not in (None, "", "units") or _policy_without_weights(raw):
         return ()
     return tuple(str(instance["InstanceId"]) for instance in raw.get("Instances", ()) if _has_weight(instance))
@@ -197,12 +201,13 @@ def _launches_first(aws: Aws) -> bool:
 # ---- application status checks --------------------------------------------------------------------------------------
 
 Tagged = frozenset[tuple[str, str]]
-"""What ties a check to an instance: tags as (key, value) pairs, and instance IDs as (`BY_ID`, ID).
+"""What ties a status check to instances, as a set of pairs. A check and an instance each have such a set.
 
-A check applies to an instance if their two sets have a pair in common.
+A tag is (key, value), and an instance ID is (`BY_ID`, ID). A check applies to an instance if their sets share a pair.
 """
 
 BY_ID = ""
+"""The key of the pair that holds an instance ID. No tag has an empty key."""
 
 
 def _status_checks(aws: Aws) -> Mapping[StatusCheck, Tagged]:
@@ -308,10 +313,10 @@ def if_permitted(read: Callable[[], T], denied: Unknown = NOT_PERMITTED) -> T | 
     return denied if lacks_statement else answer
 
 
-def _items(aws: Aws, request: ApiCall, answer: str, **parameters: object) -> Iterator[Mapping[str, Any]]:
-    """Yield the items of the list named `answer`. A region that does not support the call has none, and no hazard."""
+def _items(aws: Aws, request: ApiCall, list_name: str, **parameters: object) -> Iterator[Mapping[str, Any]]:
+    """Yield the items of this list in the answer. A region that does not support the call has none, and no hazard."""
     try:
-        yield from items(aws, request, answer, **parameters)
+        yield from items(aws, request, list_name, **parameters)
     except Refused as refused:
         if not isinstance(refused, NotSupported) and "InvalidAction" not in str(refused):
             raise

@@ -74,7 +74,7 @@ class Imds:
         timeout: timedelta = timedelta(seconds=2),
         boot_id: Path = BOOT_ID,
         on_call: OnCall = lambda *_: None,
-        wanted: Callable[[], RequiredFamily] = RequiredFamily,
+        wanted: Callable[[], RequiredFamily] = RequiredFamily,  # by default, either family will do
     ) -> None:
         self._wanted = wanted
         self._endpoint = endpoint.rstrip("/")
@@ -150,7 +150,7 @@ class Imds:
         return None if text is None else tuple(text.split())
 
     def needs_token(self) -> bool:
-        """Return whether a request without a token gets no instance ID, as when IMDSv1 is disabled."""
+        """Return whether IMDSv1 is off: a request without a token is refused (401), or finds no instance ID (404)."""
         status, text = self._request("instance-id", "GET", "/latest/meta-data/instance-id", {})
         return status == 401 or _body_or_error("instance-id", status, text) is None
 

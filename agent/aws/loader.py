@@ -27,6 +27,7 @@ API_VERSIONS = {"ec2": "2016-11-15"}
 """The API versions in `DESCRIPTIONS`, pinned so that a newer description in botocore does not take precedence."""
 
 DOCUMENTATION = re.compile(rb'"documentation" ?: ?"[^"\\]*(?:\\.[^"\\]*)*"')
+"""A JSON field `documentation` with its whole text, which may have escaped quotes."""
 
 
 class LeanLoader(Loader):
@@ -38,7 +39,8 @@ class LeanLoader(Loader):
     def list_available_services(self, type_name: str) -> list[str]:  # noqa: ARG002
         """Return the services without botocore's scan of all their 400 folders.
 
-        That scan looks for the kind of file in `type_name`. The services in use have every kind.
+        botocore scans them to list only the services that have a file of the kind `type_name`. The services that the
+        agent uses have every kind, so the names of the folders are enough.
         """
         return os.listdir(self.BUILTIN_DATA_PATH)  # noqa: PTH208 - returns names
 

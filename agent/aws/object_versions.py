@@ -56,13 +56,13 @@ def _in_order(objects: Objects, answer: Mapping[str, Any]) -> Iterator[Version]:
     if not entries:
         return
 
-    # Any entry can serve as the reference for the ages of the others.
+    # Compute one entry's age from the response's Date, and the others' from their distance to that entry.
     reference = entries[0]["LastModified"]
     reference_age = objects.age_seconds(entries[0]["Key"], answer, reference)
 
-    # Sort by key, and each key's newest entry first. The split has lost the order of a version and a marker of the
-    # same second. Unless S3 calls the marker the latest, the stable sort leaves the version first, as the newer one:
-    # a backup too many does less harm than one too few.
+    # Sort by key, and each key's newest entry first. A version and a marker may have the same second, and the two lists
+    # no longer show which is newer. The entry with `IsLatest` then comes first. If neither has it, the version stays
+    # first, so the object counts as existing: a backup too many does less harm than one too few.
     entries.sort(key=lambda entry: (entry["Key"], reference - entry["LastModified"], not entry.get("IsLatest")))
 
     for entry in entries:

@@ -11,22 +11,22 @@ from agent.model.faults import Unavailable
 from agent.model.known import UnknownReason
 
 
-def items(aws: Aws, request: ApiCall, answer: str, **parameters: object) -> Iterator[Mapping[str, Any]]:
-    """Yield the items of the list named `answer` from every page."""
+def items(aws: Aws, request: ApiCall, list_name: str, **parameters: object) -> Iterator[Mapping[str, Any]]:
+    """Make the request, and yield the items of the list `list_name` from every page of its answer."""
     token: str | None = None
     while True:
         page = aws.call(request, **parameters, **({"NextToken": token} if token else {}))
-        yield from listed(page, request, answer)
+        yield from listed(page, request, list_name)
         token = page.get("NextToken") or None
         if token is None:
             return
 
 
-def listed(page: Mapping[str, Any], request: ApiCall, answer: str) -> list[Mapping[str, Any]]:
-    """Return the list named `answer`, or raise `Unavailable` if the page lacks it. `Outer.Inner` is a nested list."""
+def listed(page: Mapping[str, Any], request: ApiCall, list_name: str) -> list[Mapping[str, Any]]:
+    """Return this list of one page, or raise `Unavailable` if the page lacks it. `Outer.Inner` names a nested list."""
     inner: object = page
-    for name in answer.split("."):
+    for name in list_name.split("."):
         inner = inner.get(name) if isinstance(inner, Mapping) else None
     if not isinstance(inner, list):
-        raise Unavailable(UnknownReason.MALFORMED, f"the answer to {request} has no {answer}: is this AWS?")
+        raise Unavailable(UnknownReason.MALFORMED, f"the answer to {request} has no {list_name}: is this AWS?")
     return inner

@@ -1,8 +1,8 @@
 """Retries failed S3 requests with exponential backoff, jitter, a time limit and a budget.
 
-A decision needs a dozen responses in one round. If half of all requests fail, only one round in 4,000 gets them all, so
-repeating whole rounds does not help. Writes are retried too: each is either conditional and read back after a 412, or
-stores the same bytes again.
+A decision needs a dozen responses in one round. If half of all requests fail, only one round in 2^12 = 4,096 gets them
+all, so repeating whole rounds does not help. Writes are retried too: each is either conditional and read back after a
+412, or stores the same bytes again.
 
 Retries spend the budget and responses refill it, so in a complete S3 outage each call makes one attempt. An agent
 retries no timeout, because that has used up the call's time, and the next round follows. A command has no next round,
@@ -40,7 +40,11 @@ RETRY_WITHIN = timedelta(seconds=2)
 """The latest start of a retry after the first attempt, and so the most that retries add to the slowest call."""
 
 ATTEMPTS = 20
-"""The most attempts per request. If half fail, 1 in 650 uploads of an 8 GB snapshot (1,600 parts) fails."""
+"""The most attempts per request.
+
+If half of all requests fail, a part fails 20 times with a chance of 1 in a million. An 8 GB snapshot has 1,600 parts,
+so 1 in 650 such uploads fails.
+"""
 
 BUDGET = 30
 """The most retries that can be made in a row without a response."""
@@ -72,8 +76,9 @@ class Retries:
     def call(self, request: Callable[[], T], *, is_write: bool = False) -> T:
         """Return the request's result, or raise the error of its last attempt.
 
-        Refused tells a writer that nothing was written. So a write that is refused after an unclear attempt raises
-        Unavailable instead. `AlreadyExists` is the exception: its caller reads the object back, which may be its own.
+        Refused tells a writer that nothing was written. But an earlier attempt without a reply may have taken effect,
+        so a retried write that is refused raises Unavailable instead. `AlreadyExists` passes unchanged, because its
+        caller reads the object back anyway.
         """
         deadline = self._elapsed() + RETRY_WITHIN.total_seconds()
 
@@ -101,7 +106,10 @@ class Retries:
         return answer
 
     def transfer_retry_delay(self, attempts: int) -> float | None:
-        """Return the seconds until the next attempt, or None to stop. Transfers block no round, so have no deadline."""
+        """Return the seconds until a snapshot transfer tries a request again, or None to stop.
+
+        A transfer blocks no round, so `RETRY_WITHIN` does not apply.
+        """
         return self._pause_seconds(attempts) if self._spend(attempts) else None
 
     def answered(self) -> None:

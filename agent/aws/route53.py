@@ -1,8 +1,8 @@
 """The Route 53 client: reads the record sets of one hosted zone by name and writes them with UPSERT. Never deletes.
 
-An alias, or a record set with a routing policy, is managed elsewhere. The agent refuses it, and Route 53 would reject a
-simple record set beside it. Such an AAAA record may coexist with an IPv4 cluster: it is ignored until the agent has to
-publish an IPv6 address.
+An alias, or a record set with a routing policy, is *managed elsewhere*. The agent refuses it, and Route 53 would reject
+a simple record set beside it. There is one exception: an IPv4 cluster needs no AAAA record, so one that is managed
+elsewhere is ignored until the agent has to publish an IPv6 address.
 """
 
 from __future__ import annotations
@@ -38,10 +38,11 @@ class Route53:
         assert all(record_set.values for record_set in records), "a record set without a value is a deletion"
         ordered = sorted(records, key=lambda record_set: (record_set.name, record_set.type))
 
-        # A read skips an AAAA record that is managed elsewhere. Here it is in the way, so let `_parsed` raise.
+        # A read skips an AAAA record that is managed elsewhere. Here it would be in the way.
         for record_set in ordered:
             if record_set.type is RecordType.AAAA and (existing := self._find(record_set.name, record_set.type)):
-                _parsed(existing)
+                _parsed(existing)  # only to raise Refused for such a record
+
         self._aws.call(
             self._request("ChangeResourceRecordSets"),
             HostedZoneId=self._zone,

@@ -29,13 +29,16 @@ MAX_TRIES = 3
 
 
 class WaitingHooks:
-    """The hooks that wait for such instances. `own_hooks` names the hooks that the agent handles; empty means all."""
+    """Looks up and remembers the hook that waits for each stopped or unhealthy instance.
+
+    `own_hooks` names the hooks that the agent handles. Empty means all.
+    """
 
     def __init__(self, aws: Aws, own_hooks: Collection[str]) -> None:
         self._aws = aws
         self._own_hooks = own_hooks
         self._hooks = dict[InstanceId, TerminatingHook | None]()  # None: not found yet
-        self._tries = dict[InstanceId, int]()
+        self._tries = dict[InstanceId, int]()  # in how many listings it has waited; only the first few look it up
 
     def added_to(self, instances: Sequence[Instance]) -> tuple[Instance, ...]:
         """Return the instances, with `hook` set for the stopped or unhealthy ones that wait to be terminated."""

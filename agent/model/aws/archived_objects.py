@@ -38,7 +38,7 @@ class Archived:
     def restore_folder_command(self) -> str:
         """The command that restores every object in its folder that has its storage class.
 
-        S3 refuses the restore of an object that can already be read.
+        It selects by class, because S3 refuses the restore of an object that can already be read.
         """
         kind = self.tier if self.tier in ARCHIVE_CLASSES else TIERED
         where = f"--bucket {shlex.quote(self.bucket)} --prefix {shlex.quote(self.key.rpartition('/')[0] + '/')}"

@@ -104,8 +104,8 @@ def missing_user_tags(kept: EbsVolume, instance: InstanceId, listed: Sequence[Eb
 
     The template does not create a kept volume, so it does not tag it either. `listed` are the instance's volumes.
     """
-    # The template has created the volumes that are deleted with the instance: usually only the root volume.
-    # Its tags are those that all of them share.
+    # Find the template's tags on the volumes that it has created: those that are deleted with the instance, which is
+    # usually only the root volume. A tag counts only if all these volumes have it.
     launched = [
         volume
         for volume in listed
