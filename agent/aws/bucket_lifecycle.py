@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import timedelta
-from typing import Any
+from typing import Any, NamedTuple
 
 from agent.model.aws.archived_objects import ARCHIVE_CLASSES
 from agent.model.aws.bucket_rules import BucketRules, HarmfulRule, RuleEffect
@@ -38,17 +38,23 @@ def harmful_rules(rules: Sequence[Mapping[str, Any]], bucket: str, root: str) ->
     )
 
 
-def version_lifetimes(rules: Iterable[Mapping[str, Any]], prefix: str) -> list[tuple[int, bool]]:
-    """Return a pair for each rule that could expire old versions below `prefix`: its days, and whether it expires all.
+class VersionLifetime(NamedTuple):
+    """What one rule does to the old versions below a prefix."""
 
-    A rule with `NewerNoncurrentVersions` spares the newest old versions of each key. A backup has only one version, so
-    such a rule does not expire all.
-    """
-    return [
-        (expiry.get("NoncurrentDays", 0), _covers(rule, prefix) and not expiry.get("NewerNoncurrentVersions"))
-        for rule in rules
-        if _may_match(rule, prefix) and (expiry := rule.get("NoncurrentVersionExpiration"))
-    ]
+    days: int  # after which a noncurrent version expires; 0: the rule names none
+    expires_all: bool
+
+
+def version_lifetimes(rules: Iterable[Mapping[str, Any]], prefix: str) -> list[VersionLifetime]:
+    """Return an entry for each rule that could expire old versions below `prefix`."""
+    lifetimes = []
+    for rule in rules:
+        if _may_match(rule, prefix) and (expiry := rule.get("NoncurrentVersionExpiration")):
+            # `NewerNoncurrentVersions` spares the newest few old versions of each key. A deleted backup has only one
+            # old version, so it would stay for ever.
+            expires_all = _covers(rule, prefix) and not expiry.get("NewerNoncurrentVersions")
+            lifetimes.append(VersionLifetime(expiry.get("NoncurrentDays", 0), expires_all))
+    return lifetimes
 
 
 def versions_kept_for(rules: Iterable[Mapping[str, Any]], prefix: str) -> timedelta | None:

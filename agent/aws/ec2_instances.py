@@ -44,6 +44,7 @@ class Instances:
 
     def listed(self, filters: Filters, belongs: Belongs = lambda _: True) -> dict[InstanceId, Instance]:
         """Return the instances that match the filters and satisfy `belongs`."""
+        # `_filtered` marks an instance that fails `belongs` as an outsider.
         matching = self._filtered(filters, belongs)
         return {name: instance for name, instance in matching.items() if not instance.outsider}
 
@@ -72,17 +73,22 @@ class Instances:
         `zones` maps each instance to its zone, or to None if the zone is unknown.
         """
         # Make one call for each zone, so that an impaired zone fails only its own call.
-        # An instance whose zone is unknown gets a call of its own, under its ID in place of a zone.
         by_zone = defaultdict[str, list[InstanceId]](list)
+        without_zone = []
         for name in sorted(zones):
-            by_zone[zones[name] or name].append(name)
+            if zone := zones[name]:
+                by_zone[zone].append(name)
+            else:
+                without_zone.append(name)
 
-        # Real zones come first, so that the limit on calls drops only single instances.
+        # An instance whose zone is unknown gets a call of its own. Those come last, so the limit drops them first.
+        calls = [by_zone[zone] for zone in sorted(by_zone)] + [[name] for name in without_zone]
+
         instances = dict[InstanceId, Instance]()
         failed_calls = 0
-        for zone_or_id in sorted(by_zone, key=lambda key: (key.startswith("i-"), key))[:MAX_CALLS_BY_ID]:
+        for ids in calls[:MAX_CALLS_BY_ID]:
             try:
-                instances.update(self._by_id(by_zone[zone_or_id]))
+                instances.update(self._by_id(ids))
             except Unavailable:
                 failed_calls += 1
                 if failed_calls == MAX_FAILED_CALLS:

@@ -39,7 +39,8 @@ class Elbv2:
 
     def _change(self, operation: str, arn: str) -> None:
         with _with_hint(arn):
-            self._aws.call(_request(operation, arn, arn), TargetGroupArn=arn, Targets=[{"Id": self._me}])
+            request = _request(operation, arn, resource=arn)
+            self._aws.call(request, TargetGroupArn=arn, Targets=[{"Id": self._me}])
 
     def _group(self, arn: str) -> TargetGroup:
         request = _request("DescribeTargetHealth", arn)
@@ -79,6 +80,7 @@ def _with_hint(arn: str) -> Iterator[None]:
     try:
         yield
     except Refused as refusal:
+        # OURS means that the agent's settings are at fault. A denial has its own advice.
         if refusal.unknown.why is not UnknownReason.OURS:
             raise
         hint = f"check load_balancer.target_groups: {arn} must be a target group of instances in this VPC"

@@ -5,6 +5,9 @@
 - `Unavailable`: the error says nothing about the resource. This is the default for all but a definite rejection.
 - A local fault (credentials, clock, certificate store) is never reported as a fault of the service.
 
+After a denial, the advice refers to the *printed* policies: those that `etcd-asg-agent iam-policy` prints for the
+instance role, a viewer and an operator (`permissions.py`).
+
 Sources of the codes: S3 "Error Responses", EC2 "Error codes", Auto Scaling "Common errors", SSM "PutParameter".
 """
 
@@ -212,7 +215,7 @@ class ApiCall:
 
     @property
     def least_person(self) -> Holder | None:
-        """The viewer if its printed policy allows the request, or else the operator. None if neither policy does."""
+        """The person with the fewest rights whose printed policy allows the request: a viewer, an operator, or None."""
         people = () if self.is_foreign else (Holder.VIEWER, Holder.OPERATOR)
         return next(
             (holder for holder in people if permission_for(f"{self.service}:{self.operation}", self.key, holder)), None
@@ -306,7 +309,7 @@ def _by_code(error: aws.ClientError, request: ApiCall) -> CallError:
 
     # A denial gets advice. Test for the KMS key first, because SSM may report its fault with a code of `DENIED`.
     if request.service == "ssm" and status < 500 and (code == "InvalidKeyId" or ABOUT_KMS.search(str(error))):
-        return _about_the_authoritys_key(error, request)
+        return _about_the_ca_key(error, request)
     if code in DENIED:
         remedy, denial = _remedy(error, request)
         advice = _about_the_owner(error, request) + remedy
@@ -410,8 +413,8 @@ def _code_and_message(error: aws.ClientError) -> str:
 # ---- advice after a denial -------------------------------------------------------------------------------------------
 
 
-def _about_the_authoritys_key(error: aws.ClientError, request: ApiCall) -> KeyRefused:
-    """Return the error for a KMS key of the CA's parameters that is closed to the caller, disabled or missing."""
+def _about_the_ca_key(error: aws.ClientError, request: ApiCall) -> KeyRefused:
+    """Return the error for the KMS key that encrypts the CA in SSM: the caller may not use it, or it is off or gone."""
     why = UnknownReason.DENIED
     denial = None
     message = " ".join(str(error).split())
@@ -438,9 +441,10 @@ def _about_the_authoritys_key(error: aws.ClientError, request: ApiCall) -> KeyRe
 
 
 def _about_the_owner(error: aws.ClientError, request: ApiCall) -> str:
-    """Return a warning if the bucket may belong to another account, or else "". `_remedy` completes its last sentence.
+    """Return a warning if the bucket may belong to another account, or else "".
 
-    The warning comes first, because the remedy grants more rights, which is wrong for another account's bucket.
+    The warning ends in "If it does, ", and the caller appends the text of `_remedy`. The warning comes first, because
+    that remedy grants more rights, which is wrong for another account's bucket.
     """
     account = error.response.get(EXPECTED_OWNER)
     message = error.response.get("Error", {}).get("Message") or ""
@@ -455,7 +459,7 @@ def _about_the_owner(error: aws.ClientError, request: ApiCall) -> str:
 
 
 def _remedy(error: aws.ClientError, request: ApiCall) -> tuple[str, Denial | None]:
-    """Return how to fix a denial, and whether a statement in the instance role would help.
+    """Return how to fix a denial in words, and a `Denial` that says whether a statement in the instance role helps.
 
     The Denial is None if the role is not at fault: the caller is a person, or the role is not meant to make this call.
     """

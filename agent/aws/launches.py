@@ -4,7 +4,8 @@ A launch fails if the template's image, a security group or a subnet has been de
 show only when a member needs a replacement, so this looks ahead.
 
 - Only the launch template tells the image. That of a running instance may be an earlier one.
-- EC2 sends a template's user data too. The agent's description of EC2 lacks that field, so botocore drops it.
+- EC2 sends a template's user data too, which may have secrets. The agent's description of EC2's API (`loader.py`) lacks
+  that field, so botocore drops it.
 - A dry run of RunInstances would show more, but needs the right to launch.
 """
 
@@ -47,7 +48,7 @@ def launches_of(aws: Aws, names: Collection[str], own_hooks: Collection[str]) ->
         GroupLaunch(
             name,
             suspended=frozenset(process["ProcessName"] for process in raw.get("SuspendedProcesses", ())),
-            # Only the advice whether to end a suspension needs this.
+            # Resuming a process could terminate a stopped or unhealthy instance, so the advice must know of those.
             unwell=try_read(partial(_unwell, aws, raw)) if raw.get("SuspendedProcesses") else (),
             templates=_if_permitted(partial(_templates, aws, raw, read_template)),
             has_warm_instances=bool(raw.get("WarmPoolSize")),
@@ -65,9 +66,9 @@ def _unwell(aws: Aws, group: Raw) -> tuple[str, ...]:
     health = {listed["InstanceId"]: listed["HealthStatus"].lower() for listed in group.get("Instances", ())}
 
     # Ask EC2 too: while HealthCheck is suspended, the group calls a stopped instance healthy.
-    of_group = ("tag:aws:autoscaling:groupName", [group["AutoScalingGroupName"]])
+    of_group = [group["AutoScalingGroupName"]]
     unwell = []
-    for reservation in _filtered(aws, "DescribeInstances", "Reservations", *of_group):
+    for reservation in _filtered(aws, "DescribeInstances", "Reservations", "tag:aws:autoscaling:groupName", of_group):
         for instance in reservation["Instances"]:
             name = instance["InstanceId"]
             state = instance["State"]["Name"]
@@ -138,6 +139,7 @@ def _choices(configuration: Raw) -> list[_Choice]:
     default = mixed.get("LaunchTemplateSpecification") or configuration.get("LaunchTemplate")
 
     choices = set()
+    # Each override may name its own template or image. Without overrides, one empty override gives the default.
     for override in mixed.get("Overrides") or [{}]:
         if named := override.get("LaunchTemplateSpecification") or default:
             id_and_name = named.get("LaunchTemplateId", ""), named.get("LaunchTemplateName", "")
@@ -152,7 +154,8 @@ def _template(aws: Aws, choice: _Choice) -> Template:
     if data is None:
         return Template(name, exists=False)
 
-    # If the image is a parameter that EC2 cannot resolve, its name stays, and `_image_state` says why it is unknown.
+    # The template may name its image by a parameter in SSM, which EC2 resolves on request. If that fails, `image` stays
+    # the parameter's name, and `_image_state` says why its state is unknown.
     image = choice.image or data.get("ImageId", "")
     if image.startswith(PARAMETER) and not choice.image:
         resolved = known_or(try_read(partial(_template_data, aws, choice, ResolveAlias=True)), None) or data
@@ -206,11 +209,13 @@ def _missing_key_pairs(aws: Aws, data: Raw) -> tuple[str, ...]:
 # ---- calls -----------------------------------------------------------------------------------------------------------
 
 
-def _filtered(aws: Aws, operation: str, answer: str, name: str, values: Collection[str]) -> list[Raw]:
+def _filtered(aws: Aws, operation: str, list_name: str, filter_name: str, values: Collection[str]) -> list[Raw]:
     """Return what matches one filter. A call with IDs in place of a filter would fail if one of them is missing."""
     if not values:
         return []
-    return list(items(aws, ApiCall("ec2", operation), answer, Filters=[{"Name": name, "Values": sorted(values)}]))
+    return list(
+        items(aws, ApiCall("ec2", operation), list_name, Filters=[{"Name": filter_name, "Values": sorted(values)}])
+    )
 
 
 def _only(listing: Iterable[Raw]) -> Raw | None:

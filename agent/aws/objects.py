@@ -62,7 +62,7 @@ class Objects:
         self.cluster = cluster
         self.root = f"{prefix.strip('/')}/{cluster}/".lstrip("/")
         self.encryption = {"ServerSideEncryption": "aws:kms", "SSEKMSKeyId": kms_key_id} if kms_key_id else {}
-        # The keys whose last read got a 404. It only decides whether the next read begins with a listing.
+        # The keys whose last read got a 404: see `confirming_absence`. A wrong entry costs only a request.
         self._not_found: set[str] = set()
 
     @property
@@ -110,7 +110,7 @@ class Objects:
 
     def put(self, key: str, text: str, once: bool) -> None:
         """Write a JSON document. With `once`, raise AlreadyExists if the object exists."""
-        self._refuse_unreadable(key, text, lambda text: DOCUMENT.check(len(text.encode())))
+        self._refuse_unreadable(key, text, _check_size)
         self.put_bytes(key, text.encode(), "application/json", once)
 
     def swap(self, key: str, text: str, etag: str | None) -> bool:
@@ -118,12 +118,12 @@ class Objects:
 
         With the ETag "", the object must not exist yet. With None, the write has no condition.
         """
-        self._refuse_unreadable(key, text, lambda text: DOCUMENT.check(len(text.encode())))
+        self._refuse_unreadable(key, text, _check_size)
         try:
             self.put_bytes(key, text.encode(), "application/json", once=etag == "", etag=etag)
         except NotSupported:
-            # A store need only support If-None-Match, and a hold must work there too. `recover` allows for such an
-            # overwrite: it reads the hold again after it has written its record.
+            # The store lacks If-Match. A hold must work there too, so overwrite without a condition. That could undo
+            # the hold of a `recover`, which therefore reads the hold again after it has written its record.
             self.put(key, text, once=False)
         except (AlreadyExists, NotFound):
             # The condition has failed: because of another writer, or because this write landed and was sent again.
@@ -135,7 +135,12 @@ class Objects:
 
     def put_bytes(self, key: str, body: bytes, content_type: str, once: bool, etag: str | None = None) -> None:
         """Write the object: with `once` only if it does not exist, or else with `etag` only if it has that ETag."""
-        condition = {"IfNoneMatch": "*"} if once else {"IfMatch": etag} if etag else {}
+        condition = {}
+        if once:
+            condition = {"IfNoneMatch": "*"}
+        elif etag:
+            condition = {"IfMatch": etag}
+
         answer = self.aws.call(
             self.request("PutObject", key),
             Bucket=self.bucket,
@@ -258,6 +263,7 @@ class Objects:
             batch = [{"Key": self.root + key} for key in keys[start : start + 1000]]
             request = self.request("DeleteObjects", keys[start])
             answer = self.aws.call(request, Bucket=self.bucket, Delete={"Objects": batch, "Quiet": True})
+            # S3 reports a failure for each key, within a successful response. The first one is raised.
             for error in answer.get("Errors", ()):
                 raise translate_key_error(error, request)
 
@@ -327,3 +333,8 @@ class Objects:
     def bucket_request(self, operation: str) -> ApiCall:
         """Return the description of a call on the bucket itself, such as a listing."""
         return ApiCall("s3", operation, f"bucket {self.bucket}", f"arn:aws:s3:::{self.bucket}")
+
+
+def _check_size(text: str) -> None:
+    """Raise ValueError if the document is larger than a reader accepts."""
+    DOCUMENT.check(len(text.encode()))

@@ -70,7 +70,7 @@ IMAGE_CALLS = ("ec2:DescribeVolumes",)
 """Calls made by the machine image's programs. The agent makes all others."""
 
 UPLOAD_CALLS = ("s3:PutObject", "s3:CreateMultipartUpload", "s3:UploadPart", "s3:CompleteMultipartUpload")
-VOLUME_CARE = ("ec2:CreateSnapshot", "ec2:ModifyVolume")
+VOLUME_CARE = ("ec2:CreateSnapshot", "ec2:ModifyVolume")  # an operator snapshots or enlarges a volume
 
 
 class Holder(StrEnum):
@@ -82,7 +82,7 @@ class Holder(StrEnum):
     ISSUER = "issuer"  # a job that runs `tls issue`
 
 
-# The values of `Permission.holders`. An issuer needs so little that it is always named on its own.
+# The values of `Permission.holders`. `ALL` and `WRITERS` leave out the issuer, which needs only a few statements.
 ALL = (Holder.INSTANCE, Holder.VIEWER, Holder.OPERATOR)
 WRITERS = (Holder.INSTANCE, Holder.OPERATOR)
 VIEWER = (Holder.VIEWER,)
@@ -734,7 +734,7 @@ class Scope:
 
     @property
     def keys(self) -> dict[Resource, tuple[str, str]]:
-        """Each KMS key, with the service that uses it."""
+        """Each KMS key's ID, and the name of the service that uses the key."""
         return {
             Resource.KEY: (self.kms_key_id, "s3"),
             Resource.PARAMETERS_KEY: (self.parameters_key_id, "ssm"),
@@ -752,12 +752,15 @@ def policy(scope: Scope, holder: Holder = Holder.INSTANCE) -> dict[str, Any]:
         # Each statement keeps its own ID, because `doctor` and the messages about denials name it.
         allowing = [statement(permission, scope) for permission in needs]
     else:
-        # These policies must fit into the 6,144 characters of a managed policy.
-        # Only the operator's is so large that it needs the joinable statements merged.
+        # These policies must fit into the 6,144 characters of a managed policy, so statements are merged.
+        # Only the operator's is so large that it also needs the stronger merge of the joinable statements.
         joinable = [permission for permission in needs if holder is Holder.OPERATOR and _is_joinable(permission)]
         apart = [statement(permission, scope) for permission in needs if permission not in joinable]
-        # Merging one part at a time never allows more: first the actions on equal resources, then the reverse.
+
+        # First merge the statements that differ only in their actions, then those that differ only in their resources.
+        # Neither step allows anything new.
         allowing = _merged(_merged(apart, "Action"), "Resource")
+
         # Merging both at once gives every action every resource, which is safe only for the joinable statements.
         allowing += _merged((statement(permission, scope) for permission in joinable), "Action", "Resource")
 
@@ -792,7 +795,8 @@ def _merged(statements: Iterable[dict[str, Any]], *parts: str) -> list[dict[str,
     """Merge the statements that differ only in these parts. A merged one has the ID of the first, followed by "Etc"."""
     merged: dict[str, dict[str, Any]] = {}  # by everything in which the statements must be equal
     for current in statements:
-        first = merged.setdefault(json.dumps(current | dict.fromkeys(("Sid", *parts))), current)
+        the_rest = json.dumps(current | dict.fromkeys(("Sid", *parts)))  # with the ID and these parts blanked
+        first = merged.setdefault(the_rest, current)
         if first is not current:
             first["Sid"] = f"{first['Sid'].removesuffix('Etc')}Etc"
             first |= {part: sorted({*first[part], *current[part]}) for part in parts}

@@ -44,7 +44,8 @@ class Source:
     bucket: str
     key: str
     version: str | None = None  # None: the current one
-    # Makes each request. `Objects.confirming_absence` checks a 404 by a listing; the default trusts it.
+    # A function that makes each request. `Objects.confirming_absence` checks a 404 by a listing. The default,
+    # `operator.call`, only makes the request, and so trusts a 404.
     confirming_absence: Callable[[Callable[[], Any]], Any] = call
 
     def _get(self, **more: str) -> Any:
@@ -118,14 +119,18 @@ class ReadAhead:
 
     def peek(self, size: int) -> bytes:
         """Return up to `size` bytes of the current range without consuming them."""
+        self._advance_if_used_up()
+        return bytes(self._current[:size])
+
+    def _advance_if_used_up(self) -> None:
+        """Wait for the next range, if the current one has been read to its end."""
         if not self._current and self._pending:
             self._current = memoryview(self._pending.popleft().result())
             self._request_next()
-        return bytes(self._current[:size])
 
     def read(self, size: int = -1) -> bytes:
         """Return up to `size` bytes (negative: the rest of the current range). Empty only at the end of the object."""
-        self.peek(0)  # moves on to the next range if the current one is used up
+        self._advance_if_used_up()
         taken = self._current if size < 0 else self._current[:size]
         self._current = self._current[len(taken) :]
         return bytes(taken)

@@ -140,7 +140,10 @@ STARTED_AT = "etcd_asg_agent_began"
 """A key in botocore's context of one request."""
 
 KEPT_CONNECTIONS = 64
-"""Enough for the reads of chunks. Each request beyond this would open a connection, and close it again."""
+"""The size of the connection pool: enough for the parallel reads of chunks (`agent.bucket.chunk_store`).
+
+Each further request at the same time would open a connection, and close it again.
+"""
 
 
 RETRY_CLOSED_CONNECTION = Retrying(
@@ -183,8 +186,9 @@ class Aws:
         core.get_component("response_parser_factory").set_parser_defaults(timestamp_parser=_parse_time)
 
         # Handlers for every request to S3: encryption, the bucket's expected owner, and S3's time.
-        for upload in ("PutObject", "CreateMultipartUpload") if s3_encryption else ():
-            core.register(f"before-parameter-build.s3.{upload}", partial(_encrypt, s3_encryption))
+        if s3_encryption:
+            for upload in ("PutObject", "CreateMultipartUpload"):
+                core.register(f"before-parameter-build.s3.{upload}", partial(_encrypt, s3_encryption))
 
         self._owners: dict[str, str] = {}  # by bucket
         core.register("before-parameter-build.s3", self._name_the_owner)
@@ -215,7 +219,10 @@ class Aws:
         self._clients_lock = Lock()
 
     def expect_owner(self, bucket: str, account: str) -> None:
-        """Let all later requests to the bucket fail unless this account owns it, also those of copies and transfers."""
+        """Let all later requests to the bucket fail unless this account owns it. "" changes nothing.
+
+        That also holds for the sessions of `with_on_call` and the clients of `bulk_s3`.
+        """
         if account:
             self._owners[bucket] = account
 
@@ -237,7 +244,7 @@ class Aws:
 
     def expiring(self, sleep: Callable[[timedelta], None]) -> Expiring | None:
         """Return an Expiring if the credentials may expire soon, or None. Raise `CallError` if they have expired."""
-        with translating_errors(ApiCall("s3", "*")):
+        with translating_errors(ApiCall("s3", "*")):  # no call of S3 is made; this only begins an error's message
             credentials: Any = self._session.get_credentials()
             return None if credentials is None else credentials.expiring(sleep)
 
@@ -267,8 +274,9 @@ class Aws:
         A transfer has only an idle timeout, no overall time limit. Every request is counted, including retries. The
         caller must translate botocore's errors (`agent.aws.errors.translating_errors`).
 
-        botocore takes the first delay that a retry handler returns. So S3's transient errors are retried within the
-        agent's budget, and botocore's standard rules apply where that returns none, as after a broken connection.
+        Two handlers decide on a retry, and botocore takes the first delay that one returns. The agent's comes first,
+        and retries S3's transient errors within its budget. Where it returns none, as after a broken connection,
+        botocore's standard rules apply.
         """
         bulk = Config(
             connect_timeout=idle_timeout.total_seconds(),  # urllib3 also applies it to each 16 KiB that it sends

@@ -39,20 +39,27 @@ def tagged_clusters(aws: Aws) -> list[TaggedCluster]:
 def clusters_in(groups: Described) -> list[TaggedCluster]:
     """Return the clusters that these groups name in full, sorted by name. Two in different buckets may share a name."""
     # An `Owner` is a cluster as its tags identify it: its name and its bucket.
-    clusters: dict[Owner, TaggedCluster] = {}
-    bucket_owners: dict[Owner, str] = {}  # one group's tag holds for the whole cluster
+    groups_by_cluster: dict[Owner, list[Mapping[str, Any]]] = {}
     for group in groups.values():
         tags = tags_of(group)
         if CLUSTER_TAG in tags and BUCKET_TAG in tags:
-            cluster = Owner(tags[CLUSTER_TAG], tags[BUCKET_TAG])
-            earlier_groups = clusters[cluster].groups if cluster in clusters else ()
-            account = "".join(group.get("AutoScalingGroupARN", "").split(":")[4:5])  # "" without an ARN
-            if tags.get(BUCKET_OWNER_TAG):
-                bucket_owners[cluster] = tags[BUCKET_OWNER_TAG]
-            names = tuple(sorted((*earlier_groups, group["AutoScalingGroupName"])))
-            clusters[cluster] = TaggedCluster(cluster, names, account, bucket_owner=bucket_owners.get(cluster, account))
+            groups_by_cluster.setdefault(Owner(tags[CLUSTER_TAG], tags[BUCKET_TAG]), []).append(group)
 
-    return sorted(clusters.values(), key=lambda tagged: (tagged.name, tagged.url))
+    clusters = (_tagged_cluster(cluster, its_groups) for cluster, its_groups in groups_by_cluster.items())
+    return sorted(clusters, key=lambda tagged: (tagged.name, tagged.url))
+
+
+def _tagged_cluster(cluster: Owner, groups: Sequence[Mapping[str, Any]]) -> TaggedCluster:
+    # The account is the fifth field of `arn:aws:autoscaling:REGION:ACCOUNT:…`. Without an ARN, it is "".
+    account = "".join(groups[-1].get("AutoScalingGroupARN", "").split(":")[4:5])
+
+    # One group's tag holds for the whole cluster.
+    bucket_owner = account
+    for group in groups:
+        bucket_owner = tags_of(group).get(BUCKET_OWNER_TAG) or bucket_owner
+
+    names = tuple(sorted(group["AutoScalingGroupName"] for group in groups))
+    return TaggedCluster(cluster, names, account, bucket_owner=bucket_owner)
 
 
 def without_tags(groups: Described) -> dict[str, list[str]]:
@@ -62,13 +69,13 @@ def without_tags(groups: Described) -> dict[str, list[str]]:
     """
     tags_by_group = {name: tags_of(groups[name]) for name in sorted(groups)}
     complete = [tags for tags in tags_by_group.values() if CLUSTER_TAG in tags and BUCKET_TAG in tags]
-    # Skip the names for which some group has both tags. None skips a group that names no cluster.
-    skipped = {None, *(tags.get(key) for tags in complete for key in (CLUSTER_TAG, MODULES_TAG))}
+    found_names = {tags.get(key) for tags in complete for key in (CLUSTER_TAG, MODULES_TAG)}
 
     groups_by_cluster: dict[str, list[str]] = {}
     for group, tags in tags_by_group.items():
-        if (name := tags.get(CLUSTER_TAG, tags.get(MODULES_TAG))) not in skipped:
-            groups_by_cluster.setdefault(str(name), []).append(group)
+        name = tags.get(CLUSTER_TAG, tags.get(MODULES_TAG))
+        if name is not None and name not in found_names:
+            groups_by_cluster.setdefault(name, []).append(group)
     return groups_by_cluster
 
 

@@ -51,10 +51,16 @@ class DnsNames:
         return (self.name, RecordType.A), (self.name, RecordType.AAAA), *srv
 
     def of(self, endpoints: frozenset[tuple[str, int]]) -> frozenset[RecordSet]:
-        """Return the record sets for these addresses and ports: the cluster's name, one name per host, and SRV.
+        """Return the record sets for these endpoints, each of which is an address and a port.
 
-        A host name such as `ip-10-0-1-5.NAME` only maps to its own address, so it stays correct and is never deleted.
-        Only the cluster's name and the SRV record say which members serve.
+        For the one endpoint 10.0.1.5:2379, they are:
+
+            NAME                    A    10.0.1.5
+            ip-10-0-1-5.NAME        A    10.0.1.5
+            _etcd-client._tcp.NAME  SRV  0 0 2379 ip-10-0-1-5.NAME
+
+        A host name only maps to its own address, so it stays correct and is never deleted. Only the cluster's name and
+        the SRV record say which members serve.
         """
         seconds = int(self.ttl.total_seconds())
         hosts = {address: f"{_label(address)}.{self.name}" for address, _ in endpoints}
@@ -81,10 +87,12 @@ class DnsNames:
             value for record_set in published if record_set.name == self.name for value in record_set.values
         }
         endpoints = _endpoints_of(voter for voter in membership.voters if voter.id == own)
-        endpoints |= {endpoint for endpoint in _endpoints_of(membership.voters) if endpoint[0] in published_addresses}
+        endpoints |= {
+            (address, port) for address, port in _endpoints_of(membership.voters) if address in published_addresses
+        }
         wanted = self.of(endpoints)
 
-        # Only other addresses under the cluster's name count as a change, and not another TTL or SRV record.
+        # Write only if the addresses under the cluster's name would change. Another TTL or SRV record is no reason.
         existing = {(record_set.name, record_set.values) for record_set in published}
         differs = any(
             record_set.name == self.name and (record_set.name, record_set.values) not in existing
