@@ -49,7 +49,8 @@ AWS advises retrying for "up to about five minutes"."""
 TERMINATED_LISTED_FOR = timedelta(hours=1)
 """How long a terminated instance stays in DescribeInstances.
 
-So if a younger instance had been terminated, EC2 would still list it. If EC2 does not, it may just not show it yet.
+So EC2 still lists a terminated instance that was launched less than this long ago. If such a young instance is missing,
+it is not terminated: EC2 does not show it yet.
 """
 
 SHUTTING_DOWN_OR_TERMINATED = frozenset({InstanceState.SHUTTING_DOWN, InstanceState.TERMINATED})
@@ -85,7 +86,10 @@ class Instance:
 
     @property
     def awaits_its_end(self) -> bool:
-        """Whether its group has begun to terminate it, and a hook can still delay that. See `group_terminates`."""
+        """Whether its group has begun to terminate it, and a hook can still delay that.
+
+        `group_terminates` also covers the stages after the hook. `FleetDescription.is_to_end` also looks ahead.
+        """
         return self.live and self.lifecycle in ("Terminating", "Terminating:Wait")
 
     @property
@@ -212,7 +216,7 @@ class FleetDescription:
 
     @property
     def up_with_agent(self) -> tuple[Instance, ...]:
-        """`up` without the instances of agentless groups. For counting only, never for a proof."""
+        """`up` without the instances of agentless groups. Use it only to count capacity: a proof must wait for all."""
         agentless = self.agentless
         return tuple(instance for instance in self.up if instance.group not in agentless)
 
@@ -241,7 +245,7 @@ class Fleet(FleetDescription):
 
     def may_hold_data(self, instance: Instance) -> bool:
         """Return whether it may hold member data: it is not terminated, and not waiting unused in a warm pool."""
-        # If the pool takes instances back, one in the pool may have been a member.
+        # `returned`: the pool takes instances back on scale-in, so one in the pool may have been a member.
         returned = any(group.takes_back for group in self.groups if group.name == instance.group)
         return instance.state is not InstanceState.TERMINATED and (returned or not instance.in_warm_pool)
 

@@ -102,7 +102,7 @@ def _suspensions(group: GroupLaunch, members_are_well: bool) -> Iterator[Healing
     if members_are_well and group.unwell == ():
         resume = _command("resume-processes", group, "--scaling-processes", *suspended)
         fix = f"once the suspension is not needed, run {resume} with an operator's credentials"
-    else:  # the runbook orders a suspension to keep the disks of such instances
+    else:  # an operator may have suspended the processes, as the runbook advises, to keep a failed member's disk
         which = " or ".join(known_or(group.unwell, ())) or "a member"
         fix = f"leave it so while {which} may be stopped or unhealthy: the group could terminate it, with its disk"
 
@@ -122,7 +122,10 @@ def _templates(group: GroupLaunch) -> Iterator[HealingFinding]:
 
 
 def faults_of(template: Template) -> Iterator[tuple[str, str]]:
-    """Yield each reason why no agent can start from the template, and what kind of template is needed instead."""
+    """Yield each reason why no agent can start from the template, with what is needed instead.
+
+    The second text of each pair completes the sentence "give the group a launch template …".
+    """
     name = f"launch template {template.name}"
     if not template.exists:
         yield f"{name} does not exist", "that exists"
@@ -228,7 +231,7 @@ def _record(seen: Prerequisites) -> Iterator[HealingFinding]:
 
 # ---- the recovery ----------------------------------------------------------------------------------------------------
 
-_OLDER_AGENTS = "agents of 0.5.0 and older exit at their start"
+_OLDER_AGENTS = "agents of 0.5.0 and older exit at their start"  # they do so if any rule covers `generations/`
 _SPARE_THE_BACKUPS = "remove that action: the agents delete old backups themselves, and noncurrent versions may expire"
 
 _WITHOUT_SNAPSHOT = {

@@ -1,17 +1,22 @@
-"""The KMS key with which Parameter Store encrypts if it is given none."""
+"""Compares values of `tls.kms_key_id` without asking KMS.
+
+A value is a key's ID, `alias/NAME`, or the ARN of either, which ends in `:key/ID` or `:alias/NAME`. An empty value
+means `SSM_KEY`.
+"""
 
 SSM_KEY = "alias/aws/ssm"
-"""Every principal of the account that may read a parameter may also decrypt with it."""
+"""Parameter Store's default key. Every principal of the account that may read a parameter may also decrypt with it."""
 
 
 def is_ssm_key(kms_key_id: str) -> bool:
-    """Return whether a value of `tls.kms_key_id` means that key. The key's own ID or ARN is not recognised."""
+    """Return whether the value means `SSM_KEY`. That key's own ID, or the ARN with that ID, is not recognised."""
     return kms_key_id.rpartition(":")[2] in ("", SSM_KEY)
 
 
 def is_same_key(one: str, other: str) -> bool | None:
-    """Return whether two values of `tls.kms_key_id` name one key. None: only KMS knows which ID an alias has."""
+    """Return whether two values name one key. None: one is an alias and the other an ID, so only KMS could tell."""
     if is_ssm_key(one) or is_ssm_key(other):
         return is_ssm_key(one) == is_ssm_key(other)
+
     first, second = (key.rpartition(":")[2].removeprefix("key/") for key in (one, other))  # an ID, or `alias/NAME`
     return first == second if first.startswith("alias/") == second.startswith("alias/") else None

@@ -15,9 +15,9 @@ from agent.model.known import Unknown, known_or
 
 Tags = frozenset[tuple[str, str]]
 
+# The states of an image that the agent names. EC2 has further ones.
 AVAILABLE = "available"
-GONE = "deregistered or no longer shared"
-"""States of an image. EC2 has further ones. `GONE` is not EC2's: it stands for an image that EC2 does not list."""
+GONE = "deregistered or no longer shared"  # not EC2's word: it stands for an image that EC2 does not list
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,8 +79,9 @@ class GroupLaunch:
 
     def after(self, earlier: Attachments) -> GroupLaunch:
         """Return the group with `lost` set to what `earlier` has and the group lacks."""
-        # Another hook for the same transition takes a hook's place. While the hooks are unknown, all earlier ones count
-        # as lost. That keeps them in `attachments`, and `healing` reports none meanwhile.
+        # A hook is lost if the group has none for its transition any more, so a renamed hook is not.
+        # If the hooks could not be read, all earlier ones count as lost. That only keeps them in `attachments` for the
+        # next read: `healing` reports no lost hook while the hooks are unknown.
         transitions = {hook.transition for hook in known_or(self.hooks, ())}
         hooks = tuple(hook for hook in earlier.hooks if hook.transition not in transitions)
 

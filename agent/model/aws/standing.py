@@ -46,5 +46,7 @@ def outlook(ec2_state: str | None, lifecycle: str | None) -> tuple[Grade, str]:
 
     # The instance is terminating, entering a warm pool, or having its root volume replaced.
     what = "is about to reboot" if phase is LifecyclePhase.REPLACING else "is leaving its Auto Scaling group"
+
+    # These two endings mean that the hook is over, so the agent can delay nothing any more.
     grade = Grade.GOES if lifecycle.endswith((":Proceed", "Terminated")) else Grade.AWAITS_HOOK
     return grade, f"{what} ({lifecycle})"

@@ -77,7 +77,10 @@ class Alarm:
 
 
 STOP_ALARM = Alarm(MemberId(int.from_bytes(b"recover")), AlarmKind.NOSPACE)
-"""The alarm with which `recover` stops puts. No member has this ID, so agents disarm it unless there is a hold."""
+"""The alarm with which `recover` stops puts. Its member ID spells "recover", which tells it from a member's own alarm.
+
+If the command was abandoned and its hold is released, an agent disarms it.
+"""
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,9 +4,11 @@ Under load, no two answers to Status are at the same index. But an entry raises 
 answer limits the revision at every other index too. For example, a member with revision 50 at index 100 has at most
 revision 53 at index 103. Members contradict each other only outside those limits.
 
-Status reads the revision first, then the commit index, then the applied index. So one answer may count entries that
-its revision lacks, and a contradiction is only a suspicion. For a proof, each member is asked twice: the revision of
-the second answer has at least the entries that the first answer had applied.
+Status reads the revision first, then the commit index, then the applied index. A write may be applied in between, so
+one answer may count entries that its revision lacks. A contradiction between single answers is only a suspicion.
+
+For a proof, each member is asked twice. The second answer's revision then belongs to an index between the first
+answer's applied index and the second answer's commit index. That is a `Reading`.
 
 Nothing is hashed or counted, so a changed value at the right revision goes unnoticed.
 """
@@ -69,6 +71,7 @@ class Comparison:
         if _fit(self.readings):
             return {}
 
+        # Each quorum of voters whose readings fit together can judge a member. With five voters, there may be several.
         majorities = [voters for voters in combinations(self._of_voters, self._quorum) if _fit(voters)]
         offsets = {}
         for reading in self.readings:

@@ -1,4 +1,6 @@
-"""What an instance has for a restore. Its agent tells `recover` and `status`, in its view and in its report.
+"""The programs, space and settings with which an instance would restore a backup.
+
+Its agent puts them into its view and its report, so that `recover` and `status` can tell whether a restore would work.
 
 No rule depends on it. Agents of other versions read it, so a new field needs a default.
 """
@@ -19,8 +21,8 @@ class Installation:
     users: Credentials  # as at `/auth`
     kms_key_id: str = ""  # storage.kms_key_id
     free_bytes: int | None = None  # below etcd.data_root; None: unknown
-    bumps_revisions: bool | None = None  # whether its restore tool can; None: unknown
+    bumps_revisions: bool | None = None  # whether its restore tool has `--bump-revision`; None: unknown
     problem: str = ""  # why it can start from no backup at all, with the remedy; "": no cause is known
     disk_bytes: int | None = None  # the size of etcd.data_root's filesystem; None: unknown
-    scratch_bytes: int = 0  # what tasks use of that filesystem for a while
+    scratch_bytes: int = 0  # the temporary files of running tasks there; that space becomes free again
     memory_bytes: int | None = None  # None: unknown

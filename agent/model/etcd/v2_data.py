@@ -16,8 +16,8 @@ V2_DATA_FIX = "stay on etcd 3.5, and remove the v2 data there first: see docs/ta
 class V2Data:
     """The v2 data that etcd would load at its next start."""
 
-    keys: bool = False  # the last disk snapshot has keys or users of the v2 API
-    requests: int = 0  # of that API's clients, in the raft log after that snapshot
+    keys: bool = False  # etcd's last `.snap` file has keys or users of the v2 API
+    requests: int = 0  # the number of clients' v2 requests in the raft log after that file
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,5 +26,5 @@ class FilesCheck:
 
     instance: str
     v2_data: V2Data = V2Data()
-    v2_requests: int = 0  # all in the raft log, also etcd's own
+    v2_requests: int = 0  # unlike `v2_data.requests`, this also counts etcd's own, on which early 3.7 panics
     trouble: str = ""  # why the files could not be read; the other fields then say nothing

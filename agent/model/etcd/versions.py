@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-Number = tuple[int, int, int]  # such as (3, 5, 30)
-Minor = tuple[int, int]  # such as (3, 5)
+Number = tuple[int, int, int]  # a whole version, such as (3, 5, 30)
+Minor = tuple[int, int]  # a release line, such as (3, 5)
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +41,7 @@ UNDETERMINED: Minor = (3, 0)
 """etcd's `version.MinClusterVersion`: the cluster's version until the leader has heard from every member."""
 
 ADVICE = ("never-use", "end-of-life", "lost-promotions", "below-minimum", "unknown")
-"""The kinds of Advice. A metric label, so the set is fixed."""
+"""The values of `Advice.kind`. A metric label, so the set is fixed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +62,7 @@ def number_of(version: str) -> Number | None:
 
 
 def minor_of(version: str) -> Minor | None:
-    """Return (3, 5) for `3.5.30`, or None if the text is not a version."""
+    """Return (3, 5) for `3.5.30`, or None if the text is not a version. Unlike `number_of`, it also takes `3.5`."""
     major, _, rest = version.partition(".")
     minor = rest.split(".")[0].split("-")[0]
     return (int(major), int(minor)) if major.isdecimal() and minor.isdecimal() else None

@@ -1,8 +1,8 @@
 """The certificate authorities and issued certificates of `tls.mode = "ca"`.
 
 Each CA number stands for two certificate authorities, one for peers and one for clients, so that a client
-certificate is not valid on the peer port. Numbers only increase, and each step is written once
-(`agent.tls.authorities`).
+certificate is not valid on the peer port. A rotation adds the next number, makes it the issuer, and then stops trusting
+the old one. Each such step is written once, to Parameter Store (`agent.tls.authorities`).
 """
 
 from __future__ import annotations

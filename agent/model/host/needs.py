@@ -11,14 +11,17 @@ HEADROOM_BYTES = 256 << 20
 """The extra space that etcd needs to run on a copy: two preallocated log segments, and database growth."""
 
 BASE_MEMORY_BYTES = 512 << 20
-"""For the system and the agent. Each etcd adds up to its database's size: 300 B for each key, and the pages in use."""
+"""The memory for the system and the agent.
+
+Each etcd is taken to add as much as its database's size. It needs about 300 B for each key, plus the pages in use.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Room:
     """What a machine has for work on a database. None: unknown."""
 
-    free_bytes: int | None  # with the space that tasks give back
+    free_bytes: int | None  # on the disk; the space of tasks' temporary files counts as free
     memory_bytes: int | None
     available_memory_bytes: int | None = None  # at this moment
 
@@ -66,8 +69,11 @@ def needs_of(has: Installation, database_bytes: int, *, at_quota: bool, tests: b
 def lack_for_restore_test(room: Room, database_bytes: int, *, beside_member: bool) -> Need | None:
     """Return the first need of a restore test that is not met now, or None.
 
-    A restore test needs all that a recovery needs, so the result may name a recovery. It needs more memory if it runs
-    `beside_member`. And its temporary etcd needs memory that no other process has taken.
+    Three things are checked, in this order:
+
+    - The disk space and memory of a recovery, which a test needs too. So the result may name a recovery.
+    - With `beside_member`, the memory for two etcds at once.
+    - The memory that no other process has taken now, for the temporary etcd.
     """
     needs = list(_needs(room, database_bytes, 0, tests=beside_member))
     if room.available_memory_bytes is not None:

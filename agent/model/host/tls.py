@@ -17,7 +17,10 @@ from agent.model.units import timestamp
 CERTIFICATE_NOTICE = timedelta(days=30)
 AUTHORITY_NOTICE = timedelta(days=365)
 LIFETIME_DIVISOR = 5
-"""A short-lived certificate expires soon only in the last fifth of its lifetime. Renewal is usual with a third left."""
+"""The warning begins no earlier than in the last fifth of a lifetime.
+
+A certificate is usually renewed when a third is left. So a short-lived one raises no warning while that works.
+"""
 
 
 def warning_begins(issued_at: datetime, expires_at: datetime, *, is_authority: bool = False) -> datetime:
@@ -76,7 +79,7 @@ class Refusal:
 
     why: str
     by_etcd: bool = False  # etcd's certificate passed, and etcd rejected the agent's, as it does with outdated CAs
-    unsent: bool = False  # the agent's files do not load, although etcd's certificate and key do
+    unsent: bool = False  # the agent could not load its own client certificate, although etcd's files are usable
     unanswered: bool = False  # the connection failed before either side judged a certificate
 
     @property
@@ -96,10 +99,13 @@ class LocalTls:
     client_refusal: Refusal | None = None  # None: the handshake succeeded, or etcd does not serve this port yet
     peer_refusal: Refusal | None = None
     bundles_changed: bool | Unknown = NOT_ASKED
-    """Whether the operator's CA files differ from those that etcd loaded. `NOT_ASKED` with only the agents' CA."""
+    """Whether the operator's CA files differ from those that etcd loaded. `NOT_ASKED`: it uses no such files."""
 
     def fault(self, port: Port, now: datetime) -> str:
-        """Return why a new connection on this port fails, or "". A date explains more than a handshake's error."""
+        """Return why a new connection on this port fails, or "".
+
+        If a certificate's dates explain it, name those: they tell an operator more than the handshake's error does.
+        """
         refusal = self.client_refusal if port is Port.CLIENT else self.peer_refusal
         return self.files.why_invalid(now, port, authorities_too=refusal is not None) or str(refusal or "")
 
@@ -123,4 +129,4 @@ class PeerTls:
 
     refusal: Refusal | Unknown | None  # of a handshake on its peer port with this instance's files; None: it succeeded
     reload_due: bool | Unknown = NOT_ASKED
-    """Whether its agent says that it must restart too, to load new CAs. `NOT_ASKED` if only the agents' CA is used."""
+    """Whether its agent says that it must restart too, to load new CAs. `NOT_ASKED` without an operator's CA files."""

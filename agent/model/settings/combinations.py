@@ -1,8 +1,8 @@
 """The pairs of features that cannot work together. All others can.
 
-Whatever begins a feature asks `clash` with the features that it finds: a command, the check of the settings, or an
-agent before it joins. A pair has no order, so whichever of its features comes second is refused. Nothing that ends a
-feature is refused.
+A command, the check of the settings, and an agent that is about to join each call `clash` with two sets: the features
+that they would *begin*, and those that they have *found* in the cluster. A pair has no order, so whichever of its
+features comes second is refused. Nothing that ends a feature is refused.
 
 `AUTH_STEP` and `ROTATION_STEP` last only while their command runs. So they are only ever begun, and never found.
 """
@@ -107,9 +107,9 @@ def of_tls(mode: str, also: str) -> frozenset[Feature]:
 def of_handover(record: GenerationRecord | None, entry: Handover | None) -> frozenset[Feature]:
     """Return the features of a generation, with the last entry that applies to it."""
     is_open = record is not None and may_have_unmanaged_members(record, entry)
-    goes_on = entry is not None and entry.phase in (Phase.SHARED, Phase.HANDING_OVER)
+    is_heading_for_release = entry is not None and entry.phase in (Phase.SHARED, Phase.HANDING_OVER)
     releases = entry is not None and entry.direction is Direction.RELEASE
-    return those({Feature.HANDOVER: is_open, Feature.RELEASE: releases and goes_on})
+    return those({Feature.HANDOVER: is_open, Feature.RELEASE: releases and is_heading_for_release})
 
 
 def of_members(statuses: Iterable[MemberStatus]) -> frozenset[Feature]:

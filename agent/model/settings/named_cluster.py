@@ -32,7 +32,7 @@ class TaggedCluster:
 
 @dataclass(frozen=True, slots=True)
 class NamedCluster:
-    """Where settings came from that were loaded by a cluster's name."""
+    """A cluster that `--cluster` has found: its tags, and the published settings that the command then uses."""
 
     tagged: TaggedCluster
     publication: Publication
@@ -48,8 +48,9 @@ class NamedCluster:
     def require_at_home(self, here: Location) -> None:
         """Raise Refused if `discovery.tags` could select another cluster's instances.
 
-        Call it before listing the fleet of a cluster without `groups`. Only those tags find its instances, and a
-        cluster of the same name may have the same tags.
+        Call it before listing the fleet of a cluster without `groups`. Its instances can then be found only by the
+        `discovery.tags` of its settings. Another cluster of the same name may have the same tags: here, or in the
+        account and region that the operator has chosen by mistake.
         """
         home = self.publication.location
         tagged = self.tagged
