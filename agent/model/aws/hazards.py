@@ -55,7 +55,7 @@ class HealthyRange:
     def at_once(self, desired: int) -> int:
         """Return how many instances Auto Scaling may replace at the same time. It is at least one, if there are any."""
         # With 5 instances and a range of 50 to 100 %, at least 3 and at most 5 stay in service, so 2 are replaced.
-        fewest_in_service = -(-desired * self.least // 100)  # rounded up
+        fewest_in_service = -(-desired * self.least // 100)  # `-(-a // b)` is a division that rounds up
         most_in_service = desired * self.most // 100
         return min(desired, max(1, most_in_service - fewest_in_service))
 
@@ -103,8 +103,10 @@ class GroupSettings:
     name: str
     desired: int  # in instances
     uncounted: str | None = None  # why the desired capacity is not a number of instances; None: it is one
-    unweighted: str = ""  # for the fix: its mixed instances policy without the weights, in JSON; "": it has no weights
+    # The next two are for the fix of `uncounted`.
+    unweighted: str = ""  # its mixed instances policy without the weights, in JSON; "": that policy has no weights
     weighted: tuple[str, ...] = ()  # the IDs of instances that still have a weight that the group no longer sets
+
     health_checks: frozenset[str] = frozenset({"EC2"})  # HealthCheckType
     policy: HealthyRange | None = None  # its instance maintenance policy; None: it has none
     rebalances: bool = False  # capacity rebalancing is on
@@ -167,11 +169,12 @@ def found(seen: AwsSettings) -> tuple[HazardFinding, ...]:
 
 
 def needs_an_administrator(command: str) -> bool:
-    """Return whether the operator's policy forbids this fix.
+    """Return whether this fix takes more rights than `iam-policy --for operator` gives.
 
     It reads the command's text, because the command may come from the status of an agent of any release.
     """
-    return not {"cancel-instance-refresh", "terminate-instance-in-auto-scaling-group"} & {*command.split()}
+    allowed_to_operators = {"cancel-instance-refresh", "terminate-instance-in-auto-scaling-group"}
+    return allowed_to_operators.isdisjoint(command.split())
 
 
 def unread(seen: AwsSettings) -> Mapping[Source, Unknown]:
@@ -203,7 +206,8 @@ def verdicts(seen: AwsSettings) -> Mapping[Hazard, bool | None]:
 
 
 # ---- the table ------------------------------------------------------------------------------------------------------
-# Each function that takes a group and the settings is the `facts` of one row of `HAZARDS`.
+# Each function that takes a group and the settings is the `facts` of one row of `HAZARDS`. For each harmful setting, it
+# yields the fact in words, and the command that fixes it.
 
 
 def _update(group: GroupSettings, *args: str) -> str:
@@ -278,7 +282,8 @@ def _refreshes(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]
         least = default.least if refresh.least is None else refresh.least
         most = default.most if refresh.most is None else refresh.most
         at_once = HealthyRange(least, most).at_once(group.desired)
-        if at_once > 1 and (refresh.least, refresh.most) != (None, None):  # otherwise `_policy` reports it
+        has_own_range = refresh.least is not None or refresh.most is not None  # if not, `_policy` judges the group's
+        if at_once > 1 and has_own_range:
             fact = f"instance refresh {refresh.id} of group {group.name} replaces {at_once} instances at once"
             yield fact, _aws("autoscaling", "cancel-instance-refresh", "--auto-scaling-group-name", group.name)
 

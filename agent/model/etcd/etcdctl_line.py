@@ -14,7 +14,11 @@ NAMES_A_LOGIN = ("user", "password", "auth-jwt-token")
 NAMES_A_USER = (*NAMES_A_LOGIN, "cert", "key")
 
 REPLACED_BY = {"endpoints": NAMES_ENDPOINTS, "cert": ("cert", "key"), "key": ("cert", "key")}
-"""For a flag that would be added: the user's flags that make it unnecessary. For any other, only that flag does."""
+"""For a flag that the agent would add: the user's flags that make it unnecessary.
+
+For example, a user who gives `--key` gets no `--cert` either. A flag that is not listed is replaced only by itself.
+"""
+
 SWITCHES = ("--debug", "--hex", "--help", "-h", "--insecure-")
 """The beginnings of the flags that may precede the verb, and take no value."""
 
@@ -75,7 +79,8 @@ class EtcdctlLine:
 
     def value(self, flag: str) -> str:
         """Return the value that etcdctl takes: that of the flag's last use, or else its variable's, or ""."""
-        return (self.environment.get(variable_of(flag), ""), *self.values(flag))[-1]
+        from_flags = self.values(flag)
+        return from_flags[-1] if from_flags else self.environment.get(variable_of(flag), "")
 
     def lacking(self, flags: Mapping[str, object]) -> dict[str, str]:
         """Return those of the flags for which the user has given nothing."""

@@ -96,7 +96,8 @@ class FlagVerdict:
 def is_for_another_line(flag: str, extra: Mapping[str, str], line: Minor) -> bool:
     """Return whether it is harmless that etcd ignores this flag, because the flag is only meant for another line.
 
-    That is so if the flag's form for this line is set too, or if it switches off a feature that this line lacks.
+    That is so if the flag's form for this line is set too, or if it switches off a feature that this line lacks. For
+    example, 3.7 ignores `experimental-memory-mlock`, which does no harm if `memory-mlock` is also set.
     """
     differs_by_line = flag in V2_API or flag in RENAMED_IN_3_6 or _is_replaced(flag, extra)
     # `_ignored` yields only the flags whose setting is really lost.
@@ -148,15 +149,16 @@ def _ignored(extra: Mapping[str, str], line: Minor) -> Iterator[tuple[str, str]]
 def _is_replaced(flag: str, extra: Mapping[str, str]) -> bool:
     """Return whether this is an experimental flag whose newer form is also set."""
     if flag in GATE_OF:
-        # by substring, as in etcd 3.6: LeaseCheckpointPersist collides with the flag for LeaseCheckpoint
+        # etcd 3.6 also compares by substring. So for both, the gate LeaseCheckpointPersist counts as LeaseCheckpoint.
         return GATE_OF[flag] in extra.get(FEATURE_GATES, "")
     return _new_name(flag) in extra
 
 
 def _new_name(flag: str) -> str | None:
     """Return the name that an experimental flag has from 3.6 on, or None if it has no such name."""
-    known = flag.removeprefix(EXPERIMENTAL) in RENAMED_IN_3_6 or flag in NEW_IN_3_6
-    return flag.removeprefix(EXPERIMENTAL) if known and flag.startswith(EXPERIMENTAL) else None
+    plain = flag.removeprefix(EXPERIMENTAL)
+    has_plain_name = plain in RENAMED_IN_3_6 or flag in NEW_IN_3_6  # one new flag of 3.6 has both names
+    return plain if has_plain_name and flag.startswith(EXPERIMENTAL) else None
 
 
 def _replacement(flag: str, value: str) -> str:

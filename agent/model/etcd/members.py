@@ -48,7 +48,8 @@ class UnmanagedMember:
         """Return whether this is that member. The name counts too: a tool may add its member again, with a new ID."""
         if self.id is None:  # `release` names it before it is added, so only its peer URLs identify it
             return bool({*self.peer_urls} & {*member.peer_urls})
-        return self.id == member.id or self.name == member.name != ""
+        has_same_name = self.name != "" and self.name == member.name
+        return self.id == member.id or has_same_name
 
     def __str__(self) -> str:
         return self.name or ", ".join(self.peer_urls)
@@ -79,8 +80,8 @@ class LogEnd:
 class LogPosition:
     """How far a member's raft log reaches.
 
-    Its last entry is the last that a rescue can use. That is the database's last entry if the log does not continue the
-    database (`agent.etcd.files.rescuable`).
+    `last_term` and `last_index` name the last entry that a rescue can use. Usually that is the log's last entry. If the
+    log does not continue the database, it is the database's (`agent.etcd.files.rescuable`).
     """
 
     last_term: int
@@ -104,8 +105,8 @@ class LogPosition:
         # Two raft logs with the same term at the same index are identical up to that index.
         # If either term is unknown, as within a raft snapshot, only the length counts.
         index = other.committed_index
-        terms = {self._term_at(index), other._term_at(index)} - {None}
-        return self.last_index >= index and len(terms) <= 1
+        known_terms = {self._term_at(index), other._term_at(index)} - {None}
+        return self.last_index >= index and len(known_terms) <= 1
 
     def is_behind(self, committed: LogEnd) -> bool:
         """Return whether this log lacks `committed`, an entry that the cluster is known to have committed.
@@ -117,7 +118,8 @@ class LogPosition:
         may_be_branch = bool(self.ends) and committed.index > max(self.committed_index, self.ends[0].index)
         lacks_entry = may_be_branch and self._term_at(committed.index) != committed.term
 
-        # A log that has itself committed a later term is no branch. Then a rollback has undone the entry `committed`.
+        # But this log may itself have committed an entry of a later term than `committed`. Then it is the cluster's
+        # history, and no branch: a rollback has undone `committed`.
         is_entry_undone = (self._term_at(self.committed_index) or 0) > committed.term
         return self.end < committed or (lacks_entry and not is_entry_undone)
 
@@ -156,7 +158,8 @@ class DataInspection:
     restart_members: tuple[MemberEntry, ...] = ()
     """Another member list that raft may use after a restart, or empty if there is none.
 
-    Raft writes its commit index to disk late, so the database may be ahead of it.
+    For example, raft writes its commit index to disk late, so the database may have applied a change of members beyond
+    that index. After a restart, raft may then begin with the list from before that change.
     """
 
 

@@ -75,8 +75,8 @@ class Identity:
     peer_url: PeerUrl
     member_id: MemberId | None = None  # None: not known yet
     cluster_id: ClusterId | None = None  # None: not known yet
-    # The instance that wrote this file, if it was seen running while the data was here. Its disk cannot have moved
-    # then, so this one may be a clone.
+    # Set if this file came here from another instance, and that instance was then seen running. Its disk cannot have
+    # moved away from it, so this disk may be a clone.
     maybe_copy_of: InstanceId | None = None
     volume: VolumeId | None = None  # the kept volume that this file was written on, once its ledger says so
 
@@ -96,8 +96,8 @@ class Disk:
     """When data on which etcd kept exiting was quarantined. Oldest first, by this instance's clock."""
     on_root: bool | None = False  # whether the data is on the root volume; None: unknown
     volume: VolumeId | None = None  # the kept volume that is mounted; None: volumes are not kept
-    noted_copies: int = 0  # the number of folders in quarantine/ that have a note that they may expire
-    source_versions: tuple[tuple[str, str], ...] = ()  # the digest of each of `seeds`, and the cluster's version in it
+    noted_copies: int = 0  # how many folders in quarantine/ have the note that lets them expire (`QuarantinedCopy`)
+    source_versions: tuple[tuple[str, str], ...] = ()  # for each of `seeds`: its digest, and the cluster version in it
     quarantined: GenerationNumber | None = None  # the newest generation with data in a kept volume's quarantine
 
 
@@ -177,9 +177,16 @@ class EtcdStopped:
         """How an unplanned exit came about, as the rest of a sentence that begins with "etcd"."""
         code = self.exit_code or 0
         how = f"was killed by signal {-code}" if code < 0 else f"exited with status {code}"
-        if_unknown = ", perhaps for lack of memory" if code == -SIGKILL else ""
-        memory = {True: ": it ran out of memory", False: ", not by the kernel for lack of memory", None: if_unknown}
-        return f"{how}{memory[self.out_of_memory]}{f' ({self.message})' if self.message else ''}"
+
+        if self.out_of_memory is None:
+            memory = ", perhaps for lack of memory" if code == -SIGKILL else ""
+        elif self.out_of_memory:
+            memory = ": it ran out of memory"
+        else:
+            memory = ", not by the kernel for lack of memory"
+
+        message = f" ({self.message})" if self.message else ""
+        return f"{how}{memory}{message}"
 
     @property
     def lost_entries(self) -> bool:

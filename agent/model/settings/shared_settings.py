@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from itertools import product
+from typing import NamedTuple
 
 from agent.model.ids import InstanceId
 from agent.model.policy import Policy
@@ -45,7 +46,7 @@ class SharedSettings:
             differing.append(("cluster.name", f'"{self.cluster}"', f'"{other.cluster}"'))
 
         pairs = product(self.tls_modes, other.tls_modes)
-        if not any(_work_together((here, self.tls_also), (there, other.tls_also)) for here, there in pairs):
+        if not any(_work_together(_Tls(here, self.tls_also), _Tls(there, other.tls_also)) for here, there in pairs):
             differing.append(("tls.mode", self.tls, other.tls))
 
         if self.client_port and other.client_port and self.client_port != other.client_port:
@@ -61,17 +62,22 @@ class ServingMember:
     settings: SharedSettings
 
 
-def _work_together(one: tuple[str, str], other: tuple[str, str]) -> bool:
-    """Return whether two members can dial each other. Each is given as `tls.mode` and `tls.also`."""
-    one_mode, _ = one
-    other_mode, _ = other
+class _Tls(NamedTuple):
+    """One member's `tls.mode` and `tls.also`."""
 
+    mode: str
+    also: str
+
+    def accepts(self, mode: str) -> bool:
+        return mode in (self.mode, self.also)
+
+
+def _work_together(one: _Tls, other: _Tls) -> bool:
+    """Return whether two members can dial each other."""
     # A member without TLS needs only that the other one still speaks plain text, whatever its mode.
-    if "off" in (one_mode, other_mode):
-        return "off" in one and "off" in other
-
-    # Otherwise each must accept the other's mode: as its own mode, or by `tls.also`.
-    return one_mode in other and other_mode in one
+    if "off" in (one.mode, other.mode):
+        return one.accepts("off") and other.accepts("off")
+    return other.accepts(one.mode) and one.accepts(other.mode)
 
 
 def is_tls(url: str) -> bool:
