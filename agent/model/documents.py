@@ -62,7 +62,7 @@ def within_nesting_limit(parse: Callable[[], T]) -> T:
     except RecursionError:
         raise NESTING.exceeded() from None
 
-    # Descend one level at a time. `containers` has the lists and dicts of one level; the first is only `value`.
+    # Descend one level at a time. `containers` has one level's lists and dicts, at first a list around `value`.
     containers: list[Any] = [[value]]
     for _ in range(NESTING.most + 1):
         contents = (parent.values() if isinstance(parent, dict) else parent for parent in containers)

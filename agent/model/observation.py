@@ -90,7 +90,7 @@ Service = Literal["host", "etcd", "imds", "ec2", "s3", "route53", "elbv2", "ssm"
 def _from(service: Service, *, keeps_schedule: bool = False) -> Any:
     """Declare a fact that is read from `service`. It is `NOT_ASKED` until a round reads it.
 
-    Failed reads are reported under that service. A fact that comes only from other agents counts as "host".
+    Failed reads are reported under that service. Most facts that come from other agents count as "host".
     After an action that may change a member, every fact is due again at once, unless it has `keeps_schedule`.
     """
     return field(default=NOT_ASKED, metadata={"service": service, "keeps_schedule": keeps_schedule})

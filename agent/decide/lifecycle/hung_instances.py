@@ -175,8 +175,8 @@ def let_group_replace(s: Situation) -> actions.Decision | None:
     if deadlock.hung:
         return _end_hung_instances(s, deadlock)
 
-    # No instance hangs: the unhealthy one has reported. It is an empty instance that has marked itself unhealthy to
-    # make way for a kept volume (`empty_volume`). Its termination needs no grace.
+    # No instance hangs: the unhealthy one has reported, and the recovery only lacks a kept volume. An empty instance
+    # marks itself unhealthy to make way for such a volume (`empty_volume`). Its termination needs no grace.
     danger = _why_group_may_take_more(s, deadlock.fleet, _survivors_at_risk(s, deadlock))
     if danger is not None or not _has_fresh_facts(s):
         return None
@@ -265,7 +265,7 @@ def _alert_on_refused_join(s: Situation, silent: Sequence[str], danger: str) -> 
 def _last_kept_out(s: Situation) -> datetime | None:
     """Return when etcd last refused to add this instance's learner. While another learner has the slot, return now.
 
-    None: `join` should run, because it has another step to take first, or the last refusal is `JOIN_PAUSE` old.
+    None: `join` should run. It has another step to take first, or its last try was not refused within `JOIN_PAUSE`.
     """
     tried = s.memory.attempts.last(actions.AddLearner)
     members = s.observed.membership

@@ -30,7 +30,7 @@ def promotable_learners(s: Situation, membership: Membership) -> list[Member]:
 
 
 def may_promote(s: Situation, learner: Member, membership: Membership) -> bool:
-    """Return False if a handover keeps the agents from promoting this learner. Without a handover, it is True."""
+    """Return False if the learner is unmanaged, or if unmanaged voters or a handover forbid its promotion."""
     is_barred = s.handover is not None and s.handover.bars_agents
     return not (learner.is_unmanaged or has_no_room(membership) or is_barred)
 

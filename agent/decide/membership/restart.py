@@ -120,7 +120,7 @@ def restart_in_place(s: Situation) -> Decision | None:
     # Otherwise the members of a fleet that reboots with a new port would never find each other.
     known_at = identity.peer_url if _differ_in_the_port(identity.peer_url, s.me.peer_url) else None
 
-    # etcd reads its peers and its token from its data, so the flags name only this member.
+    # etcd reads its peers and its cluster ID from its data, so the flags have no token, and name only this member.
     launch = Launch(
         s.me.instance,
         s.me.peer_url,

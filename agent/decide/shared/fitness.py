@@ -100,9 +100,7 @@ class Fitness:
     """The members, and what is known about their health and their instances."""
 
     membership: Membership
-    statuses: Mapping[
-        MemberId, MemberStatus
-    ]  # of the members that answer; if the round has probed them, from after that
+    statuses: Mapping[MemberId, MemberStatus]  # of the members that answer; read after the probe, if there was one
     fleet: FleetDescription | None  # None: EC2 did not answer
     spot_interrupted: frozenset[MemberId] = frozenset()
     """The members whose agents report a spot interruption notice. Only commands ask for that; rules do not see it."""

@@ -418,7 +418,7 @@ class AbandonLaunch(ActionTraits):
 
 @dataclass(frozen=True, slots=True)
 class LetGroupReplace(ActionTraits):
-    """Complete this instance's launching hook without a member, so that Auto Scaling terminates a hung instance."""
+    """Complete this instance's launching hook without a member, so that its group terminates an unhealthy instance."""
 
     hung: tuple[InstanceId, ...]  # the unhealthy instances that may have data
     # The safety check reads no policy, so the action carries the settings that it needs to judge the wait.

@@ -36,7 +36,7 @@ class Blocker(StrEnum):
 class Reason(StrEnum):
     """Why the operator is alerted. The values are a metric label, so they are fixed."""
 
-    UNSOUND_BUCKET = "unsound-bucket"  # the bucket ignores conditional writes, or its lifecycle rules endanger records
+    UNSOUND_BUCKET = "unsound-bucket"  # the bucket ignores conditional writes, or its rules may expire the records
     MALFORMED_RECORD = "garbled-record"  # a document in the bucket is invalid
     DATA_WITHOUT_IDENTITY = "unsigned-data"  # etcd's data has no valid identity file
     FOREIGN_CLUSTER = "foreign-cluster"  # the data belongs to a cluster with another name

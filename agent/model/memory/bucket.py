@@ -59,7 +59,7 @@ class BucketMemory:
         lacks_own_record = no_generation_since is not None or _may_be_behind_disk(head, observed.disk)
         reports = known_or(observed.reports, self.reports_without_record)
 
-        # The stop lasts while this round's hold has it, and for one more round: `self.hold` is the previous answer.
+        # The stop lasts while this round's hold or the previous answer, `self.hold`, has it.
         # After that, the first round that reads the newest generation ends it.
         unsettled_stop = self.stopped if isinstance(observed.head, Unknown) else None
         stopped = stopped_by(observed.hold) or stopped_by(self.hold) or unsettled_stop
