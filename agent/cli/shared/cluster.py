@@ -36,7 +36,8 @@ def urls_of(policy: Policy, fleet: Fleet) -> list[ClientUrl]:
 def read_membership(etcd: Etcd, answers: Iterable[tuple[ClientUrl, MemberStatus]]) -> Membership | Unknown | None:
     """Return the member list, read through the first voter in `answers` that sees a leader and reaches a quorum.
 
-    Return the last failure if no such voter reaches a quorum. Return None if no voter sees a leader.
+    Without a list, the result says how far the search got. Unknown: voters see a leader, but every read through them
+    failed, and this is the last failure. None: no voter sees a leader, so no read was tried.
     """
     membership: Membership | Unknown | None = None
     for url in (url for url, status in answers if status.sees_a_leader):  # never true of a learner
@@ -69,7 +70,8 @@ def read_statuses(
 ) -> dict[MemberId, MemberStatus]:
     """Return the status of each member that answers, by member ID.
 
-    `preferred` chooses among a member's URLs. With `probe`, an entry is committed first, so that a hung disk shows.
+    `preferred` chooses among a member's URLs. With `probe`, an entry is committed first, through the endpoint that
+    gave the member list. A member with a hung disk still answers, but has then not applied that entry.
     """
     urls = {member.id: preferred(member.client_urls) for member in membership.members if member.client_urls}
     ask = partial(etcd.probe, membership.via) if probe else etcd.statuses
@@ -92,6 +94,7 @@ def read_differing(
     if not at_a_glance(membership.members, first.values()).differing():
         return frozenset()
 
-    # A write can tear a single answer, so a difference counts only if a second answer proves it.
+    # etcd reads the revision and the applied index of one answer at different moments. So under load, a healthy member
+    # can seem to differ. A difference counts only if a second answer proves it.
     second = read_statuses(etcd, membership, preferred)
     return frozenset(compare(membership.members, first.values(), second.values()).differing())

@@ -18,15 +18,19 @@ from agent.settings.schema import Settings
 Plan = TypeVar("Plan")
 
 NO_TERMINAL = "cannot ask for confirmation, because standard input is not a terminal: pass --yes"
-NOT_DELETED = "nothing was deleted: type `delete` on a terminal, or pass --yes"
+NOT_DELETED = "nothing was deleted: type `delete` on a terminal, or pass --yes"  # a `refusal` for `require_word`
 
 
 @dataclass(frozen=True, slots=True)
 class Concern:
-    """A loss or a risk that the operator accepts with a plan."""
+    """A loss or a risk that the operator accepts with a plan.
 
-    key: Hashable  # compared; it has no figure that moves by itself, such as an age or a revision
-    text: str  # shown if the concern is new
+    Two plans have the same concern if its `key` is equal. So leave out of the key any figure that changes by itself,
+    such as an age or a revision. Otherwise the command would refuse although nothing new has happened.
+    """
+
+    key: Hashable
+    text: str  # for the refusal, if the concern is new
 
 
 def confirmed(
@@ -55,7 +59,7 @@ def confirmed(
 
 
 def require_word(word: str, *, yes: bool, warning: Sequence[str] = (), refusal: str = "") -> None:
-    """Return if `--yes` was given, or the operator types the word below the warning. Raise Refused otherwise.
+    """Show the warning, and raise Refused unless the operator then types the word. With `--yes`, do neither.
 
     `refusal` replaces the default message of that exception.
     """
@@ -74,7 +78,7 @@ def subject(settings: Settings) -> str:
 
     This may call AWS. An account or region that cannot be read is shown as "unknown".
     """
-    from agent.wiring.clients import Wiring
+    from agent.wiring.clients import Wiring  # late, because `--help` needs no clients
 
     wiring = Wiring(settings)
     account, region = (known_or(try_read(read), "unknown") for read in (wiring.account, lambda: wiring.aws.region))

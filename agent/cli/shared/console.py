@@ -56,7 +56,7 @@ def running(args: argparse.Namespace) -> Iterator[None]:
 
 @contextmanager
 def muted() -> Iterator[None]:
-    """Drop all notes within the block, for work that is only a trial."""
+    """Drop all notes within the block, as while `near_miss/` tries whether corrected command lines parse."""
     with redirect_stderr(None):
         yield
 
@@ -124,9 +124,10 @@ def encoded(pieces: Iterable[str]) -> int:
 
 
 def add_recorded_json(parser: argparse.ArgumentParser) -> None:
-    """Add `--json` to a command that otherwise prints only text. The parser's default `command` must be set already.
+    """Add `--json` to a command that otherwise prints only text.
 
-    The JSON result has `ok`, and all the fields that the command passes to `record`.
+    Call this after `parser.set_defaults(command=…)`, because it wraps that function. The JSON result has `ok`, and all
+    the fields that the command passes to `record`.
     """
     parser.add_argument("--json", action="store_true", help="print the result as JSON, and the text on standard error")
     parser.set_defaults(command=partial(_with_recorded_result, parser.get_default("command")))
@@ -201,7 +202,7 @@ def bar_stream() -> TextIO | None:
 
 
 def raw_output() -> BinaryIO | None:
-    """Return standard output without the escaping, or None if it is a terminal."""
+    """Return standard output without the escaping. None if it is a terminal, which would interpret the bytes."""
     return None if sys.stdout.isatty() else sys.stdout.buffer
 
 

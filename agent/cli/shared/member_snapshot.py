@@ -15,6 +15,8 @@ def snapshot_tasks(clients: Wiring, instance: InstanceId, endpoint: ClientUrl) -
     settings = clients.settings
     root = clients.data_root
     context = TaskContext(settings.cluster.name, instance, __version__, endpoint, settings.etcd.binary)
-    # A snapshot needs no boot ID. That serves only the agent's recovery files, and its request to detach a volume.
+
+    # An operator's machine may have no data root. The boot ID can stay empty: `DataRoot` needs it only for the agent's
+    # work during a recovery or a termination.
     disk = None if root is None else DataRoot(root, clients.clock, boot_id="")
     return SnapshotTasks(context, clients.clock, clients.store, clients.etcd, disk)

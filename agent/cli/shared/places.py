@@ -1,6 +1,7 @@
 """Where each command runs, and what it must reach from there.
 
 This is only text for docs/reference/commands.md, which `tests/render_docs` writes. No command enforces it.
+Each text continues the word "Runs": the page says of `doctor`, for example, "Runs on an instance".
 """
 
 _ANYWHERE = "on any machine, without AWS"
@@ -60,7 +61,7 @@ PLACES = {
     "tls issue": f"{_AWS}. While tls.also is files, --no-common-name needs a route to etcd's client and peer ports",
     "tls forget": _AWS,
     "tls rotate": _PEER,
-    # The text's last words mean a CA that the agents have published with `tls.mode = "files"`.
+    # A CA "of the mode files" is one that the agents have published with `tls.mode = "files"`.
     "tls init": f"{_AWS}, but only {_INSTANCE} once a CA is published, also one of the mode files",
     "auth status": _CLIENT_AND_AGENTS,
     "auth enable": _CLIENT_AND_AGENTS,
@@ -77,4 +78,3 @@ PLACES = {
     "run": _UNIT,
     "new-volume": _UNIT,
 }
-"""Each text continues the word "Runs"."""

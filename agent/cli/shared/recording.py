@@ -58,7 +58,7 @@ def _current() -> _Recording:
 
 
 def concerns(settings: Settings) -> None:
-    """Set the cluster that this command concerns, whose bucket gets the changes.
+    """Say which cluster this command works on. That cluster's bucket gets the changes.
 
     Only the first call counts, because a move to a second site goes on to load the old site's settings.
     """
@@ -78,7 +78,8 @@ def may_use(clients: Wiring) -> None:
 def changed(subject: str, text: str, at: datetime | None = None) -> None:
     """Note a change that the command has made.
 
-    `subject` is what was changed. `text` must be understood without the subject, and must name the command.
+    `subject` is what was changed, such as "quarantine". `history` prints only `text`, so that must be complete and name
+    the command: "`quarantine delete` deleted NAME".
     """
     _current().changes.append(Change(at or SystemClock().wall(), subject, text))
 
@@ -89,12 +90,16 @@ def _try_to_upload(finished: _Recording) -> None:
 
 
 def _upload(finished: _Recording) -> None:
+    # Late imports, because `main` imports this module for every command, and most commands change nothing.
     from agent.cli.shared.whoami import caller
     from agent.model.bucket.recorded_changes import COMMAND, Batch
     from agent.wiring.clients import Wiring
 
     assert finished.settings is not None, "a command that changes a cluster has loaded its settings"
     clients = finished.clients or Wiring(finished.settings)
-    store = clients.recorded  # builds the S3 client now, so that this does not use up the time limit for STS below
-    by = caller(clients, WITHIN_SECONDS / 2)  # a silent STS must leave time for the upload
-    store.add(Batch(tuple(finished.changes), by), COMMAND)
+
+    # Build the S3 client first, so that this does not use up the time for STS. STS names the operator, and gets only
+    # half of the time, so that the upload still succeeds if STS is silent.
+    store = clients.recorded
+    operator = caller(clients, WITHIN_SECONDS / 2)
+    store.add(Batch(tuple(finished.changes), operator), COMMAND)

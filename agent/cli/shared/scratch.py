@@ -20,7 +20,7 @@ from agent.model.known import UnknownReason
 from agent.model.units import size
 from agent.system import durable_files
 
-ON_DISK = "/var/tmp"  # noqa: S108 - /tmp is often in memory
+ON_DISK = "/var/tmp"  # noqa: S108 - used instead of /tmp, which is often in memory
 CACHE_KIB = 16 << 10  # 16 MiB of memory for each SQLite database
 SPARE_BYTES = 256 << 20  # 256 MiB must stay free
 HINT = "set TMPDIR to a folder with more room"
@@ -73,8 +73,9 @@ def refusing() -> Iterator[None]:
 def scratch_directory(data_root: Path | None) -> Iterator[Path]:
     """Provide a directory for large temporary files. The caller deletes what it creates there.
 
-    If this user may write to `data_root`, it is the agent's own scratch directory, which outlasts the block. Otherwise
-    it is a new directory in TMPDIR, which is deleted afterwards. Without TMPDIR, that is in /tmp, unlike `folder()`.
+    - If this user may write to `data_root`, it is the agent's own scratch directory, which outlasts the block.
+    - Otherwise it is a new directory, which is deleted afterwards. It is made in TMPDIR, or by default in /tmp.
+      `ON_DISK` does not apply here.
     """
     if data_root is not None and os.access(data_root, os.W_OK | os.X_OK):
         with durable_files.refusing(f"creating {data_root / SCRATCH}"):

@@ -31,7 +31,7 @@ def add_settings_arguments(parser: argparse.ArgumentParser, *, for_units: bool =
 
     `for_units` marks a command that only systemd's units run. It gets only `--config` and `--set`.
     """
-    parser.set_defaults(for_units=for_units)
+    parser.set_defaults(for_units=for_units)  # read by `main` and by `near_miss/`
     group = parser.add_argument_group("which cluster")
     if not for_units:
         text = f"its name, or s3://BUCKET/PREFIX/NAME: use its published settings (default: ${CLUSTER_VARIABLE})"
@@ -103,7 +103,7 @@ def load_settings(args: argparse.Namespace, needs: Sequence[str] = (), as_of: da
     path = args.config if named is None else _own_file(args)
     try:
         settings = loading.load(path, os.environ, flags, named)
-    except loading.PartlyValid as error:
+    except loading.PartlyValid as error:  # its `rest` has the valid settings, with which `config check` goes on
         raise loading.PartlyValid(malformed + error.problems, error.rest) from None
     if problems := (*malformed, *published.lacking(settings, needs)):
         raise SettingsError(problems)
@@ -144,6 +144,9 @@ def _find_named(
     # The tags of the Auto Scaling groups lead to the bucket, and the bucket has the settings.
     aws = named_cluster.operators_session(options)
     tagged = named_cluster.choose(given, tagged_clusters(aws), aws.region)
+
+    # The bucket is read only if the expected account owns it. That account cannot come from the bucket itself, so it is
+    # the operator's own `storage.owner`, or else the account of the groups.
     tagged = named_cluster.with_bucket_owner(aws, tagged, loading.own_bucket_owner(_own_file(args), os.environ, flags))
     options = replace(options, region=aws.region)
 

@@ -22,15 +22,17 @@ _raises = ContextVar("raises", default=False)  # true within `raising_misuse`
 
 def did_you_mean(typed: str, known: Collection[str]) -> str:
     """Return a question that names the most similar known words, with a space in front. Empty if none is similar."""
-    import difflib
+    import difflib  # late, because a valid command line needs no suggestion
 
-    # The first of three searches that finds anything counts: one very similar word, as after a typo; the words that
-    # contain the typed one, those that begin with it first; roughly similar words. A cutoff of 1 would mean equal.
+    # Three searches, of which the first with a result counts. A cutoff of 1 would accept only equal words.
     word = typed.lower()
     containing = (candidate for candidate in known if len(word) > 1 and word in candidate)
     close = (
+        # 1. One very similar word, as after a typo.
         difflib.get_close_matches(word, known, n=1, cutoff=0.8)
+        # 2. The words that contain the typed one. Those that begin with it come first.
         or sorted(containing, key=lambda candidate: candidate.index(word))[:MOST_SUGGESTIONS]
+        # 3. Roughly similar words.
         or difflib.get_close_matches(word, known, n=MOST_SUGGESTIONS, cutoff=0.65)
     )
     return f" Did you mean {' or '.join(map(repr, close))}?" if close else ""
@@ -77,7 +79,7 @@ def verbs_of(parser: argparse.ArgumentParser) -> Mapping[str, argparse.ArgumentP
 
 
 def options_of(parser: argparse.ArgumentParser) -> Mapping[str, argparse.Action]:
-    """Return the options by each of their names, without those that print and exit."""
+    """Return the options by each of their names, without `-h` and `--help`."""
     options = parser._option_string_actions  # noqa: SLF001
     return {name: action for name, action in options.items() if action.dest != "help"}
 
