@@ -48,7 +48,8 @@ class Backups:
 
     name: str  # such as "the bucket as of …"
     clients: Wiring  # its `bucket`, `store` and `chunks` read these backups, and refuse every write
-    changed_at: Callable[[str], datetime | None] = lambda _: None  # when the live bucket lost the object of this key
+    changed_at: Callable[[str], datetime | None] = lambda _: None
+    """For a past state, returns when the object of this key was later deleted or overwritten. Otherwise None."""
     doubts: tuple[str, ...] = ()  # why they may be incomplete
 
 
@@ -81,8 +82,8 @@ def backups_as_of(
 ) -> Backups | None:
     """Return the bucket as it was at `time`, or None if `time` is None, as it is without `--as-of`.
 
-    `wanted` is the parsed value of the option that chooses a snapshot or a point, such as `--at` or `--from`. It is
-    checked only if it is a time. `name` is what messages call the bucket.
+    `wanted` is the parsed value of the option that chooses a snapshot or a point, such as `--at` or `--from`. If that
+    is a time, it must not be after `time`. Any other value is ignored. `name` is what messages call the bucket.
 
     Warnings that the backups may be incomplete go to standard error. Raise Refused if the bucket's versions cannot be
     read, or if it had no snapshot at that time.
@@ -131,7 +132,10 @@ def _deleted_earlier(view: PastObjects, past: Wiring) -> Iterator[str]:
     from agent.bucket.chunk_store import chunk_folder
 
     newest = next((snapshot.name for snapshot in newest_first(past.bucket.snapshots())), None)
-    if newest is not None and (deletion_began := view.first_deletion(chunk_folder(newest.generation), newest.taken_at)):
+    if newest is None:
+        return
+
+    if deletion_began := view.first_deletion(chunk_folder(newest.generation), stored_since=newest.taken_at):
         why = "chunks of the log archive that follow the newest snapshot were deleted before that time"
         yield f"WRITES MAY BE MISSING: {why}. To keep them, use --as-of {time_argument(deletion_began)}"
 

@@ -4,15 +4,22 @@
 write. Exactly one of two things may follow: `recover` writes a record that replaces the stopped generation, or the
 hold is released and that generation serves again. If both happened, its later writes would be lost.
 
-So `hold.json` is the one point of decision, and every change of it is a compare-and-swap:
+So `hold.json` is the one point of decision, and every change of it is a compare-and-swap. The fields in these steps are
+those of `StoredHold`. A *nonce* is a random text that identifies one run of a command, or one record.
 
-- `recover` decides by putting its record into its own hold, as `decided`. If another command changes that hold first,
-  `recover` is cancelled.
-- After the decision, the hold may end only once the record is in `generations/`. Any command may write it there.
-- Such a command first becomes the hold's `writer`. Until then, `recover` may withdraw a record that S3 has refused.
+1. `recover` sets the stop, with its own nonce as `writer`. If another command changes the hold now, `recover` is
+   cancelled.
+2. `recover` decides: it puts its record into that hold, as `decided`. From then on, the hold may end only once the
+   record is in `generations/`.
+3. `recover` writes the record there. If S3 refuses the write, `recover` may withdraw its decision, but only while it is
+   still the `writer`. `hold off` can write the record too, in case `recover` was killed. It first becomes the `writer`
+   (`complete_stop`).
+4. The hold is replaced (`replace_hold`). It keeps the record's nonce as `completed`.
 
-Commands of release 0.3.0 or older overwrite the hold regardless. So the writer of a record reads the hold again
-afterwards. `tests/protocol/write_stop.pml` is a model of these steps.
+In a planned move to a second site, the record starts no cluster. It is a *fence*, which ends the old site's generation.
+
+Commands of release 0.3.0 or older overwrite the hold regardless. So a command that has written a record reads the hold
+again afterwards. `tests/protocol/write_stop.pml` is a model of these steps.
 """
 
 from __future__ import annotations
@@ -35,16 +42,16 @@ MOST_TRIES = 8
 
 
 def read_hold(bucket: S3Bucket) -> StoredHold:
-    """Return the stored hold. For a stop by an older release's planned move, fill in `decided` from the bucket.
+    """Return the stored hold, with `decided` filled in if an older release's planned move has decided.
 
-    Such a command puts neither `writer` nor `decided` into its hold. It decides by writing the record that fences
-    the old site. So once that record exists, it counts as the hold's `decided`.
+    `recover --planned` of such a release puts neither `writer` nor `decided` into its stop. It decides by writing the
+    fence. So once the fence exists, it counts as the hold's `decided`.
     """
     stored = bucket.stored_hold()
     if stored.writer or (stopped_generation := stopped_by(stored.hold)) is None:
         return stored
 
-    # The newest record is a site's fence if it has a `move`. Only a planned move sets `last_index`.
+    # Only a fence has a `move`, and only the fence of a planned move has a `last_index`.
     newest, _ = bucket.newest_records()
     if newest is None or newest.move is None or not newest.move.last_index:
         return stored
@@ -80,9 +87,10 @@ def replace_hold(bucket: S3Bucket, new: StoredHold, only: Callable[[StoredHold],
         if current.decided is not None and _is_unwritten(bucket, current.decided):
             raise Refused(f"the hold is not replaced, because the cluster is {current.hold}", UnknownReason.OURS)
 
-        # The record's writer may not have read the hold again yet. So each later hold keeps the record's nonce as
-        # `completed`, from which that writer learns that the stop has lasted until the record was written.
-        return replace(new, completed=current.completed if current.decided is None else current.decided.nonce)
+        # The command that wrote the record may not have read the hold again yet. So every later hold carries the
+        # record's nonce on as `completed`, which shows that command that the stop lasted until the record was written.
+        completed = current.completed if current.decided is None else current.decided.nonce
+        return replace(new, completed=completed)
 
     return change_hold(bucket, to)
 
@@ -117,7 +125,8 @@ def complete_stop(bucket: S3Bucket, nonce: str, record: GenerationRecord) -> boo
     if before.decided != record or not bucket.create_generation(record):
         return False
 
-    # 2. Release 0.1.0 knows no moves. The guard blocks its proof of a loss, so that it cannot recover a fenced site.
+    # 2. An agent of release 0.1.0 knows no fences, and would recover the old site. `guard_move` writes an object that
+    # such an agent cannot parse, so that it can prove no loss.
     if record.move is not None:
         bucket.guard_move(record.number)
 

@@ -30,11 +30,13 @@ def room_for_etcd(clients: Wiring, what: str) -> Iterator[Path]:
     block, a signal interrupts the command as Ctrl-C does, so that the clean-up still runs.
     """
     settings = clients.settings
-    binary = clients.settings.etcd.binary
+    binary = settings.etcd.binary
 
     # With `--cluster`, an unpublished setting has only this version's default, which may not be the cluster's.
     if problems := tuple(published.lacking(settings, NEEDED)):
         raise SettingsError(problems)
+
+    # An instance of the cluster has etcd. An operator's machine may not, and gets the advice to use an instance.
     if not may_be_an_instance(settings) and not _is_installed(binary):
         fix = (
             f"Install those of the cluster's version, or add --set etcd.binary=PATH. {run_it_there(clients, 'Or run')}"

@@ -87,8 +87,12 @@ def describe(clients: MemberClients, agents: Collection[str]) -> Iterator[str]:
         f"{count} from {address}{' (the fleet)' if address in fleet else ''}"
         for address, count in sorted(connections.by_address.items(), key=lambda entry: entry[0] in fleet)
     ]
-    gateway = f"; {connections.taken_for_gateway} from etcd's own user, probably its gateway"
-    yield f"connections: {', '.join(listed) or 'no client'}{gateway if connections.taken_for_gateway else ''}"
+    line = f"connections: {', '.join(listed) or 'no client'}"
+
+    # etcd's built-in HTTP gateway connects to the client port too, and is no client application.
+    if connections.taken_for_gateway:
+        line += f"; {connections.taken_for_gateway} from etcd's own user, probably its gateway"
+    yield line
 
 
 def document(clients: MemberClients, agents: Collection[str]) -> dict[str, object]:
@@ -132,7 +136,7 @@ def read_connections(url: ClientUrl, via: str | None) -> Connections:
         raise Unavailable(UnknownReason.MALFORMED, f"{host!r} is not an address or a host name")
 
     # Get the socket tables of the member's machine: directly if it is this machine, and otherwise through `via`.
-    addresses = sockets.resolve(host)  # `via` may know a name that does not resolve here
+    addresses = sockets.resolve(host)  # empty if it does not resolve here. `via` may still reach it
     if any(map(_is_local, addresses)):
         members_sockets = _local_sockets()
     elif via is None:
@@ -183,7 +187,7 @@ def read_tables_via(via: str, host: str, timeout: timedelta = VIA_TIMEOUT) -> st
 
     # `cat` fails on a machine without IPv6, which lacks that table. It has printed the IPv4 table all the same.
     complaint = done.stderr.strip().rpartition("\n")[2]  # the last line
-    ipv6_table = str(sockets.TABLES[1])
+    _, ipv6_table = map(str, sockets.TABLES)
     without_ipv6 = done.returncode == 1 and complaint.startswith("cat:") and ipv6_table in complaint
     # "local_address" is in the heading of each table.
     if (done.returncode != 0 and not without_ipv6) or "local_address" not in done.stdout:

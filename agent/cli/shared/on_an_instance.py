@@ -30,15 +30,15 @@ def refuse_by_name(settings: Settings, what: str) -> None:
 
 
 def session_line(settings: Settings, instance: str = "") -> str:
-    """Return the command that opens a shell on this instance, or else on the oldest one that is up."""
-    from agent.wiring.clients import Wiring
+    """Return the AWS CLI's command that opens a shell on `instance`, or by default on the oldest one that is up."""
+    from agent.wiring.clients import Wiring  # late, because `--help` needs no clients
 
     wiring = Wiring(settings)
     region = settings.aws.region
     with suppress(CallError):  # if AWS does not answer, the line has a placeholder
         region = region or wiring.aws.region
         if not instance:
-            up = wiring.cloud.fleet(frozenset(), desired_capacity_too=False).up_with_agent
+            up = wiring.cloud.fleet(also=frozenset(), desired_capacity_too=False).up_with_agent
             # An instance that is terminating, or in the warm pool, is the last choice.
             oldest = min(up, key=lambda listed: (listed.terminating_or_in_warm_pool, listed.launched_at), default=None)
             instance = "" if oldest is None else oldest.id

@@ -36,29 +36,34 @@ def observe(wiring: InstanceWiring) -> Observation:
 
 def plan_round(wiring: InstanceWiring) -> Round:
     """Return the round that the running agent would probably plan now."""
-    # 1. Plan as a new agent. With a quorum, or without a generation, there is no loss to prove, and this round stands.
+    # 1. Plan as a new agent whose last round was long ago. A follower's agent polls the other members only now and
+    # then, and after such a pause that poll is due.
     now = wiring.clients.clock.now()
     asked_at = _without_bucket_check(now)
-    polling = PollingMemory(as_of=now - A_DAY, asked_at=asked_at)  # a follower's check of the other members is due
+    polling = PollingMemory(as_of=now - A_DAY, asked_at=asked_at)
     first = plan(wiring.clients, wiring.me, Memory(polling=polling), wiring.policy)
+
+    # The member list is known only if a quorum answers. Then, or without a generation, there is no loss to prove, and
+    # this round stands.
     observed = first.observation
     if not isinstance(observed.membership, Unknown) or not isinstance(observed.head, GenerationRecord):
         return first
 
-    # 2. No quorum answers. The running agents have known that for a while, so backdate the memory past its waits.
-    # An instance that EC2 does not know counts as gone only after five minutes. The safety check of that proof wants
-    # an answer of EC2 in each of those minutes, so the memory gets one every 30 s.
+    # 2. The running agents have lacked a quorum for a while, so backdate the memory past its waits. Forget when the
+    # facts were read, so that all are read again.
     long_ago = now - A_DAY
     ec2 = replace(
         first.memory.ec2,
         ended_since=dict.fromkeys(first.memory.ec2.ended_since, long_ago),
+        # An instance that EC2 does not know counts as gone only after five minutes. The safety check of that proof
+        # wants an answer of EC2 in each of those minutes, so make one up for every 30 s of the last 300 s.
         listed_at=tuple(now - timedelta(seconds=ago) for ago in range(300, 0, -30)),
     )
     backdated = replace(first.memory, polling=replace(first.memory.polling, asked_at=asked_at), ec2=ec2)
     backdated = _with_outage(backdated, no_quorum_since=long_ago, leaderless_since=None)
 
-    # 3. Plan again, which now reads the facts of a recovery, such as the reports. The time without a leader is not
-    # made up: the reports state it, and the last step decides with that.
+    # 3. Plan again. The long outage makes the round read the facts of a recovery, such as the reports. Those state when
+    # the outage really began, so the last decision uses their time instead of the made-up one.
     second = plan(wiring.clients, wiring.me, backdated, wiring.policy)
     return with_reported_leader_loss(second, backdated, wiring.policy)
 
@@ -79,18 +84,18 @@ def with_reported_leader_loss(planned: Round, backdated: Memory, policy: Policy)
     `backdated` is the memory with which it was planned. A round in which a quorum answers is returned unchanged.
     """
     observed = planned.observation
-    if not isinstance(observed.membership, Unknown):
+    if not isinstance(observed.membership, Unknown):  # a quorum answers
         return planned
 
-    # 1. The proof of a loss waits for a time without a leader, or for a roll call. The running agent has both in its
-    # memory, and states them in its report.
+    # 1. The proof of a loss waits until no leader has been seen for long enough, or until all agents have answered a
+    # roll call. The running agent remembers both, and states them in its report. Copy them from there.
     since = _leaderless_since(observed)
     memory = remember(_with_outage(backdated, no_quorum_since=since, leaderless_since=since), observed, policy)
-    own = (filed.report for filed in known_or(observed.reports, ()) if filed.report.instance == observed.me.instance)
-    answered = next((report.roll_call for report in own), "")
-    memory = replace(
-        memory, recovery=replace(memory.recovery, roll_call=answered, roll_call_since=observed.now - A_DAY)
-    )
+
+    reports = (filed.report for filed in known_or(observed.reports, ()))
+    own_roll_call = next((report.roll_call for report in reports if report.instance == observed.me.instance), "")
+    recovery = replace(memory.recovery, roll_call=own_roll_call, roll_call_since=observed.now - A_DAY)
+    memory = replace(memory, recovery=recovery)
 
     # 2. Decide. The running agent prepares a rescue only once, and then waits. Show what follows that preparation.
     decided = decide(observed, memory, policy)

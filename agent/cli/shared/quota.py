@@ -1,4 +1,4 @@
-"""The quota that a command counts with. A changed setting is in force only once each etcd has restarted."""
+"""Finds the database quota that is in force. That may not be the setting, whose change applies only after a restart."""
 
 from __future__ import annotations
 
@@ -9,11 +9,14 @@ QUOTA = "etcd.quota_backend_bytes"
 
 
 def quota_in_force(summary: Summary | None, settings: Settings) -> int:
-    """Return the members' lowest quota in bytes: one member's alarm stops all writes.
+    """Return the lowest quota that a member's agent reports, in bytes: one member's alarm stops all writes.
 
-    The setting counts if no agent reports a quota, or if the operator has passed it to this command.
+    Return the setting instead if no agent reports a quota, or if the operator has given it with `--set`.
     """
-    if summary is None or settings.origins.get(QUOTA, "").startswith("flag"):
+    is_set_by_flag = settings.origins.get(QUOTA, "").startswith("flag")
+    if summary is None or is_set_by_flag:
         return settings.etcd.quota_backend_bytes
+
+    # The summary also has rows for instances without a member.
     reported = (row.quota_bytes for row in summary.members if row.member is not None and row.quota_bytes)
     return min(reported, default=settings.etcd.quota_backend_bytes)

@@ -34,7 +34,7 @@ def require_members(clients: Wiring, what: str, also: Collection[ClientUrl] = ()
     `what` is the subject of the message, such as "`switchover`". `also` and `logs_in` are as for `why_unreachable`.
     """
     if not may_be_an_instance(clients.settings):
-        fleet = clients.cloud.fleet(frozenset(), desired_capacity_too=False)
+        fleet = clients.cloud.fleet(also=frozenset(), desired_capacity_too=False)
         _refuse_if(why_unreachable(clients, fleet, also, logs_in=logs_in), clients, what)
 
 
@@ -60,13 +60,16 @@ def why_unreachable(clients: Wiring, fleet: Fleet, also: Collection[ClientUrl] =
     """Return why this machine cannot talk to any member, or "" if no such obstacle is found.
 
     "" does not mean that etcd runs. It is also the result if no instance is up, or if etcd's port refuses connections.
-    `also` are the URLs of unmanaged members. With `logs_in=False`, only the route is checked, and no credentials.
+    `also` are further URLs to try: those of unmanaged members, which are outside the fleet. With `logs_in=False`, only
+    the route is checked, and no credentials.
     """
-    # 1. Is there a route? Try the agents' port too, which answers while etcd is down.
     settings = clients.settings
     addresses = [instance.private_ip for instance in fleet.up if instance.private_ip]
     members = [*urls_of(clients.policy, fleet), *also]
     agents = [ClientUrl(url_of("http", address, settings.http.listen.port)) for address in addresses]
+
+    # 1. Is there a route? Try the agents' port too, which answers while etcd is down. If no instance is up, nothing is
+    # tried, and the silence is no obstacle.
     open_urls = accepting([*members, *agents], settings.timing.etcd_status_timeout) if addresses else []
     if addresses and not open_urls:
         ports = f"{settings.etcd.client_port} or {settings.http.listen.port}"
@@ -114,7 +117,8 @@ def _why_unusable(clients: Wiring, fleet: Fleet, urls: Sequence[ClientUrl], also
         failures = (status for status in statuses.values() if isinstance(status, Unknown))
         return next((failure.detail for failure in failures if failure.why is UnknownReason.OURS), "")
 
-    # 2. The route may lead to another network with the same private addresses, and so to another cluster's etcd.
+    # 2. The route may lead to another network with the same private addresses, and so to another cluster's etcd. Then
+    # no member is named after an instance of the fleet. An unmanaged member's list need not have such a name either.
     for url in (voter for voter in voters if voter not in also):
         listed = try_read(partial(etcd.local_member_list, url))
         if not isinstance(listed, Unknown) and not any(fleet.mentions(member.name) for member in listed):

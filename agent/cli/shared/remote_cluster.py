@@ -92,15 +92,18 @@ def reader_of(args: argparse.Namespace, settings: Settings) -> Reader:
 
 def read_fleet(wiring: Wiring) -> Fleet | Unknown:
     """Return the fleet as `ask_agents` needs it: with IPv4 addresses."""
-    fleet = try_read(lambda: wiring.cloud.fleet(frozenset(), desired_capacity_too=True))
+    fleet = try_read(lambda: wiring.cloud.fleet(also=frozenset(), desired_capacity_too=True))
     return fleet if isinstance(fleet, Unknown) else with_ipv4(wiring, fleet)
 
 
 def with_ipv4(wiring: Wiring, fleet: Fleet) -> Fleet:
-    """Return the fleet with its IPv4 addresses, at which agents listen by default whichever family etcd uses."""
+    """Return the fleet with each `private_ip` as IPv4, if the instance has such an address.
+
+    Otherwise `private_ip` is of the family that etcd uses. But the agents listen on IPv4 by default.
+    """
     ipv4_of = wiring.cloud.ipv4_of
     instances = (
-        replace(instance, private_ip=instance.private_ip and ipv4_of(instance.private_ip))
+        replace(instance, private_ip=ipv4_of(instance.private_ip)) if instance.private_ip else instance
         for instance in fleet.instances
     )
     return replace(fleet, instances=tuple(instances))
@@ -159,10 +162,11 @@ def ask_agents(settings: Settings, fleet: Fleet | Unknown, *, fresh: bool, every
     if (host := loopback_of(settings)) is not None:
         return _ask_through_tunnel(settings, fleet, host, fresh=fresh)
 
-    asked = {
-        on_a_thread(partial(try_read, partial(ask_for_status, settings, name, address, fresh=fresh))): (name, address)
-        for name, address in ([] if isinstance(fleet, Unknown) else _addresses(fleet))
-    }
+    def ask(name: str, address: str) -> Status | Unknown:
+        return try_read(partial(ask_for_status, settings, name, address, fresh=fresh))
+
+    targets = [] if isinstance(fleet, Unknown) else _addresses(fleet)
+    asked = {on_a_thread(partial(ask, name, address)): (name, address) for name, address in targets}
 
     statuses: dict[str, Status] = {}
     addresses: dict[str, str] = {}
@@ -244,8 +248,10 @@ def read_aws(wiring: Wiring, fleet: Fleet | Unknown) -> AwsState:
     def start(read: Callable[[], T]) -> Future[T | Unknown]:
         return on_a_thread(partial(try_read, read))
 
-    # Even building the bucket's client can fail. That failure is then the reason for each unknown fact.
+    # No agent makes this observation, so it has no nonce, and `OPERATOR` stands in for the instance.
     observed = Observation(wiring.clock.wall(), Nonce(""), OPERATOR, fleet=fleet)
+
+    # Even building the bucket's client can fail. That failure is then the reason for each unknown fact.
     if isinstance(bucket := try_read(lambda: wiring.bucket), Unknown):
         return AwsState(
             replace(observed, head=bucket, hold=bucket, handover=bucket, snapshots=bucket, last_drill=bucket)
@@ -268,6 +274,8 @@ def read_aws(wiring: Wiring, fleet: Fleet | Unknown) -> AwsState:
         reports = start(partial(bucket.fresh_reports, generation, wiring.policy.report_max_age))
         newest_chunk = try_read(lambda: next(wiring.chunks.listed(generation, page_size=1), None))
         state = AwsState(replace(state.observed, formed=formed.result(), reports=reports.result()), newest_chunk)
+
+        # If the cluster was restored from a bucket copy, its settlement says whether the old site is fenced by now.
         if head is not None and head.old_site is not None:
             state = replace(state, settlement=try_read(partial(bucket.settlement, head.old_site.generation)))
 
