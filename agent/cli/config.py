@@ -46,6 +46,7 @@ def config_check(args: argparse.Namespace) -> int:
             console.note(f"etcd.extra was not fully checked: {reason}. Run this check on an instance.")
 
     warnings = _risks(settings)
+    # `load_settings` accepts a reserved name, because an older bucket may have it. Only this command reports it.
     if problems := (*invalid, *reserved_names(settings), *flag_problems):
         _warn(warnings)
         raise SettingsError(problems)
@@ -68,7 +69,7 @@ def _risks(settings: Settings) -> list[str]:
     """Return a warning for each flag of `etcd.extra` that voids a guarantee."""
     if not settings.etcd.extra:
         return []
-    from agent.wiring.tls_files import key_kinds
+    from agent.wiring.tls_files import key_kinds  # late, because only `etcd.extra` needs it
 
     # Judge the flags for any version of etcd. If the installed one ignores a flag, `_check_etcd_flags` reports that.
     risks = risky_flags(dict(settings.etcd.extra), line=None, keys=key_kinds(settings))
@@ -81,12 +82,16 @@ def _warn(warnings: Iterable[object]) -> None:
 
 
 def _check_etcd_flags(settings: Settings) -> tuple[list[Problem], list[str]]:
-    """Return the flags of `etcd.extra` that the installed etcd rejects, and notes on what could not be checked here."""
+    """Try `etcd.extra` with the installed etcd.
+
+    Return a problem for each flag that etcd rejects, and the reasons why anything could not be checked on this machine.
+    """
     extra = dict(settings.etcd.extra)
     binary = settings.etcd.binary
     if not extra:
         return [], []
 
+    # Late imports, because only `etcd.extra` needs them.
     from agent.host.etcd_binary import EtcdBinary
     from agent.host.etcd_trial import try_flags
     from agent.model.etcd.flags import Effect, fix_for

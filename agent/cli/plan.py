@@ -66,6 +66,7 @@ def show_plan(args: argparse.Namespace) -> int:
     wiring = wire(settings)
     planned = plan_round(wiring)
     if args.json:
+        # `judge` gives the state of the proof of loss, or None while a quorum answers.
         status = descriptions.round_status(planned, judge(planned, wiring.policy))
         volumes = kept_volumes(planned, wiring.policy)
         console.result(status if volumes is None else {**status, "volumes": plain(volumes)})
@@ -83,14 +84,16 @@ def _show_agents(wiring: Wiring, args: argparse.Namespace) -> int:
     if deciding is None:
         raise agents.failure(wiring.settings, "plan")
 
-    # At the top level, the JSON has the form that it has on an instance, with the deciding agent's round. Most of an
-    # agent's rounds read neither EC2 nor the bucket, while `plan` on an instance does. So those facts are read here.
+    # At the top level, the JSON has the form that it has on an instance, with the deciding agent's round.
     if args.json:
         rounds = {
             name: {key: status[key] for key in ROUND if key in status} for name, status in agents.statuses.items()
         }
         volumes = (deciding.get("summary") or {}).get("volumes")
         top = rounds[deciding["instance"]] | ({} if volumes is None else {"volumes": volumes})
+
+        # Most of an agent's rounds read neither EC2 nor the bucket, while `plan` on an instance does. So read those
+        # facts here. They only fill the gaps: a fact that the agent has given stays.
         top["observation"] = as_observation(read_aws(wiring, agents.fleet)) | top.get("observation", {})
         console.result({**top, "agents": rounds, "unanswered": plain(agents.unanswered)})
         return 0
@@ -106,8 +109,8 @@ def _show_agents(wiring: Wiring, args: argparse.Namespace) -> int:
 
 
 def _last_round_lines(status: Mapping[str, Any], *, verbose: bool) -> Iterator[str]:
-    """Yield the lines of `plan_lines` for the round in an agent's `/status`."""
-    hold = status.get("hold") or {}
+    """Yield the lines for the last round in an agent's `/status`, in the layout of `plan_lines`."""
+    hold = status.get("hold") or {}  # has "who" only if a hold is known to be set
     summary = summary_in(status)
     yield from labelled("round", [timestamp_in(status.get("at", "unknown"))])
     yield from _decision_lines(status)
@@ -171,13 +174,13 @@ def kept_volumes(planned: Round, policy: Policy) -> Volumes | None:
 
     # Build what the agent's summary is made from, as if this instance's agent were the only one that had answered.
     roster = Roster().after(planned, policy)
-    view = view_of(planned, None, policy)
+    view = view_of(planned, None, policy)  # without a proof of loss
     statuses = {member.client_url: observed.answers.of.get(member.id, NOT_ASKED) for member in roster.members}
     agents: dict[str, AgentAnswer] = {observed.me.instance: AgentAnswer(AgentState.RUNNING, view)}
     evidence = Evidence(
         observed.wall, policy, observed.me.instance, roster, facts_of(planned, roster), statuses, agents
     )
-    return summarise(evidence, None).volumes
+    return summarise(evidence, None).volumes  # there is no previous summary
 
 
 def _evidence_lines(observed: Observation, name: str, value: Any, policy: Policy) -> list[str]:

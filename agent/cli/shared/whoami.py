@@ -29,7 +29,12 @@ def whoami() -> str:
 
 
 def caller(clients: Wiring, within_seconds: float = STS_WITHIN_SECONDS) -> str:
-    """Return the ARN of the operator's credentials. Without it, return `user@host`, and the instance if this is one."""
+    """Return the best name for the operator. That is the first of these which applies:
+
+    - The ARN of the operator's own AWS credentials.
+    - `user@host on INSTANCE`, if the command uses an instance's role, whose ARN names no person.
+    - `user@host`, also if AWS fails or does not answer in time.
+    """
     try:
         return on_a_thread(partial(_by_credentials, clients)).result(within_seconds)
     except (CallError, TimeoutError):
@@ -37,6 +42,6 @@ def caller(clients: Wiring, within_seconds: float = STS_WITHIN_SECONDS) -> str:
 
 
 def _by_credentials(clients: Wiring) -> str:
-    if arn := clients.persons_arn():
+    if arn := clients.persons_arn():  # "" for the instance role
         return arn
     return whoami() if clients.me is OPERATOR else f"{whoami()} on {clients.me.instance}"
