@@ -61,26 +61,29 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def show_clusters(args: argparse.Namespace) -> int:
     aws = operators_session(aws_options(args))
+    # Every release of the Terraform module sets `MODULES_TAG`. So this also finds the groups of an older release, which
+    # name their cluster but not its bucket. Such a cluster cannot be read, and its line says how to fix that.
     groups = tagged_groups.described(aws, CLUSTER_TAG, MODULES_TAG)
     tagged = tagged_groups.clusters_in(groups)
-    untagged = tagged_groups.without_tags(groups)  # groups that name their cluster, but not its bucket
+    without_bucket = tagged_groups.without_tags(groups)
 
     # Clusters that share a name are shown by their URLs.
     same_name = Counter(cluster.name for cluster in tagged)
     names = {cluster.name if same_name[cluster.name] == 1 else cluster.url: cluster for cluster in tagged}
-    overviews = chain(starmap(_untagged, untagged.items()), _overviews(aws, names, groups))
+    overviews = chain(starmap(_without_bucket, without_bucket.items()), _overviews(aws, names, groups))
 
     if args.json:
         _print_json(aws.region, overviews)
-    elif names or untagged:
-        _print_table(overviews, max(map(len, (overview.COLUMNS[0], *names, *untagged))))
+    elif names or without_bucket:
+        name_width = max(map(len, (overview.COLUMNS[0], *names, *without_bucket)))
+        _print_table(overviews, name_width)
     else:
         console.say(f"No Auto Scaling group in {aws.region} has the tag {CLUSTER_TAG}. Check --region and --profile.")
 
     return 0
 
 
-def _untagged(name: str, groups: Sequence[str]) -> Overview:
+def _without_bucket(name: str, groups: Sequence[str]) -> Overview:
     """Return the line of a cluster whose groups do not name its bucket, with the way to fix that."""
     fix = (
         f"apply the current Terraform module, or add the tags {CLUSTER_TAG} and {BUCKET_TAG} to {' and '.join(groups)}"
@@ -99,7 +102,7 @@ def _overviews(aws: Aws, names: Mapping[str, TaggedCluster], groups: tagged_grou
     def read_one(name: str, tagged: TaggedCluster) -> Overview:
         try:
             with turn:
-                settings = loading.load(None, named=read_named(aws, tagged))
+                settings = loading.load(path=None, named=read_named(aws, tagged))
                 if lacking := tuple(published.lacking(settings)):
                     raise SettingsError(lacking)
                 fleet = fleets if isinstance(fleets, Unknown) else fleets[tagged]
@@ -121,6 +124,7 @@ def _overview(name: str, url: str, wiring: Wiring, fleet: Fleet | Unknown) -> Ov
     if (status := sight.agents.deciding) is not None:
         return overview.of_agent(name, url, status)
 
+    # No agent has answered, so `look` has read AWS and made a summary of that.
     state = sight.aws
     summary = sight.summary
     assert state is not None

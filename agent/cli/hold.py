@@ -118,18 +118,19 @@ def _change(bucket: S3Bucket, new: StoredHold, nonce: str) -> None:
 
     # 1. Change the hold. If `recover` has decided on a record, its hold may end only once that record is written.
     # `hold off` writes the record itself, because `recover` may have been killed. `hold on` does not, and is refused.
-    to_release = bucket.stored_hold() if new.hold is None else StoredHold()
+    is_release = new.hold is None
+    to_release = bucket.stored_hold() if is_release else StoredHold()  # `hold on` releases nothing
+    written = None  # the record, if this command has written it
     try:
-        written = None  # the record, if this command has written it
         if to_release.decided is not None and complete_stop(bucket, nonce, to_release.decided):
             written = to_release.decided
         replaced = replace_hold(bucket, new)
-    except BaseException:
+    except BaseException:  # also Ctrl-C
         if to_release.is_stop:
             console.note("THE CLUSTER MAY STILL REFUSE WRITES. If `hold` still shows a hold, run this command again.")
         raise
 
-    if new.hold is not None or replaced.hold is not None:  # `hold off` without a hold is no change
+    if not is_release or replaced.hold is not None:  # `hold off` without a hold is no change
         _note_for_history(new)
 
     # 2. If that record fences this site for a move, no cluster will serve here, and the move may be unfinished. So the
@@ -139,13 +140,16 @@ def _change(bucket: S3Bucket, new: StoredHold, nonce: str) -> None:
 
     # 3. Say what became of a stop: either its `recover` had decided, or this command came first.
     if written or replaced.decided:
-        newest, _ = bucket.newest_records()  # another record may have come first
+        # Report the bucket's newest record, and not the decided one, whose number another record may have taken first.
+        newest, _ = bucket.newest_records()
         if newest is not None:
             console.note(_outcome_of(newest))
     elif replaced.is_stop:
         # A `recover` of release 0.3.0 or older sets no `writer`. It uses no compare-and-swap, so it may still go on.
         console.note(CANCELLED if replaced.writer else NOT_CANCELLED)
-        if new.hold is not None:
+
+        # The stop has raised a NOSPACE alarm, and no agent disarms that during a hold.
+        if not is_release:
             console.note("The cluster may refuse puts until `hold off`.")
 
 

@@ -81,7 +81,8 @@ TASKS = {
 }
 """The name, one-line help and module of each operator's command, under the heading of its group in `--help`.
 
-Put a command under "Look" only if it changes nothing: `_reject` treats those commands as read-only.
+Put a command under "Look" only if it changes nothing. For those, a suggestion drops a verb such as `get`: it corrects
+`get members` to `members`.
 """
 
 FOR_UNITS = (
@@ -140,7 +141,8 @@ def parse(argv: Sequence[str], *, owns_process: bool) -> argparse.Namespace:
     """
     # The first word that is no option names the command. Only that command's module is imported.
     ordered = _command_first(argv)
-    parser = parser_for([word for word in ordered if not word.startswith("-")][:1])
+    plain_words = [word for word in ordered if not word.startswith("-")]
+    parser = parser_for(plain_words[:1])
     try:
         with raising_misuse():
             args = parser.parse_args(ordered)
@@ -194,10 +196,11 @@ def _command_first(argv: Sequence[str]) -> list[str]:
     while rest and words not in (["lab"], ["etcdctl"]):  # these pass their arguments on, so those must not move
         word = rest[0]
         value_follows = word in SHARED_OPTIONS and len(rest) > 1 and not rest[1].startswith("-")  # --cluster prod
-        has_value = word not in SHARED_OPTIONS and word.partition("=")[0] in SHARED_OPTIONS  # --cluster=prod
+        value_is_attached = word not in SHARED_OPTIONS and word.partition("=")[0] in SHARED_OPTIONS  # --cluster=prod
         if value_follows:
-            options.append(f"{rest.pop(0)}={rest.pop(0)}")
-        elif word == "--json" or has_value:
+            options.append(f"{word}={rest[1]}")
+            del rest[:2]
+        elif word == "--json" or value_is_attached:
             options.append(rest.pop(0))
         elif word.startswith("-"):
             break  # only the command's own parser knows whether this option takes a value

@@ -55,6 +55,7 @@ def show_members(args: argparse.Namespace) -> int:
     if is_outside(clients):
         return _show_from_outside(clients, as_json=args.json)
 
+    # On an instance, observe as its agent would. `wire` adds the clients of this instance's disk and etcd.
     wiring = wire(settings)
     planned = plan_round(wiring)
     observed = planned.observation
@@ -64,11 +65,11 @@ def show_members(args: argparse.Namespace) -> int:
     if isinstance(membership, Membership):
         urls = {member.id: url for member in membership.members if (url := wiring.policy.client_url_of(member))}
         rows = _rows(wiring, membership.members, urls, handover)
-        _print(membership.cluster_id, membership.via, rows, None, as_json=args.json)
+        _print(membership.cluster_id, membership.via, rows, None, as_json=args.json)  # None: a quorum has confirmed it
         return 0
 
     # No quorum answers, and `membership` is the Unknown that says why. Show the last list that can be found.
-    if warning := unlisted(observed):
+    if warning := unlisted(observed):  # EC2's listing has failed
         console.note(f"warning: {warning}")
 
     last = last_known_members(_with_local_lists(wiring, observed))
@@ -91,14 +92,16 @@ def _show_from_outside(wiring: Wiring, *, as_json: bool) -> int:
     if (status := sight.agents.deciding) is not None:
         source = f"the agent on {status['instance']}"
         rows = member_rows(status)
+        has_quorum = reaches_quorum(status)
         if rows:
-            _print(cluster_id_in(status), source, rows, None if reaches_quorum(status) else NO_QUORUM, as_json=as_json)
-        if rows and reaches_quorum(status):
+            _print(cluster_id_in(status), source, rows, doubt=None if has_quorum else NO_QUORUM, as_json=as_json)
+        if rows and has_quorum:
             return 0
         result = "this list may be outdated" if rows else "the member list is unknown"
         raise Unavailable(UnknownReason.UNREACHABLE, f"no quorum answers {source}, so {result}; see `status`")
 
-    # No agent has answered. The members were not asked, so they must not be shown as silent.
+    # No agent has answered. The members were not asked, so they must not be shown as silent. A member counts as
+    # unmanaged if its name is no instance ID, because agents name their members after their instances.
     assert sight.aws is not None
     if (last := _last_in_bucket(wiring, sight.aws.observed)) is not None:
         rows = [
@@ -111,7 +114,7 @@ def _show_from_outside(wiring: Wiring, *, as_json: bool) -> int:
 
 
 def _last_in_bucket(wiring: Wiring, observed: Observation) -> LastKnownMembers | None:
-    """Return the last member list that the bucket knows, also by its newest snapshot's manifest. None: it has none."""
+    """Return the last member list that the bucket has, or None. The newest snapshot's manifest is read for its list."""
     head = known_or(observed.head, None)
     newest = None if head is None else newest_snapshot(head, known_or(observed.snapshots, ()))
     manifest = None if newest is None else try_read(lambda: wiring.bucket.manifest(newest.name))

@@ -32,7 +32,10 @@ MOST_MATCHES = 5
 TO_PRINT = "To print one: etcd-asg-agent runbook ENTRY"
 
 PREFIXES = ("", "waiting-", "unknown-", "etcd")
-"""Beginnings of an anchor that may be left out. A metric's label says `quorum` for the entry `waiting-quorum`."""
+"""Beginnings of an anchor that may be left out.
+
+A metric's label says `quorum` for the entry `waiting-quorum`. With "etcd", `NoQuorum` finds the alert `EtcdNoQuorum`.
+"""
 
 FILLER = re.compile(r".|\d\d|am|an|as|at|be|by|do|if|in|is|it|me|my|of|on|or|so|to|we")
 """A word that a search ignores: one character, two digits, or a listed one. Others count, such as "no" and "S3"."""
@@ -65,7 +68,10 @@ class Section:
 
     @property
     def described_names(self) -> list[str]:
-        """The names of the alerts, reasons and waits that it describes: its inline code that is also its anchor."""
+        """The names of the alerts, reasons and waits that the section describes.
+
+        Such a name stands in backticks in the text, such as `EtcdNoQuorum`, and has an anchor in lower case.
+        """
         anchors = {self.anchor, *self.inner_anchors}
         children = (child for token in self.tokens for child in token.children or ())
         code = (child.content for child in children if child.type == "code_inline")
@@ -101,8 +107,9 @@ def _runbook(args: argparse.Namespace) -> int:
     if RUNBOOK not in files():
         raise Refused("the runbook is missing from this installation: install the agent again")
 
-    # The argument may be pasted from a URL, a log line or a sentence. Remove what those put around a name.
     width = max(40, min(shutil.get_terminal_size().columns, WIDEST))
+
+    # The argument may be pasted from a URL, a log line or a sentence. Remove what those put around a name.
     given = unquote(" ".join(args.entry)).strip().removeprefix("runbook=").strip("\"'`<>(),.")
     if not given:
         console.record(entries=names())
@@ -113,7 +120,7 @@ def _runbook(args: argparse.Namespace) -> int:
     is_link = re.fullmatch(r"\S*(#\S*|\.md)", given)  # a wrong link is an error, and no text to search for
     if page.suffix != ".md":
         text = page.read_text(encoding="utf-8")  # such as alerts.yaml; unchanged, so that it can be saved as a file
-    elif section := (_find(page, anchor) if anchor else _sections(page)[0]):  # one entry, or the whole page
+    elif section := _find(page, anchor):
         text = "\n".join(_lines(section.tokens, page, width)).strip() + "\n"
     elif not is_link and (matches := _search(given, width)):
         page = files()[RUNBOOK]
@@ -153,7 +160,7 @@ def _page_and_anchor(given: str) -> tuple[Path, str]:
 
 @cache
 def _sections(page: Path) -> list[Section]:
-    """Return a section for each heading of the page, in order. The first heading is the title, so that one has all."""
+    """Return a section for each heading of the page, in order. The first, under the title, is the whole page."""
     tokens = parse(page)
     # The level of each heading, by its position among the tokens. The tag "h2" has level 2.
     levels = {at: int(token.tag[1]) for at, token in enumerate(tokens) if token.type == "heading_open"}
@@ -165,8 +172,13 @@ def _sections(page: Path) -> list[Section]:
 
 
 def _find(page: Path, name: str) -> Section | None:
-    """Return the section with that anchor, or None. An anchor in the text leads to the smallest section around it."""
+    """Return the section with that anchor, or None. The empty name means the whole page.
+
+    An anchor within a section's text leads to the smallest section around it.
+    """
     sections = _sections(page)
+    if not name:
+        return sections[0]
     # An inner section comes after the one that contains it, and so replaces it here.
     by_anchor = {anchor: section for section in sections for anchor in section.inner_anchors}
     by_anchor |= {section.anchor: section for section in sections}
@@ -293,7 +305,8 @@ def _lines(tokens: list[Token], page: Path, width: int) -> Iterator[str]:
             case "list_item_close":
                 indent = indent[:-3]
             case "paragraph_open":
-                yield from _wrapped(text, indent[:-3] + bullet if bullet else indent, indent, width)
+                first_indent = indent[:-3] + bullet if bullet else indent  # a bullet takes the place of three spaces
+                yield from _wrapped(text, first_indent, indent, width)
                 bullet = ""
             case "fence" | "code_block":
                 yield textwrap.indent(token.content.rstrip(), indent + "    ")
@@ -331,7 +344,10 @@ def _inline(inline: Token, page: Path) -> str:
             link = str(token.attrs["href"])
             start = len(text)
         elif token.type == "link_close":
-            link = page.name + link if link.startswith("#") else short_link(link) or link
+            if link.startswith("#"):  # within this page
+                link = page.name + link
+            else:
+                link = short_link(link) or link
             link = link.removeprefix(f"{RUNBOOK}#")  # an entry of the runbook needs no page
 
             # Do not say the same twice. A text that is the page's name gives way to the link. A text that is the

@@ -24,12 +24,14 @@ def with_zone(shown: datetime, name: str, local: tzinfo | None, *, prefer_zone: 
     An abbreviation counts if the `local` zone uses it at that time, or if it has one meaning in the world.
 
     A few abbreviations are also names of zones, and can then have two meanings. On a machine in Algiers, "CET" is
-    +01:00 all year, but the zone CET has +02:00 in July. `prefer_zone` chooses the zone, and otherwise `local` wins.
+    +01:00 all year, but the zone CET has +02:00 in July. Such a name means the zone if `prefer_zone` is set, and
+    otherwise the local abbreviation.
     """
     # 1. A fixed offset.
     if name.upper() in ("UTC", "GMT", "Z"):  # these need no zone database
         return shown.replace(tzinfo=UTC)
     if offset := re.fullmatch(r"(?:UTC|GMT)?([+-]\d\d(:?\d\d)?)", name, re.IGNORECASE):
+        # `fromisoformat` parses the offset. It needs a date for that, and any date will do.
         return shown.replace(tzinfo=datetime.fromisoformat(f"2000-01-01T00:00{offset[1]}").tzinfo)
 
     # 2. The name of a zone.
@@ -83,12 +85,16 @@ def _only(shown: datetime, moments: list[datetime]) -> datetime:
 
 def _abbreviated(shown: datetime, name: str) -> datetime:
     """Return the moment if some zone has this abbreviation at that time, and none uses it for another offset."""
-    # Look at January and July too, to find the zones that use the abbreviation only in another season.
     zones = [zone for zone in map(_zone, available_timezones()) if zone is not None]
-    then, winter, summer = (
-        _with_abbreviation(name, [moment for zone in zones for moment in _moments(day, zone)])
-        for day in (shown, shown.replace(month=1, day=15), shown.replace(month=7, day=15))
-    )
+
+    def uses_at(day: datetime) -> list[datetime]:
+        """Return a moment for each zone that has this abbreviation on that day."""
+        return _with_abbreviation(name, [moment for zone in zones for moment in _moments(day, zone)])
+
+    # Look at January and July too, to find the zones that use the abbreviation only in another season.
+    then = uses_at(shown)
+    winter = uses_at(shown.replace(month=1, day=15))
+    summer = uses_at(shown.replace(month=7, day=15))
 
     offsets = sorted({f"{moment:%z}" for moment in (*then, *winter, *summer)})
     if len(offsets) > 1:

@@ -24,9 +24,9 @@ ISO_IN_UTC = "it has no zone, and this option reads that form as UTC"
 MONTHS = "january february march april may june july august september october november december".split()  # noqa: SIM905
 WEEKDAYS = "monday tuesday wednesday thursday friday saturday sunday".split()  # noqa: SIM905
 AHEAD = timedelta(days=2)
-"""A date without a year is the last such date up to this far ahead.
+"""How far in the future a date without a year may be. A later one is read as last year's.
 
-So tomorrow's date, which is probably a mistake in the zone or the day, is not taken for a date of last year.
+On 18 December, "Dec 19" is probably a mistake in the zone or the day, and must not be read as a year ago.
 """
 
 
@@ -44,7 +44,7 @@ _SECOND = r"(?::(?P<second>\d\d)(?:[.,](?P<fraction>\d+))?)?"  # optional: ":30"
 # "14:03", "2:03:30 pm", "2pm". An hour without minutes needs am or pm.
 _CLOCK = rf"(?P<hour>\d\d?)(?::(?P<minute>\d\d){_SECOND}|(?= ?[ap]m\b))(?: ?(?P<half>[ap]m)\b)?"
 _NAMED_DAY = r"(?P<named_day>today|yesterday)"
-# "+01", "+0100", "UTC+01:00". After UTC or GMT, the offset must have minutes.
+# "+01", "+0100", "UTC+01:00". "UTC+2" without minutes is ambiguous, because POSIX reads it as two hours behind UTC.
 _OFFSET = r"(?:(?:UTC|GMT)(?=.\d\d:?\d\d))?[+-]\d\d(?::?[0-5]\d)?"
 # Optional: an offset, or a name such as "CET" or "Europe/Berlin". am, pm, today and yesterday are no such names. Nor is
 # a Z with more behind it, as in the quarantine entry "20261122T070000Z-g000001-fenced", which must not pass for a time.
@@ -114,11 +114,14 @@ def describe_time(moment: datetime) -> str:
 def read_time(text: str, now: datetime, local: tzinfo | None = None, *, iso_is_utc: bool = False) -> Reading:
     """Return the one moment that the text means. Raise ValueError with the reason, or NotATime.
 
-    A time without a zone is in `local`, by default this machine's zone. With `iso_is_utc`, one in ISO 8601 is in UTC.
+    A time without a zone is in `local`, by default this machine's zone. `iso_is_utc` is the exception of
+    `history --since`: an ISO 8601 time without a zone, such as "2026-12-18 14:03", is then in UTC.
     """
     text = " ".join(text.split())
     try:
-        return (_iso_in_utc(text, now) if iso_is_utc else None) or _read(text, now, local)
+        if iso_is_utc and (reading := _iso_in_utc(text, now)):
+            return reading
+        return _read(text, now, local)
     except NotATime:
         raise
     except (ValueError, OverflowError) as error:
@@ -129,7 +132,7 @@ def _iso_in_utc(text: str, now: datetime) -> Reading | None:
     """Return the reading of an ISO 8601 time, which is in UTC unless it has an offset. None for any other form."""
     with suppress(ValueError):
         moment = datetime.fromisoformat(text)
-        if moment.year in YEARS:
+        if moment.year in YEARS:  # with any other year, later arithmetic could overflow
             return Reading(text, moment) if moment.tzinfo else Reading(text, moment.replace(tzinfo=UTC), ISO_IN_UTC)
     if _match(rf"{_ISO_DATE} {_CLOCK}", text):  # 9:03 means the same as 09:03
         return replace(_read(text, now, UTC), assumed=ISO_IN_UTC)
@@ -223,7 +226,7 @@ def _from_parts(text: str, parts: dict[str, str], now: datetime, local: tzinfo |
         day = _last_date(_month(parts["month"]), int(parts["day"]), (now + AHEAD).date())
         assumed = [f"it has no year, so it is in {day.year}"]
     else:
-        # Which day is today depends on the zone. A moment is made only to learn that zone.
+        # Which day is today depends on the zone. Only `place` can resolve a zone's name, so place any time to learn it.
         noon = place(datetime.combine(now.date(), time(12)))
         today = now.astimezone(local if zone is None else noon.tzinfo).date()
         is_yesterday = parts.get("named_day", "").lower() == "yesterday"

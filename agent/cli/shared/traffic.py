@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import astuple, dataclass, field
+from dataclasses import dataclass, field
 from ipaddress import ip_address
 
 from prometheus_client.parser import text_string_to_metric_families
@@ -106,7 +106,12 @@ def usage_of(calls: Calls) -> Usage:
 
 def total(members: Collection[Usage]) -> Usage:
     """Return the sum of the members' usage, field by field."""
-    return Usage(*map(sum, zip(*map(astuple, members), strict=True)))
+    return Usage(
+        watch_streams=sum(usage.watch_streams for usage in members),
+        keep_alive_streams=sum(usage.keep_alive_streams for usage in members),
+        go_requests=sum(usage.go_requests for usage in members),
+        other_requests=sum(usage.other_requests for usage in members),
+    )
 
 
 def traffic_between(first: Calls, second: Calls, seconds: float) -> Traffic:
@@ -117,7 +122,8 @@ def traffic_between(first: Calls, second: Calls, seconds: float) -> Traffic:
 
     new = second.started - first.started
     running = second.started - second.handled
-    # An agent makes one read with each request for the member list, so that many reads are not counted.
+
+    # An agent makes one Range call with each MemberList call. Subtract those, so that only clients' reads remain.
     reads = max(0, new["Range"] - new["MemberList"]) + new["RangeStream"]
     writes = sum(new[write] for write in WRITES)
     return Traffic(running["Watch"], running["LeaseKeepAlive"], reads / seconds, writes / seconds)
@@ -143,7 +149,7 @@ def connections_to(
     # 2. Count the connections to those listeners by the client's address. etcd's HTTP gateway keeps up to one
     # connection to each listener. The table names no process, so one connection whose other end is on the same
     # machine, and belongs to etcd's own user, is taken for the gateway's.
-    wildcard = next((address for address in ANY if address in listeners), None)
+    wildcard = next((address for address in ANY if address in listeners), None)  # a listener on 0.0.0.0 or ::
     users = {(socket.local, socket.remote): socket.user_id for socket in sockets}
     by_address = Counter[str]()
     gateways = set[str]()  # the listeners for which that connection has been found
@@ -161,5 +167,5 @@ def connections_to(
 
 
 def _is_another_etcd(listener: str, addresses: Collection[str]) -> bool:
-    """Return whether the listener belongs to another member on this machine, as in the lab."""
+    """Return whether the listener is another member's. In the lab, each member has a loopback address of its own."""
     return ip_address(listener).is_loopback and listener not in {*addresses, "127.0.0.1", "::1"}
