@@ -46,8 +46,8 @@ def read(store: AuthorityStore, kms_key_id: str) -> KeyFacts:
     if authorities is None:  # no CA has been created yet
         return KeyFacts()
 
-    # SSM is only asked which parameters it lists under a key's name. So `with_another` may also have the right key
-    # under another name, such as its alias.
+    # The keys are compared by name: SSM is asked which parameters it lists under aws/ssm, and which under `kms_key_id`.
+    # A CA that was stored under another name of the right key, such as its alias, is in neither list.
     trusted = frozenset(authorities.trusted)
     with_ssm_key = store.encrypted_with(SSM_KEY, trusted)
     with_another = trusted - with_ssm_key - store.encrypted_with(kms_key_id or SSM_KEY, trusted)

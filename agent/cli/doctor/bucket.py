@@ -73,12 +73,12 @@ def precondition(objects: Objects) -> Precondition:
 
     The probe's own bytes are written, so that its content stays the same on a store that ignores the condition.
     """
-    probe = objects.get(PROBE, trust_404=True)
+    probe = objects.get(PROBE, trust_404=True)  # a false 404 only skips the test, so no listing need confirm it
     if probe is None:
         return Precondition.UNTRIED
 
     try:
-        objects.put(PROBE, probe["Body"].decode(errors="replace"), once=True)
+        objects.put(PROBE, probe["Body"].decode(errors="replace"), once=True)  # `once` sends the condition
     except AlreadyExists:
         return Precondition.HONOURED
     except NotSupported:
@@ -118,7 +118,8 @@ def _bucket_setting(objects: Objects, operation: str) -> Mapping[str, Any]:
 
 def check(facts: BucketFacts) -> Iterator[Finding]:
     """Check the bucket. If a configuration error makes it unusable, report only that."""
-    # `OURS` means that the fault is in this machine's settings or credentials. The other checks would only repeat it.
+    # The test of preconditions is the first request to the bucket. If that failed with `OURS`, the fault is in this
+    # machine's settings or credentials, and the other checks would only repeat it.
     if isinstance(facts.precondition, Unknown) and facts.precondition.why is UnknownReason.OURS:
         impact = "the agent cannot form or join a cluster, and saves no snapshots"
         fix = "check storage.bucket, AWS_REGION and the role of this instance (its instance profile)"
@@ -135,7 +136,7 @@ def check(facts: BucketFacts) -> Iterator[Finding]:
 
 
 def _replication(facts: BucketFacts) -> Iterator[Finding]:
-    """Report the bucket's copies. A copy is optional, and so is the right to read its rule: a lack is no warning."""
+    """Report the bucket's copies. Having none is no warning, and nor is lacking the permission to read about them."""
     check = "bucket-replication"
     if not isinstance(facts.copies, Unknown):
         if facts.copies:
@@ -198,7 +199,7 @@ def _lifecycle(facts: BucketFacts) -> Iterator[Finding]:
         return
 
     rules = harmful_rules(facts.lifecycle, facts.bucket, facts.root)
-    if rules.records is None and rules.old_records is None:
+    if rules.records is None and rules.old_records is None:  # no rule endangers the records, or their old versions
         yield ok(check, f"{counted(len(facts.lifecycle), 'rule')}; none matches {generations}")
     yield from map(as_finding, of_bucket_rules(rules))
 

@@ -51,7 +51,7 @@ class Handshake:
 class Pair:
     """What was found out about a certificate with its key and certificate authority."""
 
-    settings: str  # the pair's label in findings: the names of its settings, or the certificate's path
+    settings: str  # only a label for findings: the names of the pair's settings, or the certificate's path
     handshake: Handshake | Unknown  # Unknown: the files could not be loaded
     key: FileInfo | Unknown | None  # None: the key's file does not exist
 

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 def examine_image(settings: Settings, settings_file: Path, missing: Sequence[Problem]) -> Iterator[Finding]:
-    """Run the checks that need no AWS, IMDS or running service. `missing` are the required settings that it lacks."""
+    """Run the checks that need no AWS, IMDS or running service. `missing`: the required settings that are not set."""
     data_root = settings.etcd.data_root
     installed = installation.read(settings_file, data_root)
     yield from installation.check_image_settings(missing)
@@ -139,6 +139,8 @@ def _aws(machine: Machine, region: str | Unknown, status: Mapping[str, Any]) -> 
         yield from kept_volumes.examine_in_aws(machine, clients)
 
     yield from authority_key.examine(clients)
+
+    # The trials of write permissions are harmless only if the bucket honours preconditions, so they get that result.
     yield from permissions.examine(machine, objects, discovered.own_group, bucket_facts.precondition)
 
 

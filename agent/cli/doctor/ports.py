@@ -96,6 +96,8 @@ def read(machine: Machine) -> PortFacts:
         "peer": settings.etcd.peer_port,
         "metrics": settings.etcd.metrics_port,
     }
+
+    # Look at etcd's address, and at the agent's if `http.listen` names one. `listeners` adds the wildcard addresses.
     listen = settings.http.listen
     addresses = frozenset({machine.address, machine.address if listen.host in sockets.ANY else listen.host})
     return PortFacts(
@@ -194,12 +196,12 @@ def _etcd_ports(facts: PortFacts, listeners: Mapping[int, Sequence[Listener]]) -
     ]
     by_etcd = [use for use in taken if pid is not None and use.listener.pid == pid]
     unclear = [use for use in taken if use not in by_etcd and use.listener.pid is None]
-    foreign = [use for use in taken if use not in by_etcd and use not in unclear]
-    if foreign and isinstance(facts.etcd, Unknown):  # without etcd's process ID, any of them may be etcd
-        unclear, foreign = [*foreign, *unclear], []
+    others = [use for use in taken if use not in by_etcd and use not in unclear]
+    if others and isinstance(facts.etcd, Unknown):  # without etcd's process ID, any of them may be etcd
+        unclear, others = [*others, *unclear], []
 
-    if foreign:
-        found = "; ".join(f"{listener} listens on port {port} ({name})" for name, port, listener in foreign)
+    if others:
+        found = "; ".join(f"{listener} listens on port {port} ({name})" for name, port, listener in others)
         yield failure(check, found, "etcd cannot start or serve here", "stop that process, or change etcd's ports")
     elif unclear:
         found = "; ".join(f"{listener} listens on port {port} ({name})" for name, port, listener in unclear)

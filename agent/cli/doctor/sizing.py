@@ -17,7 +17,7 @@ IMPACTS = {
     "recovery-disk": "a recovery can fail for lack of space, and restore tests are skipped",
     "recovery-memory": "restore tests are skipped, and a recovery may be slow or run out of memory",
 }
-"""The two checks with their consequences. Keep the order in which `needs_of` returns the needs: disk, then memory."""
+"""The two checks with their consequences. `check` pairs them with the results of `needs_of`, so disk must be first."""
 
 HERE = "this instance"
 AS_ROOT = "run doctor as root"
@@ -30,7 +30,8 @@ def examine(settings: Settings) -> Iterator[Finding]:
         except FileNotFoundError:
             return 0
 
-    installation = known(lambda: LocalInstallation(settings).read(etcd_version=""))  # no need depends on the version
+    # The space and the memory that are needed are the same for every version of etcd, so the version is not read.
+    installation = known(lambda: LocalInstallation(settings).read(etcd_version=""))
     return check(installation, known(database_bytes), tests=bool(settings.snapshots.drill_interval))
 
 
@@ -44,7 +45,7 @@ def check(installation: Installation | Unknown, database_bytes: int | Unknown, *
     needs_today = needs_of(installation, database_bytes, at_quota=False, tests=tests)
     needs_at_quota = needs_of(installation, database_bytes, at_quota=True, tests=tests)
     for (name, impact), today, at_quota in zip(IMPACTS.items(), needs_today, needs_at_quota, strict=True):
-        if today is None or at_quota is None:
+        if today is None or at_quota is None:  # the free space or the memory of this instance is unknown
             yield unknown(name, "its size cannot be read", "a recovery may not fit", AS_ROOT)
         elif not today.is_met:
             # The need of memory is only an estimate, so it is never a failure.
