@@ -27,8 +27,8 @@ from agent.cli.doctor.machine import Machine
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import Unknown, UnknownReason
 
-REFUSED_FROM = timedelta(minutes=5)
-TOLERABLE = timedelta(seconds=5)
+FAILING_OFFSET = timedelta(minutes=5)  # from this offset on, AWS refuses requests
+WARNING_OFFSET = timedelta(seconds=5)
 DATE_RESOLUTION = timedelta(seconds=1)
 """The resolution of a Date header, which drops the fraction of a second."""
 
@@ -128,7 +128,10 @@ def time_service() -> TimeService:
 
 
 def parse_chrony(output: str) -> TimeService:
-    """Parse `chronyc -c tracking`. By chronyc(1), the error is at most offset + root dispersion + root delay / 2."""
+    """Parse the CSV of `chronyc -c tracking`.
+
+    By chronyc(1), the clock's error is at most offset + root dispersion + root delay / 2.
+    """
     fields = output.strip().split(",")
     try:
         offset, delay, dispersion, leap = float(fields[4]), float(fields[10]), float(fields[11]), fields[13]
@@ -170,11 +173,13 @@ def _against_aws(comparison: ClockComparison | Unknown) -> Iterator[Finding]:
     summary = (
         f"{_seconds(least)} to {_seconds(most)} ahead of {comparison.source} (1 s resolution, plus the round trip)"
     )
-    least_offset = max(least, -most, timedelta(0))  # surely ahead, surely behind, or possibly right
-    if least_offset >= REFUSED_FROM:
+
+    # The bounds +2 s to +3 s, or -3 s to -2 s, prove an offset of 2 s. Bounds on both sides of zero prove none.
+    least_offset = max(least, -most, timedelta(0))
+    if least_offset >= FAILING_OFFSET:
         impact = "AWS refuses this machine's requests, so the agent cannot read the fleet or the bucket"
         yield failure(check, summary, impact, ENABLE_CHRONY)
-    elif least_offset >= TOLERABLE:
+    elif least_offset >= WARNING_OFFSET:
         impact = "certificate checks, logs and records use the wrong time, and the offset may grow"
         yield warning(check, summary, impact, ENABLE_CHRONY)
     else:

@@ -48,18 +48,22 @@ def read(
 def _sample(objects: Objects, generation: GenerationNumber) -> Sequence[StoredObject]:
     """Return up to `SAMPLE` of the generation's newest chunks, the newest first."""
     store = S3ChunkStore(objects)
-    count = SAMPLE
     newest = next(store.listed(generation, page_size=1), None)
     if newest is None:
         return ()
 
+    def is_kept(number: int) -> bool:
+        return store.header(generation, number, trust_404=True) is not None  # a false 404 only shrinks the sample
+
     # A listing that runs past the oldest chunk crosses the delete markers of all expired chunks, which is slow. So
     # halve the sample until the chunk just beyond it exists. That is needless if at most `SAMPLE` chunks were ever
     # written, because there are then only few markers.
-    while (
-        newest.number > SAMPLE and count > 1 and store.header(generation, newest.number - count, trust_404=True) is None
-    ):
-        count //= 2
+    count = SAMPLE
+    if newest.number > SAMPLE:
+        while count > 1 and not is_kept(newest.number - count):
+            count //= 2
+
+    # The chunks' keys are made so that S3 lists the newest first.
     return tuple(islice(objects.listed(chunk_folder(generation), page_size=count), count))
 
 
@@ -106,7 +110,7 @@ def _days_to_count(days: int | Unknown | None) -> float:
 def _estimate_snapshots(settings: Snapshots, snapshots: Sequence[ListedSnapshot], version_days: float) -> Uploads:
     """Return the rate and the sizes of the snapshots. At least one of them must be valid."""
     # Retention thins out the older snapshots, but keeps all of the newest `keep_newest`. So those show the real
-    # interval, which in an idle cluster is longer than the setting.
+    # interval, which in an idle cluster is longer than the setting. If the oldest of 24 is two days old, it is 2 h.
     recent = sorted((snapshot for snapshot in snapshots if snapshot.sound), key=lambda valid: valid.age_seconds)
     recent = recent[: settings.keep_newest]
     interval = max(settings.interval, timedelta(seconds=recent[-1].age_seconds) / len(recent))
@@ -132,7 +136,7 @@ def _estimate_log(settings: Snapshots, chunks: Sequence[StoredObject], version_d
 
 
 def _described(uploads: Uploads, costs: Costs, days: int | Unknown | None, lock_days: int | None) -> str:
-    """Return the line for one kind of backup. `days` is the result of `VersionFacts.days_billed`."""
+    """Return the line for one kind of backup. `days` is for how long an old version is billed, or None for ever."""
     if isinstance(days, Unknown):
         old = "old versions unknown, and not counted"
     elif days is None:

@@ -75,7 +75,7 @@ def read(machine: Machine, clients: Wiring) -> DiscoveryFacts:
     # The fleet is found by its tags, or else by this instance's group. So without tags, IMDS must have answered.
     fleet: Fleet | Unknown
     if tags or not isinstance(me, Unknown):
-        cloud = clients.new_cloud(OPERATOR if isinstance(me, Unknown) else me)
+        cloud = clients.new_cloud(OPERATOR if isinstance(me, Unknown) else me)  # OPERATOR: as from outside the fleet
         fleet = known(lambda: cloud.fleet(frozenset(), desired_capacity_too=True))
     else:
         fleet = Unknown(UnknownReason.OURS, "no instance ID and no tags")
@@ -197,15 +197,15 @@ def _describe_group(group: Group) -> str:
 
 def _capacity(wanted: int) -> Iterator[Finding]:
     """Check that the desired capacity tolerates the loss of a voter. A fleet that is scaled to zero has no finding."""
-    check = "capacity"
-    voters = voter_target(wanted)
-    may_fail = (voters - 1) // 2
-    summary = f"{wanted} desired: {counted(voters, 'voter')}" + (
-        f" and {wanted - voters} on standby" if wanted > voters else ""
-    )
-
     if not wanted:
         return
+
+    check = "capacity"
+    voters = voter_target(wanted)
+    on_standby = f" and {wanted - voters} on standby" if wanted > voters else ""
+    summary = f"{wanted} desired: {counted(voters, 'voter')}{on_standby}"
+
+    may_fail = (voters - 1) // 2
     if may_fail == 0:
         impact = "the cluster stops if a single voter fails"
         yield warning(check, summary, impact, "set the desired capacity to 3 or 5 (with several groups, their sum)")

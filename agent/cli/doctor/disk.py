@@ -11,6 +11,7 @@ The measurement must not disturb a running etcd:
 
 from __future__ import annotations
 
+import math
 import os
 import stat
 import tempfile
@@ -78,7 +79,7 @@ class Syncs:
         """Return the percentile in seconds, by the nearest-rank method."""
         assert self.seconds
         ordered = sorted(self.seconds)
-        rank = -(-len(ordered) * percent // 100)  # a division that rounds up
+        rank = math.ceil(len(ordered) * percent / 100)
         return ordered[max(0, rank - 1)]
 
 
@@ -88,7 +89,7 @@ class EtcdSyncs:
 
     count: int
     within_s: float
-    """The upper bound of the bucket that holds the 99th percentile. Infinite for the last bucket."""
+    """In seconds, the upper bound of the bucket that holds the 99th percentile. Infinite for the last bucket."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -201,51 +202,51 @@ def check(facts: DiskFacts, account: Account | None, quota_bytes: int, heartbeat
     if facts.entry is None:
         found = f"{facts.root} does not exist yet; the first start creates it"
         yield ok("data-root", found)
+    elif isinstance(facts.entry, Unknown):
+        yield _unread_root(facts.entry)
+    elif isinstance(facts.parts, Unknown):
+        yield _unread_root(facts.parts)
     else:
-        yield from _root(facts, account)
+        yield from _root(facts.entry, facts.parts, account)
     yield from _filesystem(facts.filesystem, quota_bytes)
     yield from _latency(facts.syncs, heartbeat)
     yield from _etcd_latency(facts.etcd_syncs)
 
 
-def _root(facts: DiskFacts, account: Account | None) -> Iterator[Finding]:
+def _unread_root(why: Unknown) -> Finding:
+    return unknown("data-root", why, "its owner and mode were not checked", "run doctor as root")
+
+
+def _root(root: FileInfo, parts: Sequence[FileInfo], account: Account | None) -> Iterator[Finding]:
     """Check that the data root is a private directory of the units' user, with its parts on the same filesystem."""
     check = "data-root"
-    if isinstance(facts.entry, Unknown) or isinstance(facts.parts, Unknown):
-        why = facts.entry if isinstance(facts.entry, Unknown) else facts.parts
-        assert isinstance(why, Unknown)
-        yield unknown(check, why, "its owner and mode were not checked", "run doctor as root")
+    if not root.is_folder:
+        yield failure(check, f"{root} is not a directory", "the agent and etcd cannot use it", "set etcd.data_root")
         return
 
-    entry = facts.entry
-    assert entry is not None
-    if not entry.is_folder:
-        yield failure(check, f"{entry} is not a directory", "the agent and etcd cannot use it", "set etcd.data_root")
-        return
-
-    files = (entry, *facts.parts)
+    files = (root, *parts)
     wrong_owner = [file for file in files if account is not None and file.owner_id != account.user_id]
     closed = [file for file in files if _is_closed_to_its_owner(file)]
-    other_device = [part for part in facts.parts if part.device != entry.device]
-    open_to_others = entry.mode & (stat.S_IRWXG | stat.S_IRWXO)
-    if wrong_owner:
-        assert account is not None
+    other_device = [part for part in parts if part.device != root.device]
+    open_to_others = root.mode & (stat.S_IRWXG | stat.S_IRWXO)
+
+    if account is not None and wrong_owner:
         impact = f"the agent and etcd run as {account.name} and may be denied access"
-        fix = f"chown -R {account.name}: {facts.root}"
+        fix = f"chown -R {account.name}: {root.path}"
         yield failure(check, f"not owned by {account.name}: {_joined(wrong_owner)}", impact, fix)
     if closed:
         found = f"closed to its owner: {_joined(closed)}"
         impact = "etcd or the agent may be denied access"
-        yield failure(check, found, impact, f"chmod -R u+rwX {facts.root}")
+        yield failure(check, found, impact, f"chmod -R u+rwX {root.path}")
     if other_device:
         impact = "data cannot be moved to quarantine: renaming fails across filesystems"
         fix = "mount one filesystem at the data root, and nothing below it"
         yield failure(check, f"on a separate filesystem: {_joined(other_device)}", impact, fix)
     if open_to_others and not wrong_owner:  # under a wrong owner, closing it could lock the agent out
         impact = "other local users can look into it"
-        yield warning(check, f"{entry} is open to others", impact, f"chmod go= {entry.path}")
+        yield warning(check, f"{root} is open to others", impact, f"chmod go= {root.path}")
     if not (wrong_owner or closed or other_device or open_to_others):
-        yield ok(check, str(entry))
+        yield ok(check, str(root))
 
 
 def _is_closed_to_its_owner(file: FileInfo) -> bool:
@@ -297,12 +298,12 @@ def _latency(measured: Syncs | Unknown, heartbeat: timedelta) -> Iterator[Findin
     times = f"p50 {_ms(p50)}, p99 {_ms(p99)}, at most {_ms(most)}"
     summary = f"{counted(count, 'append')} of {measured.append_bytes} bytes, each with fdatasync: {times}"
 
-    if count < MIN_SAMPLES and p99 < heartbeat.total_seconds():
-        yield unknown(check, f"{summary}; too few for a p99", impact, "run doctor again when the disk is less busy")
-    elif p99 >= heartbeat.total_seconds():
+    if p99 >= heartbeat.total_seconds():
         yield failure(
             check, summary, f"slower than a heartbeat ({_ms(heartbeat.total_seconds())}): {impact}", OWN_VOLUME
         )
+    elif count < MIN_SAMPLES:
+        yield unknown(check, f"{summary}; too few for a p99", impact, "run doctor again when the disk is less busy")
     elif p99 >= ADVISED_P99.total_seconds():
         yield warning(
             check, summary, f"etcd asks for a p99 below {_ms(ADVISED_P99.total_seconds())}: {impact}", OWN_VOLUME

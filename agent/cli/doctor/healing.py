@@ -21,11 +21,15 @@ from agent.summary.problems.healing import findings_beside
 
 def check(prerequisites: Prerequisites, status: Mapping[str, Any]) -> Iterator[Finding]:
     """Yield a finding for each obstacle and each failed read. `status` is the running agent's, or empty without one."""
-    # Only the running agent remembers the hooks and target groups that the groups had, and so can show a lost one.
-    # The lifecycle rules are emptied, because `bucket.py` reports them.
-    prerequisites = replace(prerequisites.after(attachments_in(status)), rules=BucketRules())
+    # Only the running agent remembers which hooks and target groups each group had. Compare with that, to find any that
+    # a group has lost.
+    prerequisites = prerequisites.after(attachments_in(status))
 
-    # The agent's summary adds what it knows of the members, and whether a hold explains a suspended process.
+    # Leave out the bucket's lifecycle rules, which `bucket.py` reports.
+    prerequisites = replace(prerequisites, rules=BucketRules())
+
+    # With the agent's summary, only the obstacles that apply in the cluster's present state remain. During a hold, for
+    # example, an operator may have suspended a group's processes on purpose.
     summary = summary_in(status)
     obstacles = findings(prerequisites) if summary is None else findings_beside(summary, prerequisites)
     yield from map(as_finding, obstacles)

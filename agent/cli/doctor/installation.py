@@ -19,9 +19,11 @@ import agent
 from agent.cli.doctor.file_info import Account, FileInfo, entry, existing_entry
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.cli.doctor.known import known
-from agent.cli.doctor.units import SearchPaths, Unit, has_systemd, texts, unit, values
+from agent.cli.doctor.units import SearchPaths, Unit, has_systemd, last_value, texts, values
+from agent.cli.doctor.units import unit as load_unit
 from agent.model.known import Unknown
-from agent.settings.schema import Problem, Settings
+from agent.settings.problems import Problem
+from agent.settings.schema import Settings
 
 AGENT = "etcd-asg-agent.service"
 ETCD = "etcd.service"
@@ -34,10 +36,13 @@ READABLE_BY_OTHERS = stat.S_IRGRP | stat.S_IROTH
 
 LIBRARIES = {
     "etcd3": "agent.etcd.library",  # imports etcd3 and gRPC the way the agent needs them
-    **{
-        name: name
-        for name in ("boto3", "google_crc32c", "grpc", "prometheus_client", "tenacity", "urllib3", "zstandard")
-    },
+    "boto3": "boto3",
+    "google_crc32c": "google_crc32c",
+    "grpc": "grpc",
+    "prometheus_client": "prometheus_client",
+    "tenacity": "tenacity",
+    "urllib3": "urllib3",
+    "zstandard": "zstandard",
     "agent.daemon.run": "agent.daemon.run",  # needs further libraries, and parts of Python that a build may lack
 }
 """The agent's libraries by their names in a finding, each with the module to import as a test."""
@@ -77,7 +82,7 @@ def examine(settings: Settings, facts: Installation) -> Iterator[Finding]:
 def read(settings_file: Path, data_root: Path, places: SearchPaths | None = None) -> Installation:
     """Read what is installed. `places` says where to look for units and polkit, by default in the system's folders."""
     places = places or SearchPaths()
-    units = {name: known(partial(unit, name, places.units)) for name in (AGENT, ETCD)}
+    units = {name: known(partial(load_unit, name, places.units)) for name in (AGENT, ETCD)}
     return Installation(
         python=platform.python_version(),
         broken_imports=_broken_imports(),
@@ -104,10 +109,9 @@ def _broken_imports() -> Mapping[str, str]:
 
 def _account(units: Mapping[str, Unit | Unknown | None]) -> Account | None:
     """Return the user of the agent's unit, else that of etcd's unit, else `etcd`. None if it does not exist."""
-    # Of several values of a unit's setting, the last counts. So this module often takes `[-1]` or `[-1:]`.
-    named = [user for unit in units.values() if isinstance(unit, Unit) for user in values(unit, "User")[-1:]]
+    users = (last_value(unit, "User") for unit in units.values() if isinstance(unit, Unit))
     try:
-        passwd = pwd.getpwnam(named[0] if named else "etcd")
+        passwd = pwd.getpwnam(next(filter(None, users), "etcd"))
     except KeyError:
         return None
     return Account(passwd.pw_name, passwd.pw_uid)
@@ -147,12 +151,13 @@ def check_image_data_root(root: FileInfo | Unknown | None, path: Path) -> Iterat
     """Check that the data root of an image is empty."""
     check = "data-root"
     impact = "every instance of this image would treat the contents as its own member's data"
+    as_root = "run doctor as root, or as the user of the units"
     if root is None:
         yield ok(check, f"{path} does not exist yet; the first start creates it")
-    elif isinstance(root, Unknown) or isinstance(root.names, Unknown):
-        why = root if isinstance(root, Unknown) else root.names
-        assert isinstance(why, Unknown)
-        yield unknown(check, why, impact, "run doctor as root, or as the user of the units")
+    elif isinstance(root, Unknown):
+        yield unknown(check, root, impact, as_root)
+    elif isinstance(root.names, Unknown):
+        yield unknown(check, root.names, impact, as_root)
     elif not root.is_folder:
         yield failure(check, f"{path} is not a directory", "the agent and etcd cannot use it", f"remove {path}")
     elif set(root.names) - {"lost+found"}:  # a new filesystem has that folder
@@ -208,29 +213,35 @@ def _agent_unit(unit: Unit | Unknown | None, data_root: Path, *, by_systemd: boo
     """Check that the agent's unit starts at boot, and that the agent's restart spares etcd. None: it is missing."""
     check = "agent-unit"
     problems = list(_common_unit_checks(check, AGENT, unit, data_root))
-    if isinstance(unit, Unit) and not unit.masked:
-        if not unit.wanted:
-            impact = "an instance that boots does not start its agent, and never joins"
-            problems.append(failure(check, f"{AGENT} is not enabled", impact, f"systemctl enable {AGENT}"))
-        if not by_systemd and values(unit, "KillMode")[-1:] != ["process"]:
-            impact = "etcd is the agent's child here, so every restart of the agent kills it"
-            problems.append(failure(check, "its KillMode= is not process", impact, REINSTALL))
-    yield from problems or [ok(check, f"{unit.path} is enabled" if isinstance(unit, Unit) else AGENT)]
+    if not isinstance(unit, Unit) or unit.masked:
+        yield from problems
+        return
+
+    if not unit.wanted:  # systemd's word for "enabled"
+        impact = "an instance that boots does not start its agent, and never joins"
+        problems.append(failure(check, f"{AGENT} is not enabled", impact, f"systemctl enable {AGENT}"))
+    if not by_systemd and last_value(unit, "KillMode") != "process":
+        impact = "etcd is the agent's child here, so every restart of the agent kills it"
+        problems.append(failure(check, "its KillMode= is not process", impact, REINSTALL))
+    yield from problems or [ok(check, f"{unit.path} is enabled")]
 
 
 def _etcd_unit(unit: Unit | Unknown | None, data_root: Path) -> Iterator[Finding]:
     """Check that only the agent starts etcd's unit, and that it may open enough files. None: it is missing."""
     check = "etcd-unit"
     problems = list(_common_unit_checks(check, ETCD, unit, data_root))
-    if isinstance(unit, Unit) and not unit.masked:
-        problems += _managed_by_agent(check, unit, data_root)
-        yield from _limits(unit)
-    yield from problems or [ok(check, f"{unit.path} is managed by the agent" if isinstance(unit, Unit) else ETCD)]
+    if not isinstance(unit, Unit) or unit.masked:
+        yield from problems
+        return
+
+    problems += _managed_by_agent(check, unit, data_root)
+    yield from _limits(unit)
+    yield from problems or [ok(check, f"{unit.path} is managed by the agent")]
 
 
 def _limits(unit: Unit) -> Iterator[Finding]:
     check = "file-limits"
-    files = (values(unit, "LimitNOFILE") or [""])[-1].partition(":")[0]  # of "SOFT:HARD", the soft limit counts
+    files = last_value(unit, "LimitNOFILE").partition(":")[0]  # of "SOFT:HARD", the soft limit counts
     if files == "infinity" or (files.isdecimal() and int(files) >= MIN_OPEN_FILES):
         yield ok(check, f"LimitNOFILE={files} in {ETCD}")
         return
@@ -242,11 +253,11 @@ def _limits(unit: Unit) -> Iterator[Finding]:
 def _managed_by_agent(check: str, unit: Unit, data_root: Path) -> Iterator[Finding]:
     """Yield a failure if systemd would start or restart etcd by itself, or the unit does not read `etcd.env`."""
     edit = f"`systemctl edit {ETCD}`: [Service] "
-    if unit.wanted:  # systemd's word for "enabled"
+    if unit.wanted:
         impact = "etcd starts at boot without the agent's checks: a fenced or removed member would serve clients"
         yield failure(check, f"{ETCD} is enabled", impact, f"systemctl disable {ETCD}")
 
-    restart = (values(unit, "Restart") or ["no"])[-1]
+    restart = last_value(unit, "Restart", default="no")
     if restart != "no":
         impact = "systemd would restart a member that the agent stopped permanently, so the agent refuses this unit"
         yield failure(check, f"{ETCD} has Restart={restart}", impact, f"{edit}Restart=no")
@@ -275,7 +286,7 @@ def _common_unit_checks(check: str, name: str, unit: Unit | Unknown | None, data
             )
 
         # With ProtectSystem=strict, the unit may write only below its ReadWritePaths, which may begin with - or +.
-        strict = (values(unit, "ProtectSystem") or [""])[-1] == "strict"
+        strict = last_value(unit, "ProtectSystem") == "strict"
         writable = [path.lstrip("-+") for line in values(unit, "ReadWritePaths") for path in line.split()]
         if strict and not any(data_root.is_relative_to(path) for path in writable):
             fix = f"`systemctl edit {name}`: [Service] ReadWritePaths={data_root}"
@@ -286,7 +297,7 @@ def _user(facts: Installation) -> Iterator[Finding]:
     """Check that both units run as the same user, which exists and is not root."""
     check = "user"
     named = {
-        name: (values(unit, "User") or ["root"])[-1]
+        name: last_value(unit, "User", default="root")
         for name, unit in facts.units.items()
         if isinstance(unit, Unit) and not unit.masked
     }

@@ -15,7 +15,8 @@ from pathlib import Path
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.cli.doctor.known import known
 from agent.cli.doctor.machine import Machine
-from agent.cli.doctor.units import SearchPaths, Unit, has_systemd, unit
+from agent.cli.doctor.units import SearchPaths, Unit, has_systemd
+from agent.cli.doctor.units import unit as load_unit
 from agent.cli.volumes.inventory import Item, Use
 from agent.cli.volumes.listing import read_inventory
 from agent.host import kept_volume
@@ -73,7 +74,7 @@ def examine_in_aws(machine: Machine, clients: Wiring) -> Iterator[Finding]:
 
 def read_units(places: SearchPaths | None = None) -> dict[str, Unit | Unknown | None]:
     folders = (places or SearchPaths()).units
-    return {name: known(partial(unit, name, folders)) for name in (*ATTACH_UNITS, *HANDOVER_UNITS)}
+    return {name: known(partial(load_unit, name, folders)) for name in (*ATTACH_UNITS, *HANDOVER_UNITS)}
 
 
 def named_volume(settings: Settings) -> VolumeId | Unknown:
@@ -179,20 +180,22 @@ def _problems(volume: EbsVolume, attachment: Attachment, me: Me, owner: Owner) -
 
 
 def check_places(items: Sequence[Item] | Unknown) -> Iterator[Finding]:
-    """Say where each volume of the cluster is. A retired volume that was deleted is left out."""
+    """Yield a finding for each volume of the cluster with its place, and one for all retired ones that still exist."""
     check = "kept-volumes"  # all of the cluster's; "kept-volume" is this instance's
     if isinstance(items, Unknown):
         yield unknown(check, items, "a volume may wait for an instance, or cost money unused", f"run {LIST}")
         return
 
     for item in items:
-        where = "".join(f" on {attachment.instance}" for attachment in item.volume.attachments) if item.volume else ""
+        attachments = item.volume.attachments if item.volume else ()  # no `volume`: EC2 does not list it
+        where = "".join(f" on {attachment.instance}" for attachment in attachments)
         found = f"{item.id} in {item.zone}{where}, {item.use}: {item.detail}"
-        if item.use is Use.MOVING:
+        if item.use is Use.MOVING:  # the instance that the ledger names has lost it, or the volume has failed
             impact = "its member does not run until an instance has it, and a recovery would wait for it"
             yield warning(check, found, impact, "if this lasts, see `etcd-asg-agent runbook volume-missing`")
         elif item.use is not Use.RETIRED:
             yield ok(check, found)
+
     if retired := [item for item in items if item.use is Use.RETIRED and item.volume is not None]:
         impact = f"they cost about {sum(item.dollars_a_month or 0 for item in retired):.2f} USD a month"
         fix = f"{LIST} says why; `etcd-asg-agent volumes delete` deletes them"

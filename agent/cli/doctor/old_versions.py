@@ -68,8 +68,9 @@ def read(objects: Objects, bucket: BucketFacts, snapshots: Sequence[ListedSnapsh
     versioning = bucket.versioning
     lock_days = None
     if answer is not None:
-        # The instance role may not read the bucket's versioning, but the object's version shows it. Only the version
-        # "null" does not: versioning may be suspended, or may have been enabled after that write.
+        # The instance role may not read the bucket's versioning, but the answer's VersionId shows it. With an ID,
+        # versioning is enabled. Without one, it never was. The ID "null" leaves it unknown: versioning may be
+        # suspended, or may have been enabled after that write.
         if isinstance(versioning, Unknown) and answer.get("VersionId") != "null":
             versioning = "Enabled" if answer.get("VersionId") else ""
         if "ObjectLockRetainUntilDate" in answer:  # only with s3:GetObjectRetention
@@ -90,9 +91,13 @@ def check(facts: VersionFacts, *, has_archive: bool) -> Iterator[Finding]:
     # Only a bucket that never had versioning needs no rule. A suspended one keeps its old versions, and gets markers.
     if facts.versioning == "":
         yield ok(CHECK, f"{facts.bucket} keeps no old versions")
-    elif isinstance(rules, Unknown):
+        return
+    if isinstance(rules, Unknown):
         yield unknown(CHECK, rules, if_versioned, "allow the statement ReadLifecycleRules of `iam-policy`")
-    elif not (missing := [rule for folder in folders if (rule := _missing_rule(rules, facts.root, folder))]):
+        return
+
+    missing = [rule for folder in folders if (rule := _missing_rule(rules, facts.root, folder))]
+    if not missing:
         days = (f"{folder} after {days_of_old_versions(rules, facts.root + folder)} d" for folder in folders)
         yield ok(CHECK, f"old versions and delete markers expire: {', '.join(days)}")
     elif isinstance(facts.versioning, Unknown):

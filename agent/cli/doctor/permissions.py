@@ -94,21 +94,22 @@ def examine(machine: Machine, objects: Objects, group: str, precondition: Precon
 
 def read(context: TrialContext, scope: Scope) -> tuple[Trial, ...]:
     """Try each statement that this configuration needs, except the `informational` ones, which a role may lack."""
+    # `only` is the feature without which a statement is not needed, such as kept volumes.
     needs = [permission for permission in PERMISSIONS if scope.has(permission.only) and not permission.informational]
     return tuple(
         Trial(
             permission.sid,
             permission.what_for,
             _try(permission, context),
-            image_only={*permission.calls} <= {*IMAGE_CALLS},
+            image_only=set(permission.calls).issubset(IMAGE_CALLS),
         )
         for permission in needs
     )
 
 
-def _try(need: Permission, context: TrialContext) -> Outcome | Unknown:
+def _try(permission: Permission, context: TrialContext) -> Outcome | Unknown:
     """Attempt the statement's call. An error that AWS gives only after authorization counts as allowed."""
-    attempt = ATTEMPTS.get(need.sid)
+    attempt = ATTEMPTS.get(permission.sid)
     if attempt is None:
         return Outcome.UNTRIED
 
@@ -161,9 +162,9 @@ def _hooks(context: TrialContext) -> Outcome:
         return Outcome.UNTRIED
 
     where = {"AutoScalingGroupName": context.group, "InstanceId": context.instance, "LifecycleHookName": UNUSED_NAME}
-    for operation, more in (("RecordLifecycleActionHeartbeat", {}), ("CompleteLifecycleAction", CONTINUE)):
+    for operation, arguments in (("RecordLifecycleActionHeartbeat", {}), ("CompleteLifecycleAction", CONTINUE)):
         try:
-            context.aws.call(ApiCall("autoscaling", operation, f"group {context.group}"), **where, **more)
+            context.aws.call(ApiCall("autoscaling", operation, f"group {context.group}"), **where, **arguments)
         except Refused as refused:
             # The missing hook is expected. Catch it here, so that the second call is tried too.
             if "ValidationError" not in str(refused):
@@ -206,6 +207,8 @@ def _write_once(context: TrialContext) -> Outcome | Unknown:
         except Refused:
             return Outcome.UNTRIED
         return context.precondition
+
+    # Whether the store has honoured or ignored the condition, it has not denied the write.
     return Outcome.UNTRIED if context.precondition is Precondition.UNTRIED else Outcome.ALLOWED
 
 
@@ -266,6 +269,7 @@ def _targets(context: TrialContext) -> Outcome:
             asked = ApiCall("elbv2", "DeregisterTargets", arn.rpartition(":")[2], arn)
             context.aws.call(asked, TargetGroupArn=arn, Targets=[{"Id": NO_INSTANCE}])
         except Refused as refused:
+            # The missing instance is expected. Catch it here, so that the other target groups are tried too.
             if "InvalidTarget" not in str(refused):
                 raise
     return Outcome.ALLOWED if context.target_groups else Outcome.UNTRIED
@@ -312,7 +316,7 @@ ATTEMPTS: Mapping[str, Callable[[TrialContext], Outcome | Unknown]] = {
     "ListObjects": _list,
     "ReadObjects": _read_probe,
     "WriteOnce": _write_once,
-    "WriteReports": _write_below("assembly/"),
+    "WriteReports": _write_below("assembly/"),  # the bucket's folder for reports
     "WriteSnapshots": _write_below("snapshots/"),
     "FileDrills": _write_below("drills/"),
     "FindUploads": _uploads,

@@ -68,6 +68,12 @@ def values(unit: Unit, key: str) -> list[str]:
     return assigned
 
 
+def last_value(unit: Unit, key: str, default: str = "") -> str:
+    """Return the value in force for a setting that has only one. Of several assignments, the last counts."""
+    assigned = values(unit, key)
+    return assigned[-1] if assigned else default
+
+
 def has_systemd(settings: Settings) -> bool:
     """Return whether the units matter here: systemd runs, or the settings rely on it."""
     return settings.etcd.supervisor == "systemd" or SYSTEMD_RUN_DIR.exists()

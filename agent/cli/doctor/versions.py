@@ -101,7 +101,9 @@ def _tool_version(tool: Path) -> str:
     with durable_files.refusing(f"running {tool} version"):
         try:
             done = run_program(
-                [tool, "version"], TOOL_TIMEOUT_SECONDS, {"PATH": os.environ.get("PATH", ""), "ETCDCTL_API": "3"}
+                [tool, "version"],
+                TOOL_TIMEOUT_SECONDS,
+                {"PATH": os.environ.get("PATH", ""), "ETCDCTL_API": "3"},  # the tool's whole environment
             )
         except subprocess.TimeoutExpired as error:
             raise Refused(f"{tool} version timed out", UnknownReason.TIMEOUT) from error
@@ -127,16 +129,16 @@ def check_flags(
 ) -> Iterator[Finding]:
     """Yield one finding for each flag of `[etcd] extra` that the installed etcd did not accept, or that is risky."""
     check = "etcd-flags"
+    line = None if isinstance(version, Unknown) else minor_of(version)  # None: judge the flags for any line
 
-    # The text of an Unknown is no version, so `minor_of` gives None for it, which stands for any line.
-    for flag, risk in risky_flags(extra, minor_of(str(version)), keys).items():
+    for flag, risk in risky_flags(extra, line, keys).items():
         yield warning(check, f"[etcd] extra has {flag}", risk.impact, risk.fix)
     if isinstance(verdicts, Unknown):
         yield unknown(check, verdicts, "[etcd] extra was not checked", "run `config check` where etcd can start")
         return
 
     for verdict in verdicts:
-        fix = fix_for(verdict.flag, extra, minor_of(str(version)))
+        fix = fix_for(verdict.flag, extra, line)
         if verdict.effect is Effect.REFUSED:
             yield failure(check, str(verdict), "etcd does not start", fix)
         elif verdict.effect is Effect.IGNORED:
@@ -162,7 +164,9 @@ def _etcd(version: str | Unknown) -> Iterator[Finding]:
     if fault := fatal_bug(version):
         yield failure(check, f"etcd {version}", f"it {fault}; the agent adds no member with it", fix)
         return
-    if number[:2] > LINES[-1].minor:  # both are pairs, such as (3, 6)
+
+    newest_tested_line = LINES[-1].minor  # such as (3, 6)
+    if number[:2] > newest_tested_line:
         impact = "this agent was never tested with that release line"
         yield warning(
             check, f"etcd {version}", impact, "upgrade the agent; docs/tasks/upgrade.md lists the supported lines"
@@ -172,7 +176,10 @@ def _etcd(version: str | Unknown) -> Iterator[Finding]:
     advice = advice_on(version)
     faults = [advice.why] if advice else []
     faults += [bug.consequence for bug in KNOWN_BUGS if bug.has(number)]
-    yield warning(check, f"etcd {version}", "; ".join(faults), fix) if faults else ok(check, f"etcd {version}")
+    if faults:
+        yield warning(check, f"etcd {version}", "; ".join(faults), fix)
+    else:
+        yield ok(check, f"etcd {version}")
 
 
 def _tool(installed: Installed) -> Iterator[Finding]:

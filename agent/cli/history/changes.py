@@ -17,7 +17,7 @@ from agent.host.disk import DataRoot
 from agent.model.change import Change
 from agent.model.faults import try_read
 from agent.model.known import Unknown, UnknownReason
-from agent.summary import changes
+from agent.summary.changes import SHOWN, merged
 from agent.summary.display.document import summary_in
 from agent.system.clock import SystemClock
 from agent.wiring.clients import Wiring
@@ -34,7 +34,8 @@ def agents_changes(wiring: Wiring) -> Sequence[Change | Unknown]:
     if not isinstance(local, Unknown):
         return local
 
-    # On an instance, report why its file is of no use. A damaged file shows that an agent has run on this machine.
+    # The local file gives nothing. On an instance, report why. Elsewhere, ask the cluster's agents instead. A damaged
+    # file shows that an agent has run here, so this machine then counts as an instance.
     is_an_instance = local.why is UnknownReason.MALFORMED or not is_outside(wiring)
     return [local] if is_an_instance else _from_agents(wiring, local.detail)
 
@@ -69,9 +70,7 @@ def _from_agents(wiring: Wiring, advice: str) -> Sequence[Change | Unknown]:
         log_in = "" if first is None else f": {session_line(wiring.settings, first)}"
         return [Unknown(why.why, f"{why.detail}; {advice}{log_in}")]
 
-    too_old = Unknown(
-        UnknownReason.FAILED, f"older agents share at most the last {changes.SHOWN}; the instance has all"
-    )
+    too_old = Unknown(UnknownReason.FAILED, f"older agents share at most the last {SHOWN}; the instance has all")
     collected = list[Change]()
     gaps = dict(agents.unanswered)  # by instance, why some of its changes may be missing
     for name, address in sorted(agents.addresses.items()):
@@ -80,10 +79,11 @@ def _from_agents(wiring: Wiring, advice: str) -> Sequence[Change | Unknown]:
             collected += history
             continue
 
-        # The request failed, or the agent is too old to have `/history` (None). Its summary has its last changes.
+        # Unknown: the request failed. None: the agent is too old to have `/history`. Either way, its status has
+        # arrived, and the summary in it has at least the last changes.
         gaps[name] = too_old if history is None else history
         summary = summary_in(agents.statuses[name])
         collected += () if summary is None else summary.changes
 
     unread = (Unknown(why.why, f"what only {name} saw: {why.detail}") for name, why in sorted(gaps.items()))
-    return [*changes.merged(collected)[-history_file.KEPT :], *unread]
+    return [*merged(collected)[-history_file.KEPT :], *unread]
