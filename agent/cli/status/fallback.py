@@ -1,4 +1,4 @@
-"""Makes the status without a local agent: because that is down, or because this machine is not in the cluster."""
+"""Makes the status if the local agent is down, or if this machine is no instance of the cluster."""
 
 from __future__ import annotations
 
@@ -31,12 +31,12 @@ class Fallback:
         self._wiring = Wiring(settings)
         self._reader = reader_of(args, settings)
 
-    def status(self, local: Unavailable | None) -> Shown:
-        """Return the status. `local` is why no agent answers at `http.listen`, or None if the cluster was named."""
+    def status(self, local_error: Unavailable | None) -> Shown:
+        """Return the status. `local_error` is why no agent answers at `http.listen`. None: `--cluster` was given."""
         # Off an instance, ask the cluster's agents, or else show what AWS knows.
-        if local is None or is_outside(self._wiring):
+        if local_error is None or is_outside(self._wiring):
             shown = remote_status(self._wiring, self._reader)
-            if local is None:
+            if local_error is None:
                 return shown
             if (shown.document or {}).get("instance"):  # only an agent's status names an instance
                 return shown
@@ -44,27 +44,28 @@ class Fallback:
             # With a settings file, the command fails unless some agent answers, as it does on an instance. What AWS
             # knows is still shown, if anything could be read.
             if shown.trouble:
-                return Shown(None, (), f"{local}; {shown.trouble}")
-            return shown._replace(trouble=str(local))
+                return Shown(None, (), f"{local_error}; {shown.trouble}")
+            return shown._replace(trouble=str(local_error))
 
         # On an instance whose agent is down, read what that agent would. If that fails too, report only the agent.
         try:
-            return _read_directly(self._wiring.settings, local)
+            return _read_directly(self._wiring.settings, local_error)
         except CallError:
-            return Shown(None, (), str(local))
+            return Shown(None, (), str(local_error))
 
 
-def _read_directly(settings: Settings, local: Unavailable) -> Shown:
-    """Return the status that this instance's agent would give, with `local` as the reason why the command fails.
+def _read_directly(settings: Settings, local_error: Unavailable) -> Shown:
+    """Return the status that this instance's agent would give, with `local_error` as the reason why the command fails.
 
     This changes nothing. Raise Unavailable if IMDS does not answer.
     """
-    # Plan one round, and give it to the agent's own summariser.
+    # Plan one round, and give it to the agent's own summariser. That is told the local agent's state, which the error
+    # shows: down after a refused connection, and otherwise unknown.
     wiring = wire(settings)
     history = known_or(history_file.read(settings.etcd.data_root), ())
-    summariser = Summariser(wiring.policy, lambda: state_after(local), history)
+    summariser = Summariser(wiring.policy, lambda: state_after(local_error), history)
     planned = plan_round(wiring)
-    summariser.note(planned, judge(planned, wiring.policy), carried_out=False)
+    summariser.note(planned, judge(planned, wiring.policy), carried_out=False)  # `judge` evaluates the proof of loss
     summary = summariser.refresh(summary_clients(wiring), watched=True)
 
     status = {
@@ -81,5 +82,5 @@ def _read_directly(settings: Settings, local: Unavailable) -> Shown:
     lacks_certificate = any(
         Kind.NO_CERTIFICATE.matches(problem) and wiring.me.instance in problem.what for problem in problems
     )
-    trouble = CANNOT_SERVE_HTTPS if settings.http.tls and lacks_certificate else str(local)
+    trouble = CANNOT_SERVE_HTTPS if settings.http.tls and lacks_certificate else str(local_error)
     return Shown(status, screen(status), trouble, unlisted(planned.observation))
