@@ -14,6 +14,8 @@ from agent.settings.table import Table
 
 _OUR_VARIABLE = re.compile(r"ETCD[-_]ASG[-_]AGENT[-_.]+([-\w.]{1,100})", re.IGNORECASE | re.ASCII)
 """Matches the agent's variables and their misspellings, such as ETCD_ASG_AGENT_CLUSTER_NAME with single underscores."""
+
+_IPV4_IN_A_LIST = re.compile(r"(^|, ?)[0-9]+(\.[0-9]+){3}(,|$)")
 _EVERY_INSTANCE = "a correction changes what is read, so make it on all instances together"
 
 
@@ -48,20 +50,18 @@ def _meant(name: str, declared: Mapping[str, Declaration]) -> str:
 
 def of_value(declared: Declaration, source: str, raw: object, value: object) -> Doubt | None:
     """Return the doubt about a setting that was given as `raw` and read as `value`, or None if there is none."""
-    # Each case sets `cause` and `fix`. The first is for any table, whose value is a tuple of its entries, and whose
-    # kind finds the cause. The others are for one key each.
-    match declared.key, declared.kind, value:
-        case _, Table() as table, tuple() if cause := table.doubt(value, raw):
-            fix = f'write a table such as {{ a = "b", c = "d" }}; {_EVERY_INSTANCE}'
-        case "storage.prefix", _, str() if re.fullmatch("'.*'", value):
-            cause = "the quotes are part of every key in the bucket"
-            fix = "remove them only before the cluster is formed: with another prefix, the agents find no records"
-        case "tls.names", _, str() if re.search(r"(^|, ?)[0-9]+(\.[0-9]+){3}(,|$)", value):
-            cause = "an IP address becomes a DNS name of the certificates, which clients do not match with an address"
-            fix = "remove the address, and give the clients a DNS name"
-        case "etcd.auto_compaction_retention", _, timedelta() if timedelta(0) < value < timedelta(seconds=1):
-            cause = "etcd is given whole seconds, and never compacts with 0"
-            fix = 'write at least "1s", or "0s" to keep all history'
-        case _:
-            return None
+    key = declared.key
+    if isinstance(declared.kind, Table) and isinstance(value, tuple) and (cause := declared.kind.doubt(value, raw)):
+        fix = f'write a table such as {{ a = "b", c = "d" }}; {_EVERY_INSTANCE}'
+    elif key == "storage.prefix" and isinstance(value, str) and re.fullmatch("'.*'", value):
+        cause = "the quotes are part of every key in the bucket"
+        fix = "remove them only before the cluster is formed: with another prefix, the agents find no records"
+    elif key == "tls.names" and isinstance(value, str) and _IPV4_IN_A_LIST.search(value):
+        cause = "an IP address becomes a DNS name of the certificates, which clients do not match with an address"
+        fix = "remove the address, and give the clients a DNS name"
+    elif key == "etcd.auto_compaction_retention" and isinstance(value, timedelta) and 0 < value.total_seconds() < 1:
+        cause = "etcd is given whole seconds, and never compacts with 0"
+        fix = 'write at least "1s", or "0s" to keep all history'
+    else:
+        return None
     return Doubt(declared.key, f"{declared.key} ({source}) is read as {declared.kind.toml(value)}", cause, fix)

@@ -85,14 +85,17 @@ class History:
     last_recovery: Recovery | None = None
     unread: list[tuple[str, Unknown]] = field(default_factory=list)  # what is missing, and why
     any_read: bool = False  # whether any source could be read; otherwise the command fails
-    cut_off_at: datetime | None = None  # up to this time, the bucket has recorded changes that were not read
+    cut_off_at: datetime | None = None  # set if the limit on objects was reached: changes up to then may be missing
 
     def add(self, what: str, read: Read) -> None:
         """Add one source's entries and failures. `what` names the source in the message about a failure."""
         entries = [item for item in read if isinstance(item, Entry)]
         self.entries += entries
         self.unread += [(what, item) for item in read if isinstance(item, Unknown)]
-        self.any_read = self.any_read or bool(entries) or not read  # an empty source has been read too
+
+        # A source counts as read if it gave any entry, or if it is empty and nothing failed.
+        if entries or not read:
+            self.any_read = True
 
     def note_cut_off(self, shown_from: datetime | None, *, has_read_most: bool) -> None:
         """Add to `unread` that older objects were not read, if the lines on the screen reach back to their time.
@@ -144,18 +147,26 @@ def _moment(text: str) -> datetime:
 def show_history(args: argparse.Namespace) -> int:
     """Print the newest entries and name the sources that were not read. Fail only if none was read."""
     wiring = Wiring(load_settings(args))
+
+    # 1. Read. Each object with recorded changes takes a request, so the default screen reads fewer of them.
     wants_more = args.since is not None or args.all or (args.lines or 0) > DEFAULT_LINES
     history = _read(wiring, MOST_OBJECTS if wants_more else USUAL_OBJECTS, args.since)
 
-    # Choose the lines: each event once, from `--since` on, with routine ones folded, and of those only the newest.
+    # 2. Make the lines: each event once, from `--since` on, and with runs of routine events folded.
     entries = merging.signed(merging.once(history.entries))
-    entries = [entry for entry in entries if args.since is None or entry.at >= args.since]
-    entries = entries if args.all else timeline.folded(entries)
-    most = args.lines or (len(entries) if args.since or args.all else DEFAULT_LINES)
-    older_count = max(0, len(entries) - most)
-    shown = entries[older_count:]
-    history.note_cut_off(shown[0].at if older_count else args.since, has_read_most=wants_more)
+    if args.since is not None:
+        entries = [entry for entry in entries if entry.at >= args.since]
+    if not args.all:
+        entries = timeline.folded(entries)
 
+    # 3. Keep the newest lines. With `--since` or `--all`, only `-n` limits them.
+    default_lines = len(entries) if args.since or args.all else DEFAULT_LINES
+    older_count = max(0, len(entries) - (args.lines or default_lines))
+    shown = entries[older_count:]
+    shown_from = shown[0].at if older_count else args.since
+    history.note_cut_off(shown_from, has_read_most=wants_more)
+
+    # 4. Print them, and then what is missing.
     if args.json:
         unread = [{"what": what, "why": why.why, "detail": plain(why.detail)} for what, why in history.unread]
         document = {"changes": plain(shown), "older": older_count, "last_recovery": plain(history.last_recovery)}
@@ -206,6 +217,7 @@ def _read(wiring: Wiring, most_objects: int, since: datetime | None) -> History:
     if isinstance(recorded, Unknown):
         recorded = Recorded(unread=(recorded,))
 
+    # Besides its entries, the source "generations" has given the records, with an Unknown for each unreadable one.
     records = [item for item in futures["generations"].result() if not isinstance(item, Entry)]
     has_generations = not any(isinstance(record, Unknown) for record in records)
     changes = _add_changes(history, on_instances, recorded, has_generations=has_generations)
@@ -227,10 +239,12 @@ def _add_changes(
     shown = (change for change in changes if not (has_generations and change.subject in IN_THE_RECORD))
     entries = [*map(timeline.of_change, shown), *merging.of_commands(recorded.batches)]
 
-    # If the bucket has recorded changes, an agent that did not answer hides less, and the message says so.
-    unanswered = [change for change in on_instances if isinstance(change, Unknown)]
     if recorded.unread:
         history.add("changes that the bucket keeps", recorded.unread)
+
+    # `what` completes the message "not shown: …" for each agent that did not answer. If the bucket has recorded
+    # changes, only those that were never uploaded can be missing.
+    unanswered = [change for change in on_instances if isinstance(change, Unknown)]
     what = "any change that only the instances have" if recorded.batches else "changes of members, leader and hold"
     history.add(what, [*entries, *unanswered])
     history.cut_off_at = recorded.cut_off_at
@@ -245,9 +259,12 @@ def _add_last_recovery(
     if record is None:
         return
 
+    # The last phase is timed by when S3 stored the record and `formed.json`.
     stored = try_read(lambda: bucket.stored_at(record))
     history.add("the last phase of the recovery", [stored] if isinstance(stored, Unknown) else [])
-    begin = outage.begin_of(record, [other for other in records if isinstance(other, GenerationRecord)], changes)
+
+    readable = [other for other in records if isinstance(other, GenerationRecord)]
+    begin = outage.begin_of(record, readable, changes)
     history.last_recovery = phases.recovery_into(record, known_or(stored, None), begin)
 
 

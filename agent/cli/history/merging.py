@@ -63,12 +63,15 @@ def once(entries: Iterable[Entry]) -> list[Entry]:
 
 def _is_same_event(made: Entry, noticed: Entry) -> bool:
     """Return whether `made` is a command's entry, and `noticed` is an agent's or the bucket's for the same event."""
-    if made.by is None or noticed.by is not None or made.text != clipped(noticed.text, TEXT_LENGTH):
+    if made.by is None or noticed.by is not None:
+        return False
+    if made.text != clipped(noticed.text, TEXT_LENGTH):  # a recorded change has only the beginning of a long text
         return False
     if noticed.source == "bucket":  # the bucket has the event's exact time
         return made.at == noticed.at
 
-    # The agents of an idle cluster may notice a change hours later, so any later time counts.
+    # An agent's entry must not be much older than the command's. It may be any amount newer, because the agents of an
+    # idle cluster may notice a change hours later.
     return made.at - noticed.at <= CLOCKS_DIFFER_BY
 
 

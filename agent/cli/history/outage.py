@@ -24,18 +24,21 @@ class Begin:
     was_seen: bool  # True: a member saw the loss at this time. False: the cluster last served then, and was lost later
 
 
-def begin_of(record: GenerationRecord, earlier: Sequence[GenerationRecord], changes: Sequence[Change]) -> Begin | None:
+def begin_of(record: GenerationRecord, records: Sequence[GenerationRecord], changes: Sequence[Change]) -> Begin | None:
     """Return when the outage began that ended with `record`, or None if nothing shows that.
 
-    `earlier` are the bucket's records, of which only the older ones count. `changes` are those that the agents saw.
+    `records` are all of the bucket's records. `changes` are those that the agents saw.
     """
+    # The outage began before the loss was proven, or at the latest before the record was written.
     until = record.provenance.proven_at or record.created_at
     before = [change for change in changes if change.at <= until]
 
-    # 1. Find the last time at which the old cluster is known to have served.
+    # 1. Find the last time at which the old cluster is known to have served: by a change that needs a quorum, by an
+    # older generation's record, or by the last write of the restored backup.
     signs_of_life = [change.at for change in before if shows_a_quorum(change)]
-    signs_of_life += (other.created_at for other in earlier if other.generation < record.generation)
-    signs_of_life += filter(None, [backup_at(record)])
+    signs_of_life += (other.created_at for other in records if other.generation < record.generation)
+    if (backed_up_at := backup_at(record)) is not None:
+        signs_of_life.append(backed_up_at)
     served_at = max((at for at in signs_of_life if at <= until), default=None)
 
     # 2. If members saw the loss, the first of those times is the beginning.

@@ -20,7 +20,6 @@ from datetime import datetime, timedelta
 
 from agent.cli.history.outage import Begin
 from agent.model.bucket.generation import GenerationRecord, StoredAt
-from agent.model.bucket.provenance import UsedReport
 from agent.model.bucket.recorded_changes import LARGEST_SKEW
 from agent.model.ids import GenerationNumber
 from agent.model.known import Unknown
@@ -54,7 +53,8 @@ class Recovery:
 def last_recovered(records: Sequence[GenerationRecord | Unknown]) -> GenerationRecord | None:
     """Return the newest record that a recovery wrote, or None. `records` are oldest first."""
     for record in reversed(records):
-        # An unreadable record may be a later recovery's. So may a lost one that `recover --records` has written again.
+        # The last recovery is unknown if a newer record cannot be read, or was lost and then written again by
+        # `recover --records`. Either may have been a recovery's.
         if isinstance(record, Unknown) or record.is_rewritten:
             return None
         if record.cause.kind in ("quorum-lost", "operator"):
@@ -86,7 +86,8 @@ def _detection(writer: str, noticed_at: datetime | None, begin: Begin | None) ->
         return Phase("detection", text)
     if begin.was_seen:
         # Another member's clock may be ahead of the writer's. The phase must not begin after its end.
-        return _phase("detection", text, min(begin.at, noticed_at or begin.at), noticed_at, SEVERAL_CLOCKS)
+        began = begin.at if noticed_at is None else min(begin.at, noticed_at)
+        return _phase("detection", text, began, noticed_at, SEVERAL_CLOCKS)
     text = f"from the old cluster's last sign of life until the agent of {writer} noticed the loss"
     return replace(_phase("detection", text, begin.at, noticed_at, SEVERAL_CLOCKS), at_most=True)
 
@@ -95,8 +96,8 @@ def _before_the_record(record: GenerationRecord, begin: Begin | None) -> tuple[P
     """Return the phases of an automatic recovery up to the writing of its record."""
     writer = record.created_by
     written = record.created_at
-    report = (record.provenance.reports or {}).get(writer, UsedReport())
-    leaderless = report.leaderless_since
+    writers_report = (record.provenance.reports or {}).get(writer)
+    leaderless = None if writers_report is None else writers_report.leaderless_since
     proven = record.provenance.proven_at
 
     detection = _detection(writer, leaderless, begin)

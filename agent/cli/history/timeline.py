@@ -71,9 +71,12 @@ def of_loss(record: GenerationRecord) -> Iterator[Entry]:
         yield Entry(backed_up_at, LAST_BACKUP, f"{text}; generation {record.generation} has nothing later")
 
     if evidence.lost_generation is not None and evidence.reports is not None:
-        # After a total loss, the proof's list of members may be as old as the last snapshot.
+        # Name the members whose reports the proof used, and not the proof's list of members. After a total loss, that
+        # list may be as old as the last snapshot.
         survivors = sorted(name for name, report in evidence.reports.items() if report.member_id)
         remains = f"members' data was left on {', '.join(survivors)}" if survivors else "none of its members reported"
+
+        # The entry must not come after the new generation's, even if the clock was set back in between.
         proven_at = min(evidence.proven_at or record.created_at, record.created_at)
         text = f"the agents proved that generation {evidence.lost_generation} had lost its quorum; {remains}"
         yield Entry(proven_at, LOSS, text)
@@ -82,19 +85,21 @@ def of_loss(record: GenerationRecord) -> Iterator[Entry]:
 def of_generation(record: GenerationRecord) -> Entry:
     """Return the entry that says why the generation was created, from which data, and with which members."""
     cause = CAUSES.get(record.cause.kind, f"with cause {record.cause.kind}")
-    snapshot = record.seed
-    # A record that was written again, that fences a site, or that adopts a cluster, has no data to name.
+
+    # A record that `recover --records` has written again, or that fences a site, has no data or members to name.
     if record.is_rewritten:
         return Entry(record.created_at, GENERATION, f"generation {record.generation} was created {CAUSES[REWRITTEN]}")
     if (move := record.move) is not None:
         return Entry(record.created_at, GENERATION, f"generation {record.generation} was created {cause} to {move.to}")
+
     if record.cause.kind == "operator":
         cause += f" ({record.provenance.by or 'an unknown operator'}: {record.provenance.why or 'no reason given'})"
-    if record.is_adopted:
+    if record.is_adopted:  # the cluster ran already, so it started from no snapshot
         return Entry(
             record.created_at, GENERATION, f"generation {record.generation} was created {cause}, for a running cluster"
         )
 
+    snapshot = record.seed
     data = "empty"
     if snapshot is not None:
         name = snapshot.manifest.removesuffix(MANIFEST)
@@ -110,6 +115,7 @@ def of_generation(record: GenerationRecord) -> Entry:
 
 def _imported_from(record: GenerationRecord) -> str | None:
     """Return the copy, path, URL or entry of quarantine/ that an operator gave to `recover`, or None."""
+    # All later records inherit `old_site`. Only the generation that it names was restored from the copy.
     if (site := record.old_site) is not None and site.generation == record.generation:
         return f"the copy {site.copy}"
 
@@ -124,7 +130,7 @@ def of_replay(record: GenerationRecord) -> Iterator[Entry]:
     """Yield an entry if the recovery replayed the log archive, and one if it left better data unused."""
     if (replay := replay_in(record)) is not None:
         yield Entry(record.created_at, REPLAY, replay.text)
-    if passed_over := passed_over_in(record, LOG_TEXT.most):
+    if passed_over := passed_over_in(record, LOG_TEXT.most):  # at most this many characters
         yield Entry(record.created_at, UNUSED_DATA, passed_over)
 
 
@@ -147,7 +153,7 @@ def of_restore_test(record: RestoreTestRecord, now: datetime) -> Entry:
     at = (now - timedelta(seconds=record.age_seconds)).replace(microsecond=0)
     text = f"restore test {record.result} on {record.instance}"
     if record.result is RestoreTestResult.PASSED:
-        caveat = "; it compared no keys" if record.compared_keys is False else ""
+        caveat = "; it compared no keys" if record.compared_keys is False else ""  # None: an older agent does not say
         return Entry(at, RESTORE_TEST, f"{text} for revision {record.name.revision}{caveat}", routine=True)
     return Entry(at, RESTORE_TEST, f"{text} for {record.name}: {record.detail}")
 

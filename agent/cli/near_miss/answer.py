@@ -55,6 +55,8 @@ def answer(program: Program, argv: Sequence[str], misuse: Misuse) -> Iterator[st
         yield meant.translation.note
     for word in reading.arguments.unexplained:
         yield from _hint_for_option(program, meant, word)
+
+    # The line began with one of etcdctl's own commands, such as `get`, but no line can be suggested.
     if meant.path == ("etcdctl",) and meant.typed != meant.path and not reading.lines:
         yield "To run a command of etcdctl, put `etcd-asg-agent etcdctl` before it."
 
@@ -65,7 +67,7 @@ def answer(program: Program, argv: Sequence[str], misuse: Misuse) -> Iterator[st
         yield f"`{meant.parser.prog} --help` says more."
         return
 
-    # 3. The suggestion. `recover i-0abc` becomes an exclusion, which the operator may not have meant.
+    # 3. The suggestion. If it adds `--exclude`, as for `recover i-0abc`, warn: the operator may not have meant that.
     if "--exclude" in reading.lines[0] and "--exclude" not in argv:
         yield EXCLUDE
     left_out = reading.arguments.left_out
@@ -106,7 +108,8 @@ def _reading_of(meant: Meant) -> _Reading:
     if meant.path in PASS_ON:
         return _with_valid_lines(meant, Corrected(operands=list(meant.rest)))
 
-    arguments = corrected(meant.parser, meant.rest, meant.translation or Translation(""))
+    translation = meant.translation or Translation(command="")  # an empty one changes nothing
+    arguments = corrected(meant.parser, meant.rest, translation)
     is_harmless = (*meant.path, *arguments.operands)[:2] in CHANGE_NO_CLUSTER  # `status` is an operand of `adopt`
     if "--dry-run" in options_of(meant.parser) and not is_harmless:
         arguments.required.append(("--dry-run",))
@@ -128,7 +131,7 @@ def _error(parser: argparse.ArgumentParser, message: str) -> Iterator[str]:
 
 def _what_is_wrong(meant: Meant, misuse: Misuse, *, wants_help: bool) -> str:
     """Return the error message for the command that was meant."""
-    if meant.typed != meant.path:
+    if meant.typed != meant.path:  # the command itself was mistyped, and not only its arguments
         return f"there is no command {' '.join(meant.typed)!r}"
     if wants_help or verbs_of(meant.parser):
         return misuse.message

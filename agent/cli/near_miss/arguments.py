@@ -5,6 +5,9 @@ second pass gives each stray to an operand, or to the option that it looks like:
 
 A word whose meaning is not clear is *unexplained*, and then no line is suggested. Most knowledge comes from what the
 command's parser declares. `hold` and `recover` have a few rules of their own.
+
+Two terms come from `vocabulary.py`. A value's *shape* is what it looks like, such as an instance ID, a time or a name.
+A *label* is another tool's option that only says what its value is, such as `--instance-id`.
 """
 
 from __future__ import annotations
@@ -96,6 +99,8 @@ def corrected(parser: argparse.ArgumentParser, words: Sequence[str], translation
     required = [option for option, action in options_of(parser).items() if action.required]
     if _needs_reason(parser, result):
         required.append("--why")
+
+    # Another tool's command may need one of several options here: `restore` is `recover` with `--from` or `--at`.
     if translation.needs and not any(map(result.has, translation.needs)):
         # A stray may have been meant as the missing value: in `restore prod`, that word is a cluster or a file.
         result.unexplained += strays
@@ -258,13 +263,15 @@ def _place(parser: argparse.ArgumentParser, strays: list[str], names: Collection
         else:
             others.append(word)
 
-    # An operand without choices has taken the first stray, which may be wrong: `snapshot save prod out.db`.
+    # If an operand takes any word, it has taken the first stray. With strays left over, that may be the wrong one: in
+    # `snapshot save prod out.db`, "prod" is not the file. So suggest nothing.
     if result.operands and not _operands_with_choices(parser):
         result.unexplained += others
         return
 
     # 2. Give the other strays to options. Plain words after `hold on` are one reason: `hold on moving the volumes`.
-    is_sentence = len(others) > 1 and all(map(str.isalnum, others)) and not set(others) & set(vocabulary.READING)
+    has_reading_verb = any(word in vocabulary.READING for word in others)  # such as "show": a request, and no reason
+    is_sentence = len(others) > 1 and all(map(str.isalnum, others)) and not has_reading_verb
     values = [" ".join(others)] if is_sentence and _needs_reason(parser, result) else others
     for value in values:
         if options := _options_for(parser, value, result, may_be_name=value in names):
@@ -293,8 +300,8 @@ def _options_for(parser: argparse.ArgumentParser, word: str, result: Corrected, 
     if not _needs_reason(parser, result):
         free.pop("--why", None)
 
-    # 1. An option that lists the word among its choices: `iam-policy operator`. A word of `NO_NAMES`, such as "now",
-    # is never given to any other option.
+    # 1. An option that lists the word among its choices: `iam-policy operator`. A number could mean anything, and is
+    # left to step 2. A word of `NO_NAMES`, such as "now", is never given to any other option.
     with_that_choice = [option for option, action in free.items() if action.choices and not word.isdigit()]
     if with_that_choice or word.lower() in vocabulary.NO_NAMES:
         return with_that_choice

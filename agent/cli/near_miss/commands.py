@@ -10,6 +10,7 @@ import argparse
 import re
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
+from typing import NamedTuple
 
 from agent.cli.near_miss.vocabulary import ETCDCTL, NOUNS, READING, TRANSLATIONS, VERSION, Translation, word_meant
 from agent.cli.shared.suggestions import verbs_of
@@ -41,13 +42,22 @@ class Meant:
     translation: Translation | None = None  # set if `typed` is another tool's command
 
 
+class _Pair(NamedTuple):
+    """Two words that may be a command together, such as `member list` or `list-snapshots`."""
+
+    first: str
+    second: str
+    typed: Words  # as they were typed: ("member", "list"), or ("list-snapshots",)
+    rest: Words  # the other words of the line
+
+
 def candidates(program: Program, argv: Sequence[str]) -> Iterator[Meant]:
     """Yield each command that the line may mean. If its verb is missing, `parser` is the command's, which has verbs."""
     for word, rest in _leading_words(argv):
         # First try two words as the command, because that explains more of the line.
-        for typed, first, second, others in _pairs(program, word, rest):
-            yield from _translated(program, f"{_noun(first)} {second}", typed, others)
-            yield from _as_pair(program, first, second, typed, others)
+        for pair in _pairs(program, word, rest):
+            yield from _translated(program, f"{_noun(pair.first)} {pair.second}", pair.typed, pair.rest)
+            yield from _as_pair(program, pair)
 
         # Then try the one word.
         yield from _translated(program, word.lower(), (word,), rest)
@@ -57,23 +67,20 @@ def candidates(program: Program, argv: Sequence[str]) -> Iterator[Meant]:
             yield from _with_verb(Meant(program.parser_of(name), (name,), rest, (word,)))
 
 
-def _pairs(program: Program, word: str, rest: Words) -> Iterator[tuple[Words, str, str, Words]]:
-    """Yield each way to read `word` as the start of a command of two words, as (typed, first, second, other words).
-
-    For `member list -w table` that is (("member", "list"), "member", "list", ("-w", "table")).
-    For `list-snapshots` it is (("list-snapshots",), "list", "snapshots", ()).
-    """
+def _pairs(program: Program, word: str, rest: Words) -> Iterator[_Pair]:
+    """Yield each way to read `word` as the start of a command of two words."""
     for second, others in _leading_words(rest):
-        yield (word, second), word, second, others
+        yield _Pair(word, second, typed=(word, second), rest=others)
+
     first, hyphen, second = word.partition("-")
     if hyphen and word not in program.names:  # the AWS CLI's `list-snapshots`
-        yield (word,), first, second, rest
+        yield _Pair(first, second, typed=(word,), rest=rest)
 
 
 def _leading_words(words: Sequence[str]) -> Iterator[tuple[str, Words]]:
-    """Yield each word that may be the first one after the leading options, together with all the other words.
+    """Yield each word that may be the first that belongs to no option, together with all the other words.
 
-    It is unknown which options take a value. So `-o json status` yields both "json" and "status".
+    It is unknown which options take a value. So for `-o json status`, both "json" and "status" may be that word.
     """
     for at, word in enumerate(words):
         if not word.startswith("-"):
@@ -98,13 +105,15 @@ def _command(program: Program, word: str) -> str | None:
 def _translated(program: Program, phrase: str, typed: Words, rest: Words) -> Iterator[Meant]:
     """Yield our command for the phrase, if it is another tool's command."""
     if (translation := TRANSLATIONS.get(phrase)) is not None:
-        name, *verb = path = tuple(translation.command.split())
+        path = tuple(translation.command.split())
+        name, *verb = path
         parser = program.parser_of(name)
         yield Meant(verbs_of(parser)[verb[0]] if verb else parser, path, rest, typed, translation)
 
 
-def _as_pair(program: Program, first: str, second: str, typed: Words, rest: Words) -> Iterator[Meant]:
+def _as_pair(program: Program, pair: _Pair) -> Iterator[Meant]:
     """Yield the commands that two words may mean, of which one is a verb and the other a noun."""
+    first, second, typed, rest = pair
     # A verb that only reads is dropped before or after a command that only reads: `get members`, `member list`.
     for verb, noun in ((first, second), (second, first)):
         if verb in READING and _only_reads(program, _noun(noun), rest):

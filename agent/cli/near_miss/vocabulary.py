@@ -56,6 +56,8 @@ NOUNS = {
 """Other nouns for the subject of a command."""
 
 READING = ("list", "status", "show", "ls", "get", "describe", "info", "view", "health")
+"""Verbs that only ask to see something."""
+
 SAME_VERBS = (
     READING,
     ("take", "create", "new"),
@@ -114,14 +116,13 @@ NO_NAMES = frozenset(
 
 NAME = r"[a-z0-9][a-z0-9-]*"
 VERSION = r"v?\d\.\d+(\.\d+)?"
-_POINT = ("--since", "--at", "--from")
 SHAPES: tuple[tuple[str, list[tuple[str, ...]]], ...] = (
     (r"\w+\.\w+=.*", [("--set",)]),  # log.level=debug
     (r"[a-z]{2}(-[a-z]+)+-\d", [("--region",)]),  # eu-west-1
     (r"i-[0-9a-f]+", [("--to",), ("--exclude",)]),
     (VERSION, [("--to",)]),
     (r"\d+", [("--lines",), ("--number",), ("--instances",), ("--at",), ("--from",)]),
-    (r"(\d+[smhdw])+|\d{4}-\d\d-\d\d.*|\d\d?:\d\d.*", [(option,) for option in _POINT]),  # an age, a date or a time
+    (r"(\d+[smhdw])+|\d{4}-\d\d-\d\d.*|\d\d?:\d\d.*", [("--since",), ("--at",), ("--from",)]),  # an age, date or time
     (r"latest(@\d+)?|survivor|empty|snapshots/.*", [("--from",), ("--snapshot",)]),
     (r"s3://.*\.(db|gz|zst)", [("--from",)]),
     (r"s3://.*", [("--from-copy", "--cluster")]),
@@ -166,7 +167,10 @@ def word_meant(typed: str, known: Collection[str]) -> str | None:
 
 
 def slip_of(word: str, known: Collection[str]) -> str | None:
-    """Return the only known word that differs by one letter, or by a swap of two. None if there is none, or several."""
+    """Return the known word of which this is a typo: one wrong, extra or missing letter, or a swap of two.
+
+    Return None if there is no such word, or if there are several.
+    """
     close = [other for other in known if len(word) > 1 and _differs_once(word, other)]
     return close[0] if len(close) == 1 else None
 

@@ -54,19 +54,19 @@ def show_status(args: argparse.Namespace) -> int:
 
 def _show(shown: Shown, args: argparse.Namespace) -> int:
     """Print the status, and return the exit code."""
-    status, lines, trouble, warning = shown
+    status = shown.document
     if args.watch and not args.json:
         console.clear_screen()
     if status is not None and args.json:
         console.result(status, in_one_line=args.watch)
     elif status is not None:
-        for line in lines:
+        for line in shown.lines:
             print_text(line)
 
-    if warning:
-        console.note(f"warning: {warning}")
-    if status is None or trouble:
-        console.note(f"etcd-asg-agent: {trouble}")
+    if shown.warning:
+        console.note(f"warning: {shown.warning}")
+    if status is None or shown.trouble:
+        console.note(f"etcd-asg-agent: {shown.trouble}")
         return EXIT_FAILED
 
     summary = summary_in(status)
@@ -77,7 +77,10 @@ def _statuses(settings: Settings, args: argparse.Namespace) -> Iterator[Shown]:
     """Yield a fresh status each time: the local agent's if it answers, and otherwise that of `Fallback`."""
     fallback = None
     while True:
-        # `local` is the agent's status, or the error of the request. A named cluster has no local agent to ask: None.
+        # `local` is one of three things:
+        # - a dictionary: the local agent's status;
+        # - Unavailable: why that agent did not answer;
+        # - None: `--cluster` was given, so there is no local agent to ask.
         local = None if settings.named else _ask_local_agent(settings)
         if isinstance(local, dict):
             ours = settings.cluster.name

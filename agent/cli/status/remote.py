@@ -48,7 +48,7 @@ def remote_status(wiring: Wiring, reader: Reader) -> Shown:
         document = {**status, "unanswered": plain(unanswered)}
         lines = [*screen(status, reader), *_unanswered(unanswered)]
     else:
-        assert summary is not None and state is not None  # noqa: PT018
+        assert summary is not None and state is not None  # noqa: PT018 - without an agent, `look` makes both from AWS
         document = _document(wiring.policy, summary, state, agents)
         lines = [
             *verdict_lines(summary, reader),
@@ -60,11 +60,11 @@ def remote_status(wiring: Wiring, reader: Reader) -> Shown:
             trouble = f"neither EC2 nor the bucket could be read: {state.observed.head.cause}"
 
     # 2. The advice was written for a reader on the instance. Reword it for this machine, in the JSON and in the lines.
-    # A script stays as it is, and so does the reason of a hold, which an operator has written.
+    # Two things stay as they are: commands that are to be pasted (`is_script`), and the operator's reason for a hold.
     if "summary" in document:
         document["summary"] = reader.summary(document["summary"])
-    reasons = [hold.why for hold in summary.holds or ()] if summary else []
-    lines = [line if line.is_script else Text(reader.text(line.text, reasons), line.tone) for line in lines]
+    hold_reasons = [hold.why for hold in summary.holds or ()] if summary else []
+    lines = [line if line.is_script else Text(reader.text(line.text, hold_reasons), line.tone) for line in lines]
     return Shown(document, [*lines, *_log_in(summary, wiring.settings)], trouble)
 
 
@@ -85,7 +85,8 @@ def _document(policy: Policy, summary: Summary, state: AwsState, agents: Agents)
     """Return the fields of an agent's `/status` that AWS can fill."""
     facts = as_observation(state)
     if state.chunk != NOT_ASKED:
-        facts["log_archive"] = {"unknown" if isinstance(state.chunk, Unknown) else "newest": plain(state.chunk)}
+        key = "unknown" if isinstance(state.chunk, Unknown) else "newest"
+        facts["log_archive"] = {key: plain(state.chunk)}
     document = {"cluster": policy.cluster, "instance": None, "summary": plain(summary), "observation": facts}
     return document | {"unanswered": plain(agents.unanswered)}
 
@@ -125,7 +126,7 @@ def _instances(state: AwsState) -> Iterator[Text]:
 def _facts(summary: Summary, state: AwsState, document: Status, policy: Policy) -> Iterator[tuple[str, Text]]:
     """Yield the facts that AWS knows, each with its label, and last what could not be seen."""
     observed = state.observed
-    yield "read", Text(f"from AWS at {timestamp(summary.at, summary.at)}")
+    yield "read", Text(f"from AWS at {timestamp(summary.at, now=summary.at)}")  # with `now`, the date is left out
     if isinstance(observed.fleet, Fleet):
         for group in observed.fleet.groups:
             yield "groups", Text(f"{group.name}: desired capacity {group.desired_capacity}")

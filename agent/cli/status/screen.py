@@ -30,7 +30,8 @@ class Shown(NamedTuple):
 def screen(status: Mapping[str, Any], reader: Reader | None = None) -> Iterator[Text]:
     """Yield the lines for an agent's `/status`: the cluster's summary, that agent's own work, and the last changes.
 
-    The first line is the verdict, and the second the first step of the advice.
+    The first line is the verdict, and the second the first step of the advice. `reader` says for which machine the
+    advice is worded, and which options its commands get. By default, that is the agent's own instance.
     """
     summary = shown_summary(status)
     if summary is None:
@@ -59,7 +60,8 @@ def _cluster(summary: Summary, reader: Reader) -> Iterator[Text]:
         for line, row in zip(lines, rows, strict=True):
             # A row has the tone of its worst cell. `Tone` lists its values from plain to bad.
             yield Text(line, max((cell.tone for cell in row), key=list(Tone).index))
-        yield from map(Text, filter(None, [wording.table_note(summary)]))
+        if age_note := wording.table_note(summary):
+            yield Text(age_note)
         yield Text("")
     yield from fact_lines(wording.facts(summary))
 
@@ -79,7 +81,10 @@ def verdict_lines(summary: Summary, reader: Reader) -> list[Text]:
     for briefing in further:
         lines.append(Text(f"Also: {briefing.headline}", Tone.WARNING))
         lines += _instructions((*briefing.steps, *briefing.alternatives), indent="  ")
-    return [*lines, Text("")] if lines[-1].text else lines
+
+    if lines[-1].text:  # a script ends with an empty line already
+        lines.append(Text(""))
+    return lines
 
 
 def _instructions(instructions: Iterable[Instruction], indent: str = "") -> Iterator[Text]:
