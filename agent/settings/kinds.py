@@ -63,7 +63,7 @@ def quoted(text: str) -> str:
 
 
 def _cause(text: str, causes: tuple[tuple[str, str], ...]) -> str:
-    """Return the cause of the first pattern that matches the text in full, or "". `causes` are as in `Text`."""
+    """Return why the text is invalid, or "". Each of `causes` is a pattern, with the cause for a text that matches."""
     return next((match.expand(cause) for pattern, cause in causes if (match := re.fullmatch(pattern, text))), "")
 
 
@@ -78,13 +78,13 @@ class Text:
     normal: Callable[[str], str] = str
     """Turns another spelling into the normal form, as the functions of `spellings.py` do."""
     causes: tuple[tuple[str, str], ...] = ()
-    """Patterns of invalid texts, each with its cause, which may refer to the pattern's groups."""
+    """Pairs of a pattern for a common mistake and its explanation, in which `\\1` stands for the pattern's group."""
 
     def read(self, raw: object) -> str:
         if not isinstance(raw, str) or not raw.isprintable():
             raise InvalidValue(self.expected)
 
-        # Only an invalid text is normalised, so that a new spelling can never change the meaning of a valid one.
+        # Only an invalid text is normalised. So adding a spelling can never change what a valid text means.
         if self._is_valid(raw):
             return raw
         text = self.normal(raw)
@@ -139,7 +139,7 @@ class Boolean:
     expected: str = "true or false"
 
     def read(self, raw: object) -> bool:
-        # Python's True and False are the integers 1 and 0, so this lets them pass too.
+        # Of the integers, only 0 and 1 are accepted. That includes True and False, which are equal to them in Python.
         if not isinstance(raw, str | int) or (isinstance(raw, int) and raw not in (0, 1)):
             raise InvalidValue(self.expected)
         return self.read_text(str(raw))
@@ -159,7 +159,7 @@ class Integer:
 
     minimum: int
     maximum: int
-    unit: str = ""  # ends `expected`, so it may also be a remark such as "(a port)"
+    unit: str = ""  # such as "days". It is printed at the end of `expected`, so it may also be a remark: "(a port)"
 
     @property
     def expected(self) -> str:
@@ -173,7 +173,7 @@ class Integer:
         return raw
 
     def read_text(self, text: str) -> int:
-        # A number, such as "50" or "1_000", which the setting's own unit may follow.
+        # A number, such as "50" or "1_000", which the setting's own unit may follow. "%" stands for the unit "percent".
         parts = re.fullmatch(r"(-?[0-9]{1,18}(?:_[0-9]{3}){0,5}) ?(.*)", text)
         if parts and parts[2].replace("%", "percent") in ("", self.unit):
             return self.read(int(parts[1]))

@@ -526,7 +526,8 @@ class Autoscaling:
         "even those of other software unless autoscaling.hooks is set",
     )
     hung_grace: timedelta | None = setting(
-        # The limit stays below the hour for which the replacement keeps its launching hook alive while it waits.
+        # The new instance waits for a quorum for at most an hour, and then its launching hook times out. So the grace
+        # must end before that.
         kinds.DurationOrAuto(_duration("0s", "45m")),
         None,
         "how long hung instances may block a recovery before their group may terminate them, "
@@ -630,7 +631,7 @@ class Settings:
 
     @property
     def peer_scheme(self) -> str:
-        """The scheme of etcd's peer URL. It stays plain while `tls.also` is "off", for members without certificates."""
+        """The scheme of etcd's peer URL. It is "http" while `tls.also` is "off", for members without a certificate."""
         return "http" if self.tls.uses("off") else "https"
 
     @property
