@@ -54,12 +54,14 @@ def load(
     `path`, the environment, and `flags` (dotted key to text). The optional file may be missing, and so may the file at
     the default path.
     """
+    # 1. Read each source into the loader, and then let it add a problem for each required setting that is missing.
     loader = Loader(DECLARED)
     if named is not None:
         loader.publication(named)
     loader.own(path, env, flags)
     loader.missing()
 
+    # 2. Build the settings even if there are problems, so that their conflicts are reported in the same run.
     sections: dict[str, Any] = {name: section(**loader.section(name)) for name, section in SECTIONS.items()}
     settings = Settings(**sections, origins=MappingProxyType(loader.origins()), doubts=loader.doubts(), named=named)
 
@@ -137,7 +139,7 @@ class Loader:
     ignored: list[Doubt] = field(default_factory=list)
     """The files, variables and keys that were found, but have no effect."""
     misread: dict[str, Doubt | None] = field(default_factory=dict)
-    """The doubt about the last value of each key."""
+    """By key, the doubt about its last value. A later source's good value overwrites the doubt with None."""
     failed_keys: set[str] = field(default_factory=set)
     """The keys for which no further problem is reported, mostly because they have one already."""
     unreadable: bool = False
@@ -175,12 +177,12 @@ class Loader:
     def own(self, path: Path | None, env: Mapping[str, str], flags: Mapping[str, str]) -> None:
         """Read what is given on this machine: the two files, the environment and the flags."""
         if path is not None:
-            self._optional_file(path)
+            self._read_optional_file(path)
             self.file(path)
         self.environment(env)
         self.flags(flags)
 
-    def _optional_file(self, beside: Path) -> None:
+    def _read_optional_file(self, beside: Path) -> None:
         """Read the optional file, if it exists and belongs to root or to the settings file's owner."""
         # The operator has not named this file, and in a shared folder any user could have put it there.
         path = optional_file(beside)
@@ -218,18 +220,17 @@ class Loader:
             self._unreadable(source, "bytes that are not UTF-8", "a TOML file in UTF-8")
             return
         except ValueError as error:  # TOMLDecodeError, OverLimit, a path with a NUL, a number with too many digits
-            self._unreadable(
-                source, _printable(f"{error}"), "; ".join(("valid TOML", *getattr(error, "__notes__", ())))
-            )
+            fixes = getattr(error, "__notes__", ())  # `settings_toml.read` adds them to a syntax error
+            self._unreadable(source, _printable(f"{error}"), "; ".join(("valid TOML", *fixes)))
             return
 
         for section, content in tables.items():
             if is_optional and isinstance(content, dict):
-                self._known_part(source, section, content)
+                self._read_optional_section(source, section, content)
             else:
-                self._table(source, section, content)
+                self._read_section(source, section, content)
 
-    def _known_part(self, source: str, section: str, content: Mapping[str, object]) -> None:
+    def _read_optional_section(self, source: str, section: str, content: Mapping[str, object]) -> None:
         """Read one section of the optional file. An unknown key is only a doubt there."""
         for name, raw in content.items():
             key = f"{section}.{name}"
@@ -243,7 +244,7 @@ class Loader:
         self.unreadable = True
         self.problems.append(Problem("", source, got, expected))
 
-    def _table(self, source: str, section: str, content: object) -> None:
+    def _read_section(self, source: str, section: str, content: object) -> None:
         """Read one section of the settings file. An unknown section or key is a problem."""
         sections = dict.fromkeys(declaration.section for declaration in self.declared.values())
         if section not in sections:
@@ -253,11 +254,11 @@ class Loader:
             self.failed_keys |= {key for key in self.declared if key.startswith(f"{section}.")}
         else:
             for name, raw in content.items():
-                declared = self.declared.get(f"{section}.{name}") if "." not in name else None
-                if declared:
+                key = f"{section}.{name}"
+                if declared := self.declared.get(key):
                     self._store(declared, source, raw, declared.kind.read)
                 else:
-                    self._unknown(f"{section}.{name}", source, raw, _suggestion(f"{section}.{name}", self.declared))
+                    self._unknown(key, source, raw, _suggestion(key, self.declared))
 
     def environment(self, env: Mapping[str, str]) -> None:
         """Read the variables that begin with `ENVIRONMENT_PREFIX`, and note the misspelt ones that are ignored."""
@@ -302,7 +303,9 @@ class Loader:
             self.problems += (Problem(declared.key, source, _short_repr(got), str(why)) for got, why in error.invalid)
             self.failed_keys.add(declared.key)
         except InvalidValue as error:
-            expected = "; ".join(filter(None, (str(error), pasted.lookalikes(raw) if isinstance(raw, str) else "")))
+            # Text that was pasted from a web page may have typographic quotes or spaces, which look right.
+            retype = pasted.lookalikes(raw) if isinstance(raw, str) else ""
+            expected = "; ".join(filter(None, (str(error), retype)))
             self.problems.append(Problem(declared.key, source, _short_repr(raw), expected))
             self.failed_keys.add(declared.key)
 

@@ -63,6 +63,7 @@ class Table:
 
     def read_text(self, text: str) -> Entries:
         """Return the entries of a text. Each form is parsed into a dictionary or a list, which `read` then checks."""
+
         # 1. `a=1,b=2`. If no name had to be normalised, earlier releases accepted the text, so it is not refused.
         if pairs := _pairs(text):
             entries = self.read(dict(pairs))
@@ -71,7 +72,7 @@ class Table:
 
         # 2. Any other text without brackets is invalid, unless it is blank, which means an empty table.
         if not text.lstrip().startswith(("{", "[")):
-            if pairs is None:
+            if text.replace(",", "").strip():
                 raise InvalidValue(self.expected, "each part between commas must be NAME=VALUE")
             return ()
 
@@ -89,7 +90,7 @@ class Table:
             return "the AWS CLI's words for a name and its value are taken as two names"
 
         # The other mistakes occur only in the form `a=1,b=2`.
-        pairs = (_pairs(raw) if isinstance(raw, str) else None) or []
+        pairs = _pairs(raw) if isinstance(raw, str) else []
         if len(dict(pairs)) < len(pairs):  # a=1,a=2
             return "a name is given twice, and only its last value counts"
         if any(re.search(r"""^[\["']""", name) or re.fullmatch(r"""(["']).*\1""", value) for name, value in pairs):
@@ -130,7 +131,8 @@ class Table:
             try:
                 valid.append(self._entry(key, value))
             except InvalidValue as error:
-                invalid.append(({key: value} if isinstance(key, str) else key, error))
+                shown = {key: value} if isinstance(key, str) else key  # what the problem quotes
+                invalid.append((shown, error))
 
         entries = tuple(sorted(self._without_repeats(valid).items()))
         if invalid:
@@ -153,7 +155,9 @@ class Table:
 
     def _as_text(self, value: object) -> object:
         """Return a boolean, a number or a list as a command line has it. Return any other value as it is."""
-        if isinstance(value, int) and abs(value) < 1 << 64:  # a boolean is an int too, and becomes "true" or "false"
+        # A boolean is an int too, and becomes "true" or "false". A huge number stays as it is, and is refused later,
+        # because Python cannot turn thousands of digits into text.
+        if isinstance(value, int) and abs(value) < 1 << 64:
             return str(value).lower()
         if isinstance(value, float) and math.isfinite(value):
             if self.exact_values:
@@ -174,9 +178,9 @@ class Table:
         return table
 
 
-def _pairs(text: str) -> list[tuple[str, str]] | None:
-    """Return the names and values of a text such as `a=1,b=2`. A blank text has none. None: it has another form."""
+def _pairs(text: str) -> list[tuple[str, str]]:
+    """Return the names and values of a text such as `a=1,b=2`. The list is empty for a text of any other form."""
     parts = [part.partition("=") for part in text.split(",") if part.strip()]
     if text.lstrip().startswith("{") or not all(equals for _, equals, _ in parts):
-        return None
+        return []
     return [(name.strip(), value.strip()) for name, _, value in parts]

@@ -18,7 +18,10 @@ from agent.system.encoding import encoding_of
 # One part of a dotted key, with its dot: a bare word, or a text in double or single quotes.
 KEY_PART = r"""[ \t]*+(?:[\w-]++|"(?:[^"\\\n]|\\.)*+"|'[^'\n]*+')[ \t]*+\."""
 DEEP_KEY = re.compile(rf"(?:^|[\[{{,])(?:{KEY_PART}){{{NESTING.most}}}", re.MULTILINE)
-"""A key nested too deeply. Checked before parsing, because tomllib's cost is quadratic in a dotted key's parts."""
+"""Matches a key such as `a.b.c.…` with too many parts: at the start of a line, or after `[`, `{` or a comma.
+
+It is checked before parsing, because tomllib's cost is quadratic in the number of a key's parts.
+"""
 
 
 def read(path: Path) -> dict[str, Any]:
@@ -35,7 +38,8 @@ def read(path: Path) -> dict[str, Any]:
             error.add_note(fix)
         raise
 
-    SETTINGS_KEYS.check(len(tables) + sum(len(table) for table in tables.values() if isinstance(table, dict)))
+    setting_count = sum(len(table) for table in tables.values() if isinstance(table, dict))
+    SETTINGS_KEYS.check(len(tables) + setting_count)  # the sections count too
     return tables
 
 
@@ -52,7 +56,8 @@ def _fixes(text: str) -> Iterator[str]:
     No line is quoted, because it may hold a secret.
     """
     # tomllib stops at the first error, so parse each line alone. A line of a value that spans several lines fails too,
-    # but is reported only if it looks like a known mistake. The limit on keys also bounds the number of lines to try.
+    # but is reported only if it looks like a known mistake. To bound the work, try only as many lines as a file may
+    # have keys.
     lines_by_fix: dict[str, list[str]] = {}
     for number, line in enumerate(islice(text.split("\n"), SETTINGS_KEYS.most), start=1):
         try:

@@ -5,17 +5,23 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from datetime import timedelta
+from typing import NamedTuple
 
 from agent.model.settings.combinations import Feature, clash, of_tls
 from agent.settings.problems import Problem
 from agent.settings.schema import Settings
 
 
-def conflicts(settings: Settings) -> Iterator[Problem]:
-    """Yield a problem for each setting that conflicts with another.
+class _Conflict(NamedTuple):
+    """A `Problem` without its source, which `conflicts` looks up."""
 
-    Each check below yields the parts of a problem: the setting's key, its value as text, and what is expected.
-    """
+    key: str  # the setting that is blamed
+    got: str
+    expected: str
+
+
+def conflicts(settings: Settings) -> Iterator[Problem]:
+    """Yield a problem for each setting that conflicts with another."""
     for key, got, expected in (
         *_ports(settings),
         *_timings(settings),
@@ -27,34 +33,38 @@ def conflicts(settings: Settings) -> Iterator[Problem]:
         yield Problem(key, settings.origins[key], got, expected)
 
 
-def _dns(settings: Settings) -> Iterator[tuple[str, str, str]]:
+def _dns(settings: Settings) -> Iterator[_Conflict]:
     if bool(settings.dns.zone_id) != bool(settings.dns.name):
         missing, other = ("dns.name", "dns.zone_id") if settings.dns.zone_id else ("dns.zone_id", "dns.name")
-        yield missing, "nothing", f"a value, because {other} is set"
+        yield _Conflict(missing, "nothing", f"a value, because {other} is set")
 
 
-def _encryption(settings: Settings) -> Iterator[tuple[str, str, str]]:
+def _encryption(settings: Settings) -> Iterator[_Conflict]:
     if settings.storage.kms_key_id and settings.storage.encryption == "AES256":
-        yield "storage.encryption", '"AES256"', '"auto", or no storage.kms_key_id: AES256 uses no KMS key'
+        yield _Conflict("storage.encryption", '"AES256"', '"auto", or no storage.kms_key_id: AES256 uses no KMS key')
 
 
-def _login(settings: Settings) -> Iterator[tuple[str, str, str]]:
+def _login(settings: Settings) -> Iterator[_Conflict]:
     if bool(settings.auth.user) != bool(settings.auth.password_file):
         missing, other = ("password_file", "user") if settings.auth.user else ("user", "password_file")
-        yield f"auth.{missing}", "nothing", f"a value, because auth.{other} is set"
+        yield _Conflict(f"auth.{missing}", "nothing", f"a value, because auth.{other} is set")
 
 
-def _ports(settings: Settings) -> Iterator[tuple[str, str, str]]:
-    taken: dict[int, str] = {}
-    ports = {f"etcd.{name}": settings.value(f"etcd.{name}") for name in ("client_port", "peer_port", "metrics_port")}
-    for key, port in {**ports, "http.listen": settings.http.listen.port}.items():
-        assert isinstance(port, int)
-        if port in taken:
-            yield key, f"port {port}", f"a port that {taken[port]} does not use"
-        taken.setdefault(port, key)
+def _ports(settings: Settings) -> Iterator[_Conflict]:
+    ports = {
+        "etcd.client_port": settings.etcd.client_port,
+        "etcd.peer_port": settings.etcd.peer_port,
+        "etcd.metrics_port": settings.etcd.metrics_port,
+        "http.listen": settings.http.listen.port,
+    }
+    taken_by: dict[int, str] = {}
+    for key, port in ports.items():
+        if port in taken_by:
+            yield _Conflict(key, f"port {port}", f"a port that {taken_by[port]} does not use")
+        taken_by.setdefault(port, key)
 
 
-def _timings(settings: Settings) -> Iterator[tuple[str, str, str]]:
+def _timings(settings: Settings) -> Iterator[_Conflict]:
     """Check the timings that depend on each other."""
     timing = settings.timing
     etcd = settings.etcd
@@ -95,33 +105,34 @@ def _timings(settings: Settings) -> Iterator[tuple[str, str, str]]:
     )
     for key, holds, expected in rules:
         if not holds:
-            yield key, settings.toml(key), expected
+            yield _Conflict(key, settings.toml(key), expected)
 
 
-def _tls(settings: Settings) -> Iterator[tuple[str, str, str]]:
+def _tls(settings: Settings) -> Iterator[_Conflict]:
     """Check that `http.tls`, `tls.also` and the TLS files fit the TLS mode."""
-    # HTTPS needs a certificate. `clash` looks that up in the table of features that exclude each other.
-    if settings.http.tls and (pair := clash({Feature.HTTPS}, of_tls(settings.tls.mode, settings.tls.also))):
-        yield "http.tls", "true", f"{pair.fix}: {pair.why}"
+    tls = settings.tls
 
-    if settings.tls.also and settings.tls.mode == "off":
-        yield (
-            "tls.also",
-            f'"{settings.tls.also}"',
-            'nothing: to answer both, set tls.mode = "files" or "ca", and also = "off"',
-        )
-    elif settings.tls.also == settings.tls.mode:
-        yield "tls.also", f'"{settings.tls.also}"', "nothing, or another value than tls.mode"
+    # HTTPS needs a certificate, which the mode "off" lacks. The table of features that exclude each other has that
+    # rule, with its reason and its fix.
+    if settings.http.tls and (excluded := clash({Feature.HTTPS}, of_tls(tls.mode, tls.also))):
+        yield _Conflict("http.tls", "true", f"{excluded.fix}: {excluded.why}")
+
+    if tls.also and tls.mode == "off":
+        expected = 'nothing: to answer both, set tls.mode = "files" or "ca", and also = "off"'
+        yield _Conflict("tls.also", f'"{tls.also}"', expected)
+    elif tls.also == tls.mode:
+        yield _Conflict("tls.also", f'"{tls.also}"', "nothing, or another value than tls.mode")
 
     # The mode "files" needs all six files. As the other mode of a change it is only trusted, which needs the two CAs.
     for name in ("ca", "cert", "key", "peer_ca", "peer_cert", "peer_key"):
-        path = getattr(settings.tls, name)
-        if settings.tls.mode == "files" and path is None:
-            yield f"tls.{name}", "nothing", 'an absolute path, since tls.mode is "files"'
-        elif settings.tls.also == "files" and path is None and name in ("ca", "peer_ca"):
-            yield f"tls.{name}", "nothing", 'an absolute path, since tls.also is "files"'
-        if not settings.tls.uses("files") and path is not None:
-            yield f"tls.{name}", str(path), f'nothing, or tls.mode = "files": with "{settings.tls.mode}" it is not used'
+        key = f"tls.{name}"
+        path = getattr(tls, name)
+        if tls.mode == "files" and path is None:
+            yield _Conflict(key, "nothing", 'an absolute path, since tls.mode is "files"')
+        elif tls.also == "files" and path is None and name in ("ca", "peer_ca"):
+            yield _Conflict(key, "nothing", 'an absolute path, since tls.also is "files"')
+        if not tls.uses("files") and path is not None:
+            yield _Conflict(key, str(path), f'nothing, or tls.mode = "files": with "{tls.mode}" it is not used')
 
 
 RESERVED_LATER = re.compile(r"^amzn-s3-demo-|(--x-s3|--table-s3|\.mrap)$")
