@@ -76,7 +76,8 @@ def test_a_failed_chunk_counts_until_a_later_snapshot_has_arrived(begin: Begin) 
     assert f"failed to copy needed objects, such as {stuck}" in copy.verdict()
     sim.run_until(lambda: snapshots(sim)[-1] != before, within=300)
     sim.run(125)
-    assert 0 <= copy.gauge()["none"] <= 3
+    summary = sim.agents[max(sim.agents)].status.summariser.summary
+    assert copy.gauge() == {"none": summary.backups.unsaved_seconds}, "the copy lacks only what the bucket lacks"
     assert max(copy.arrived.values()) == 1
 
 
