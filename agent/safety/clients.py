@@ -53,9 +53,8 @@ def check_target_change(
             this_instance_is_not_terminating=not terminating,
         )
 
-    is_voter = is_listed_as_voter.proven or any(
-        voter.name == me for voter in voters
-    )  # the local etcd may not run at all
+    # The name counts too, because the local etcd may not run at all.
+    is_voter = is_listed_as_voter.proven or any(voter.name == me for voter in voters)
     target_groups = (group for group in memory.routing.targets or () if group.arn == action.group)
     other_healthy_targets = {target for group in target_groups for target in group.healthy} - {me}
     return failing(

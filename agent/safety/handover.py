@@ -97,8 +97,8 @@ def check_agents_may_join(observed: Observation, memory: Memory) -> tuple[str, .
 
 def check_promotion_in_handover(member: MemberId, observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Require that agents may join, that the learner is theirs, and that both sides together have few enough voters."""
-    # The rules limit only the number of the fleet's own voters. Unmanaged voters come on top of those, so the total
-    # needs a limit here. If every voter has an agent, the rules' limit is enough.
+    # The target number of voters counts only the fleet's own. Unmanaged voters come on top of those, so the total
+    # needs its own limit. If every voter has an agent, the target is limit enough.
     all_have_agents = seen.voters(
         observed, lambda voters: all(has_an_agent(voter, observed, memory) for voter in voters)
     )

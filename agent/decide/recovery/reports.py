@@ -265,7 +265,7 @@ def _with_data(report: Report, s: Situation, record: GenerationRecord) -> Report
 def _files(s: Situation) -> DataInspection | None:
     """Return the inspection of etcd's files, or None if there is none.
 
-    Damaged files count only if etcd still runs on them, because that member can take part in an election.
+    Damaged files count only if etcd can still run on them, because that member can take part in an election.
     """
     if isinstance(s.observed.survey, Damaged):
         return s.observed.survey.readable

@@ -15,7 +15,7 @@ from agent.model.hold import stopped_by
 
 
 def stop_follower(s: Situation) -> Decision | None:
-    """Stop the local etcd if a hold stops its generation, and another member is the leader."""
+    """Stop the local etcd if a hold stops its generation, it is a voter, and another member is the leader."""
     hold = current_hold(s.observed, s.memory)
     local = s.observed.local
 

@@ -38,7 +38,8 @@ def check_expire_copies(names: tuple[str, ...], observed: Observation) -> tuple[
     staying = [copy for copy in copies if copy.name not in names]
 
     def has_a_later_copy(copy: QuarantinedCopy) -> bool:
-        """Return whether a later copy stays. A name begins with a time, but the clock that gave it may be wrong."""
+        """Return whether a later copy stays."""
+        # A name begins with a time. The clock that gave it may be wrong, so the generation must agree.
         return any(other.generation >= copy.generation and other.name > copy.name for other in staying)
 
     # The local member and the newest snapshot must both be of the newest generation, and of the cluster that answers.
