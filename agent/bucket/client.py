@@ -296,9 +296,8 @@ class S3Bucket:
         Call this only after the record with this number is known to be the fence. If a real generation had won that
         number, the guard would block the older agents' proof of its loss.
         """
-        self._objects.put_once(
-            _exclusions_folder(generation) + sites.GUARD, sites.GUARD_TEXT, str
-        )  # `str` as the parser: any text
+        # With `str` as the parser, any text is accepted.
+        self._objects.put_once(_exclusions_folder(generation) + sites.GUARD, sites.GUARD_TEXT, str)
 
     def settlement(self, generation: GenerationNumber) -> sites.Settlement | None:
         return self._objects.read(settlement_key(generation), sites.Settlement.from_json)

@@ -51,7 +51,7 @@ STUCK_AFTER_SECONDS = 120.0
 
 That pause is 75 s: `timing.loop_interval` may be 1 min, and the loop adds up to a quarter at random.
 
-The agent then counts as stuck, but keeps running: systemd's watchdog has a longer timeout.
+Beyond this limit the agent counts as stuck, but keeps running: systemd's watchdog has a longer timeout.
 """
 
 

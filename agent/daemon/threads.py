@@ -3,7 +3,7 @@
 They exist so that a slow call never delays a round, and a slow round never delays them.
 
 - A thread's `run` function loops until the agent stops. After an exception, it logs that and goes on.
-- `last shipment` is the exception: it waits for the stop, and then works once.
+- Only `last shipment` does not loop: it waits for the stop, and then works once.
 - All are daemon threads, so a call that hangs cannot keep the process alive.
 - Three have work to finish at the end, and the agent waits a few seconds for each of those.
 """

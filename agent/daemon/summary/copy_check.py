@@ -174,7 +174,7 @@ class CopyCheck:
         return None
 
     def _series_after(self, name: SnapshotName) -> ChunkHeader | None:
-        """Return the last chunk of the series that continues the snapshot. None: no series has later entries."""
+        """Return the last chunk of the series that continues the snapshot, or None if it adds no entries."""
         end = None if self._chunks is None else archive_end(self._chunks, name.generation)
         if self._chunks is None or end is None:
             return None

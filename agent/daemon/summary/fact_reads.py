@@ -131,7 +131,7 @@ def _wanted_from_aws(clients: SummaryClients, known: Known, now: datetime, *, wa
     def handover() -> Facts:
         return Facts(handover=rounds.handover_fact(bucket.handover(), now))
 
-    # Unwatched, only the groups are read, and only if voters seem to be missing. After a scale-in, an outdated desired
+    # Unwatched, only the fleet is read, and only if voters seem to be missing. After a scale-in, an outdated desired
     # capacity would make the summary report a lack of voters that are not wanted any more.
     if not watched:
         misses_voters = observed.local_is_leader and known.summary is not None and lacks_voters(known.summary)

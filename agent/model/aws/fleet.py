@@ -50,7 +50,7 @@ TERMINATED_LISTED_FOR = timedelta(hours=1)
 """How long a terminated instance stays in DescribeInstances.
 
 So EC2 still lists a terminated instance that was launched less than this long ago. If such a young instance is missing,
-it is not terminated: EC2 does not show it yet.
+that is no sign of a termination: EC2 may not show it yet.
 """
 
 SHUTTING_DOWN_OR_TERMINATED = frozenset({InstanceState.SHUTTING_DOWN, InstanceState.TERMINATED})
@@ -216,7 +216,7 @@ class FleetDescription:
 
     @property
     def up_with_agent(self) -> tuple[Instance, ...]:
-        """`up` without the instances of agentless groups. Use it only to count capacity: a proof must wait for all."""
+        """`up` without the instances of agentless groups. Never use it for a proof, which must wait for all."""
         agentless = self.agentless
         return tuple(instance for instance in self.up if instance.group not in agentless)
 

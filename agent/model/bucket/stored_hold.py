@@ -35,7 +35,7 @@ class StoredHold:
     hold: Hold | None = None  # None: no hold is set
     writer: str = ""  # a nonce of the command that stops the cluster, or that completes the stop
     decided: GenerationRecord | None = None  # the record that replaces the stopped generation
-    completed: str = ""  # the nonce of the last `decided` record that has reached `generations/` (stage 3)
+    completed: str = ""  # the nonce of the last `decided` record that was written while its hold lasted (stage 3)
     # Who released the hold, why and when. It is written if `hold` is None, and is never read back.
     released_by: Hold | None = field(default=None, compare=False)
     # The ETag for the compare-and-swap. "": there is no object. None: the ETag is unknown, so a write is unconditional.
@@ -47,7 +47,7 @@ class StoredHold:
         return self.hold is not None and (bool(self.writer) or self.hold.why.startswith(STOP_REASON))
 
     def has_held_for(self, record: GenerationRecord) -> bool:
-        """Return whether the stopped cluster stayed stopped until this record was written.
+        """Return whether the stop's hold lasted until this record was written.
 
         The hold must have been read after the record was written.
         """
