@@ -148,7 +148,7 @@ def _change(bucket: S3Bucket, new: StoredHold, nonce: str) -> None:
         # A `recover` of release 0.3.0 or older sets no `writer`. It uses no compare-and-swap, so it may still go on.
         console.note(CANCELLED if replaced.writer else NOT_CANCELLED)
 
-        # The stop has raised a NOSPACE alarm, and no agent disarms that during a hold.
+        # The stop may have raised a NOSPACE alarm, and no agent disarms that during a hold.
         if not is_release:
             console.note("The cluster may refuse puts until `hold off`.")
 

@@ -66,7 +66,7 @@ def show_plan(args: argparse.Namespace) -> int:
     wiring = wire(settings)
     planned = plan_round(wiring)
     if args.json:
-        # `judge` gives the state of the proof of loss, or None while a quorum answers.
+        # `judge` gives the state of the proof of loss, or None if there is none, as while a quorum answers.
         status = descriptions.round_status(planned, judge(planned, wiring.policy))
         volumes = kept_volumes(planned, wiring.policy)
         console.result(status if volumes is None else {**status, "volumes": plain(volumes)})

@@ -28,8 +28,8 @@ def check(prerequisites: Prerequisites, status: Mapping[str, Any]) -> Iterator[F
     # Leave out the bucket's lifecycle rules, which `bucket.py` reports.
     prerequisites = replace(prerequisites, rules=BucketRules())
 
-    # With the agent's summary, only the obstacles that apply in the cluster's present state remain. During a hold, for
-    # example, an operator may have suspended a group's processes on purpose.
+    # The agent's summary shows a hold or a handover, during which an operator may have suspended a group's processes on
+    # purpose. It also shows whether the members are well. Only then may a fix advise resuming such a process.
     summary = summary_in(status)
     obstacles = findings(prerequisites) if summary is None else findings_beside(summary, prerequisites)
     yield from map(as_finding, obstacles)

@@ -32,7 +32,7 @@ class Machine:
 
     @property
     def address(self) -> str:
-        """This instance's private address, or loopback if IMDS has not given it."""
+        """This instance's private address, or else loopback, where etcd's client port and the agent also listen."""
         return "127.0.0.1" if isinstance(self.me, Unknown) else self.me.private_ip
 
 

@@ -85,7 +85,7 @@ class History:
     last_recovery: Recovery | None = None
     unread: list[tuple[str, Unknown]] = field(default_factory=list)  # what is missing, and why
     any_read: bool = False  # whether any source could be read; otherwise the command fails
-    cut_off_at: datetime | None = None  # set if the limit on objects was reached: changes up to then may be missing
+    cut_off_at: datetime | None = None  # set if a limit on reading was reached: changes up to then may be missing
 
     def add(self, what: str, read: Read) -> None:
         """Add one source's entries and failures. `what` names the source in the message about a failure."""

@@ -115,7 +115,7 @@ def of_generation(record: GenerationRecord) -> Entry:
 
 def _imported_from(record: GenerationRecord) -> str | None:
     """Return the copy, path, URL or entry of quarantine/ that an operator gave to `recover`, or None."""
-    # All later records inherit `old_site`. Only the generation that it names was restored from the copy.
+    # Later records inherit `old_site`. Only the generation that it names was restored from the copy.
     if (site := record.old_site) is not None and site.generation == record.generation:
         return f"the copy {site.copy}"
 

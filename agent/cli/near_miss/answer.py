@@ -56,7 +56,8 @@ def answer(program: Program, argv: Sequence[str], misuse: Misuse) -> Iterator[st
     for word in reading.arguments.unexplained:
         yield from _hint_for_option(program, meant, word)
 
-    # The line began with one of etcdctl's own commands, such as `get`, but no line can be suggested.
+    # The line began with one of etcdctl's own commands, such as `get`, or with a typo of `etcdctl`. But no line
+    # can be suggested.
     if meant.path == ("etcdctl",) and meant.typed != meant.path and not reading.lines:
         yield "To run a command of etcdctl, put `etcd-asg-agent etcdctl` before it."
 

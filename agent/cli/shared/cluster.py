@@ -70,8 +70,8 @@ def read_statuses(
 ) -> dict[MemberId, MemberStatus]:
     """Return the status of each member that answers, by member ID.
 
-    `preferred` chooses among a member's URLs. With `probe`, an entry is committed first, through the endpoint that
-    gave the member list. A member with a hung disk still answers, but has then not applied that entry.
+    `preferred` chooses among a member's URLs. With `probe`, entries are committed first, through the endpoint that
+    gave the member list. A member with a hung disk still answers, but `works` of its status is then false.
     """
     urls = {member.id: preferred(member.client_urls) for member in membership.members if member.client_urls}
     ask = partial(etcd.probe, membership.via) if probe else etcd.statuses

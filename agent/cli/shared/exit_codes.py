@@ -13,7 +13,6 @@ MEANINGS = {
     "systemd restarts the agent after any other code, but not after this one.",
     3: "From `status --check`: the cluster is degraded.",
     4: "From `status --check`: the cluster has no quorum.",
-    # After Ctrl-C, the command finishes its call to etcd and cleans up before it exits.
     EXIT_INTERRUPTED: "Interrupted by Ctrl-C. It waits for a running call to etcd, but not for a snapshot. "
     "Another Ctrl-C after one second does not wait, and can interrupt the clean-up.",
     255: "From `lab on`: the instance lost power, or the command was killed. "

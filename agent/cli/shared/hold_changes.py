@@ -14,7 +14,8 @@ those of `StoredHold`. A *nonce* is a random text that identifies one run of a c
 3. `recover` writes the record there. If S3 refuses the write, `recover` may withdraw its decision, but only while it is
    still the `writer`. `hold off` can write the record too, in case `recover` was killed. It first becomes the `writer`
    (`complete_stop`).
-4. The hold is replaced (`replace_hold`). It keeps the record's nonce as `completed`.
+4. The hold is replaced, by `recover` or through `replace_hold`. The new one keeps the record's nonce as `completed`,
+   unless `recover` has found that the stop was broken.
 
 In a planned move to a second site, the record starts no cluster. It is a *fence*, which ends the old site's generation.
 
@@ -125,7 +126,7 @@ def complete_stop(bucket: S3Bucket, nonce: str, record: GenerationRecord) -> boo
     if before.decided != record or not bucket.create_generation(record):
         return False
 
-    # 2. An agent of release 0.1.0 knows no fences, and would recover the old site. `guard_move` writes an object that
+    # 2. An agent of release 0.1.0 knows no moves, and could recover the old site. `guard_move` writes an object that
     # such an agent cannot parse, so that it can prove no loss.
     if record.move is not None:
         bucket.guard_move(record.number)

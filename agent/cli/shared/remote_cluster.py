@@ -99,7 +99,7 @@ def read_fleet(wiring: Wiring) -> Fleet | Unknown:
 def with_ipv4(wiring: Wiring, fleet: Fleet) -> Fleet:
     """Return the fleet with each `private_ip` as IPv4, if the instance has such an address.
 
-    Otherwise `private_ip` is of the family that etcd uses. But the agents listen on IPv4 by default.
+    In the given fleet, `private_ip` is of the family that etcd uses. But the agents listen on IPv4 by default.
     """
     ipv4_of = wiring.cloud.ipv4_of
     instances = (

@@ -146,7 +146,7 @@ def _find_named(
     tagged = named_cluster.choose(given, tagged_clusters(aws), aws.region)
 
     # The bucket is read only if the expected account owns it. That account cannot come from the bucket itself, so it is
-    # the operator's own `storage.owner`, or else the account of the groups.
+    # the operator's own `storage.owner`, or else the account of the groups or, without a group, of the credentials.
     tagged = named_cluster.with_bucket_owner(aws, tagged, loading.own_bucket_owner(_own_file(args), os.environ, flags))
     options = replace(options, region=aws.region)
 

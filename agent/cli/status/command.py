@@ -80,7 +80,7 @@ def _statuses(settings: Settings, args: argparse.Namespace) -> Iterator[Shown]:
         # `local` is one of three things:
         # - a dictionary: the local agent's status;
         # - Unavailable: why that agent did not answer;
-        # - None: `--cluster` was given, so there is no local agent to ask.
+        # - None: the cluster was named, as by `--cluster`, so there is no local agent to ask.
         local = None if settings.named else _ask_local_agent(settings)
         if isinstance(local, dict):
             ours = settings.cluster.name

@@ -32,7 +32,7 @@ class Fallback:
         self._reader = reader_of(args, settings)
 
     def status(self, local_error: Unavailable | None) -> Shown:
-        """Return the status. `local_error` is why no agent answers at `http.listen`. None: `--cluster` was given."""
+        """Return the status. `local_error` is why no agent answers at `http.listen`. None: the cluster was named."""
         # Off an instance, ask the cluster's agents, or else show what AWS knows.
         if local_error is None or is_outside(self._wiring):
             shown = remote_status(self._wiring, self._reader)
