@@ -47,11 +47,11 @@ class VolumeClients:
     def fleet(self, also: frozenset[InstanceId] = frozenset()) -> FleetDescription | Unknown:
         """Return the fleet with fresh lifecycle states. `also` names further instances to ask for by ID.
 
-        While another zone is impaired, the result has only the instances that EC2 still describes, which is enough.
+        While another zone is impaired, EC2 gives no listing. The instances that it still describes are returned then.
         """
-        # `desired_capacity_too` reads the groups again, and only the groups know the lifecycle states.
+        # `desired_capacity_too` also reads the Auto Scaling groups again, and only they know the lifecycle states.
         answer = try_read(lambda: self.cloud.fleet(also, desired_capacity_too=True))
-        return described(answer) or answer
+        return described(answer) or answer  # if nothing is described, the answer is an Unknown with the reason
 
 
 def read_records(bucket: Bucket) -> Records:

@@ -140,7 +140,8 @@ class Inventory:
         if self.records.newest is None:
             return "the bucket has no generation, so a missing ledger entry does not prove that it holds no data"
 
-        # No agent has used it. Keep it only while the instance that it was created for is alive, and has no other.
+        # No agent has used the volume. Keep it only if the instance that created it may still attach it: that instance
+        # is alive, and has attached no other volume of the cluster.
         creator = volume.created_for
         if creator is None or volume.state is VolumeState.ERROR or not self._is_live(creator):
             return None
@@ -157,10 +158,13 @@ def dollars_a_month(size: VolumeSize) -> float | None:
     if size.type not in PER_GIB:
         return None
     cost = size.gib * PER_GIB[size.type]
+
+    # Bill the highest tier first. Of 40,000 IOPS of io2, 8,000 cost 0.046 each, and the other 32,000 cost 0.065.
     iops = size.iops
     for above, price in reversed(PER_IOPS.get(size.type, ())):
         cost += max(0, iops - above) * price
         iops = min(iops, above)
+
     if size.type == "gp3":
         cost += max(0, size.throughput_mib_s - FREE_MIB_S) * PER_MIB_S
     return round(cost, 2)

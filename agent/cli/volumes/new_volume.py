@@ -1,7 +1,8 @@
 """`etcd-asg-agent new-volume VOLUME`: checks whether a data volume was created for this launch of the instance.
 
-The image's etcd-data-volume runs it before formatting a volume that does not read as zeros. It needs settings only
-for a kept volume, whose ledger is in the bucket.
+A new EBS volume may read as random bytes, just like one with encrypted data. So the image's boot script
+(packer/image/data_volume.py) runs this command before it formats a volume that does not read as zeros. The command
+needs settings only for a kept volume, whose ledger is in the bucket.
 """
 
 from __future__ import annotations
@@ -104,6 +105,6 @@ def _why_kept_is_not_new(args: argparse.Namespace, instance: InstanceId) -> str 
 
     clients = Wiring(settings)
     volume = next((listed for listed in clients.ebs.attached_to(instance) if listed.id == args.volume), None)
-    if volume is None:
+    if volume is None:  # EC2's listing may lag. Unavailable makes the caller try again.
         raise Unavailable(UnknownReason.MALFORMED, f"EC2 does not list {args.volume} as attached to {instance}")
     return why_kept_is_not_new(volume, clients.ebs.owner, clients.bucket.volumes())
