@@ -34,7 +34,10 @@ REFUSAL_COUNTS_FOR = timedelta(seconds=5)
 """How long a volume is left alone after EC2 refused it, even if the listing shows it as available."""
 
 MOST_TOKENS = 100
-"""The most client tokens to try. Each volume that EC2 deleted right after its creation has used up one."""
+"""The most client tokens to try. EC2 creates one volume for each token, however often the request is repeated.
+
+So each volume that EC2 deleted right after its creation has used up a token.
+"""
 
 
 class Attaching:
@@ -89,7 +92,8 @@ class Attaching:
         if self._facts is None or isinstance(self._facts.records, Unknown) or self._facts.records.newest is None:
             return
 
-        for volume in filter(self._me.owner.owns, known_or(self._facts.volumes, ())):
+        ours = (volume for volume in known_or(self._facts.volumes, ()) if self._me.owner.owns(volume))
+        for volume in ours:
             entry = entry_of(self._facts.records.ledger, volume.id)
             retired = entry is not None and bool(entry.retired)
             if retired != volume.shown_retired:
@@ -173,6 +177,7 @@ class Attaching:
             self._say(f"{step.volume} is not free: {refusal}")
             self._refused_at[step.volume] = self._clock.now()
         except DeviceTaken:
+            # Restart the timer: the plan waits anew for a listing that shows what has this device name.
             self._waiting_since.pop(attachment.Topic.DEVICE, None)
             self._progress = replace(self._progress, taken_device=step.device)
         except Refused as refusal:
@@ -210,11 +215,12 @@ class Attaching:
             # The same volume again: another instance has taken it, and the token still names it. Use the next token.
             if created == self._progress.created:
                 self._progress = replace(self._progress, spent_tokens=self._progress.spent_tokens + 1)
+            # Restart the timer: the volume that EC2 has returned gets the full time to become available.
             self._waiting_since.pop(attachment.Topic.CREATION, None)
             self._progress = replace(self._progress, created=created)
 
     def _pause_if_denied_or_raise(self, call: str, refusal: Refused) -> None:
-        """Pause after a denial, so that the call is repeated. Raise Refused for a lasting denial or another refusal."""
+        """Handle EC2's refusal of `call`. A recent denial only pauses, for a retry. Anything else raises Refused."""
         if isinstance(refusal, OverQuota):
             advice = "Raise the limit, or delete retired volumes (`etcd-asg-agent volumes list`)"
             message = f"a limit of AWS is reached, so etcd has no disk ({refusal}). {advice}"
@@ -284,6 +290,7 @@ class Attaching:
         now = self._clock.now()
 
         # The heartbeats end some time after the launch, so that the group replaces an instance that gets no volume.
+        # The limit is that of the agent's own heartbeats, plus the time to wait for another instance's volume.
         heartbeat = heartbeat and self._clock.wall() - self._launched_at < LAUNCH_TIMEOUT + self._me.volume_wait
         if heartbeat and (self._heartbeat_at is None or now - self._heartbeat_at >= HEARTBEAT_INTERVAL):
             self._heartbeat_at = now

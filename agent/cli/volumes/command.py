@@ -74,7 +74,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _note(me: Newcomer) -> Note | None:
-    """Return the note in the unit's `StateDirectory=`, or None if the command runs without one."""
+    """Return the file that remembers this instance's volume for the next boot. None without a `StateDirectory=`."""
     from agent.cli.volumes.note import Note
 
     # systemd separates the paths with colons if a unit has several state directories.
@@ -132,7 +132,7 @@ def _detach(args: argparse.Namespace) -> int:
         return 0
 
     def volume_to_detach() -> VolumeId | None:
-        """Delete the note, and return the volume. None with `--hook-only`. Raise Refused while it is mounted."""
+        """Return the volume, and delete its note. Return None with `--hook-only`. Raise Refused while it is mounted."""
         if args.hook_only:
             return None
         if os.path.ismount(settings.etcd.data_root):
@@ -193,7 +193,7 @@ def _delete(args: argparse.Namespace) -> int:
             _deletable(read_inventory(clients).items(), [next_id], "it was not deleted")
         clients.ebs.delete(next_id)
         changed("volumes", f"`volumes delete` deleted {next_id}")
-        console.record(deleted=volume_ids[:position])
+        console.record(deleted=volume_ids[:position])  # for `--json`: those so far, in case a later deletion fails
         console.say(f"deleted {next_id}")
 
     return 0
@@ -234,15 +234,15 @@ def _as_json(item: Item) -> dict[str, object]:
     """Return the volume's object. `ec2` is null if EC2 does not list it, and `ledger` if it has no entry."""
     volume = item.volume
     entry = item.entry
-    ec2 = volume and {
-        "state": volume.state,
-        "type": volume.size.type,
-        "size_gib": volume.size.gib,
-        "created_at": volume.created_at.isoformat(),
-        "attachments": [
-            {"instance": attachment.instance, "state": attachment.state} for attachment in volume.attachments
-        ],
-    }
+    ec2 = None
+    if volume is not None:
+        ec2 = {
+            "state": volume.state,
+            "type": volume.size.type,
+            "size_gib": volume.size.gib,
+            "created_at": volume.created_at.isoformat(),
+            "attachments": [{"instance": link.instance, "state": link.state} for link in volume.attachments],
+        }
     return {
         "volume": item.id,
         "zone": item.zone,

@@ -1,6 +1,6 @@
 """The steps of `volumes detach`: releases the unmounted volume of a terminating instance, and completes its hook.
 
-The termination releases the volume too, only later. So no failure to detach keeps the hook from being completed.
+The hook is completed even if the detachment fails, because the termination releases the volume too, only later.
 """
 
 from __future__ import annotations
@@ -70,8 +70,8 @@ def _detach(instance: InstanceId, volume: VolumeId, clients: VolumeClients, wait
         try:
             if not is_requested:
                 is_requested = _request(instance, volume, clients)
-            listed = (attached for attached in clients.ebs.attached_to(instance) if attached.id == volume)
-            attachment = next((attached.attachment_to(instance) for attached in listed), None)
+            volumes = clients.ebs.attached_to(instance)
+            attachment = next((listed.attachment_to(instance) for listed in volumes if listed.id == volume), None)
         except Unavailable as trouble:
             last_problem = str(trouble)
         else:

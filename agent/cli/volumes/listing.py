@@ -23,5 +23,6 @@ def read_inventory(clients: Wiring) -> Inventory:
         *(volume.created_for for volume in volumes if volume.created_for),
         *(attachment.instance for volume in volumes for attachment in volume.attachments if attachment.instance),
     }
-    # Only the instances' states matter here, so the last argument lets each count as one of the fleet.
-    return Inventory(clients.ebs.owner, volumes, records, Instances(clients.aws).known(instance_ids, lambda _: True))
+    # `known` asks for each instance whether it belongs to the fleet. Only the states matter here, so all do.
+    instances = Instances(clients.aws).known(instance_ids, belongs=lambda _: True)
+    return Inventory(clients.ebs.owner, volumes, records, instances)

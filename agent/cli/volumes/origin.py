@@ -48,9 +48,8 @@ def attached_here(volume_id: str, boots: Path) -> AttachedVolume:
     """
     imds = Imds(endpoint_from(os.environ))
     me = imds.me()
-    os.environ.update(
-        botocore_environment(os.environ, routes(), family_of(me.private_ip)) | imds_without_proxy(os.environ)
-    )
+    endpoint_variables = botocore_environment(os.environ, routes(), family_of(me.private_ip))
+    os.environ.update(endpoint_variables | imds_without_proxy(os.environ))
     return attached(Aws(os.environ.get("AWS_REGION") or imds.region()), me, volume_id, boots)
 
 
@@ -109,6 +108,7 @@ def _other_boots(folder: Path, boot_id: str) -> Iterator[datetime]:
         boots = {path.name: datetime.fromtimestamp(path.stat().st_mtime, UTC) for path in folder.iterdir()}
     except OSError as error:
         raise Refused(f"the record of this instance's boots cannot be read: {error}", UnknownReason.OURS) from error
+    # systemd names the file after the boot ID without its hyphens.
     if boots.pop(boot_id.replace("-", ""), None) is None:
         raise Refused(f"{folder} has no record of this boot", UnknownReason.OURS)
     yield from boots.values()
