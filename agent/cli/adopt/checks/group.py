@@ -42,8 +42,9 @@ class GroupFacts:
     bucket: BucketVerdict | Unknown
     """Whether the bucket honours conditional writes."""
     rules: BucketRules | Unknown
+    """The bucket's lifecycle rules, which must not expire the records."""
     other_addresses: Mapping[str, str] = field(default_factory=dict)
-    """The second address of each dual-stack instance, by its first."""
+    """A dual-stack instance has an IPv4 and an IPv6 address. This maps its `private_ip` to the other one."""
 
 
 # ---- reading ---------------------------------------------------------------------------------------------------------
@@ -91,8 +92,8 @@ def _hold(facts: GroupFacts) -> Iterator[Finding]:
     fleet = facts.fleet
     of_cluster = cluster_holds(fleet, facts.hold, has_generation=facts.has_generation)
 
-    # The tag `hold = adopt` lapses once the bucket has a generation. So `has_generation=True` selects the holds that
-    # stay after `adopt` has written its record. If one is released before that, the agents may form a cluster.
+    # The hold `adopt` lapses by itself once the record is written. `has_generation=True` asks which holds would still
+    # be in force then. The operator must release those, but only after that write, or the agents may form a cluster.
     lasting = in_force(*of_cluster, *(instance.hold for instance in fleet.up), has_generation=True)
     for hold in lasting:
         impact = "`adopt` does not release this hold, and waits for the agents that it pauses"
@@ -115,7 +116,7 @@ def _agents(agents: Mapping[InstanceId, AgentState]) -> Iterator[Finding]:
     def having(*states: AgentState) -> list[InstanceId]:
         return [name for name, state in agents.items() if state in states]
 
-    # These two features always clash. The call fetches the reason and the fix from the table of such pairs.
+    # A handover and an older agent always clash, so `clash` only looks up the reason and the fix.
     if (older := having(AgentState.OLDER)) and (conflict := clash({Feature.HANDOVER}, {Feature.OLDER_AGENT})):
         yield failure(check, f"an older agent runs on {listed(older)}", conflict.why, conflict.fix)
     if down := having(AgentState.DOWN, AgentState.STUCK):

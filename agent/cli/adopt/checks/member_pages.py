@@ -1,6 +1,7 @@
 """Reads the HTTP pages of an old member's client port and peer port, for the checks of `adopt`.
 
-No page needs a login. Each function raises Unavailable if its page cannot be read.
+No page needs a login. Each function raises Unavailable if its page cannot be read. The reason OURS then means a
+failure of TLS, for which the checks advise on the certificates.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Decides whether a data volume is new: created for this launch of the instance, and not written before this boot.
 
-A new volume may read as pseudorandom data, just like a disk of encrypted data. Only its history distinguishes them.
-A kept volume is created after the launch, so its history comes from its tags and its ledger instead.
+A new EBS volume may read as random bytes, just like a disk of encrypted data. So its content cannot show that it is
+safe to format, and its history must. For a launch template's volume, that is when it was created and attached. A kept
+volume is created after the launch, so its tags and its ledger count instead.
 """
 
 from __future__ import annotations
@@ -45,8 +46,7 @@ class Launch:
 def why_not_new(volume: Volume, others: tuple[Volume, ...], launch: Launch) -> str | None:
     """Return the first reason why the volume might hold data, or None if it is new.
 
-    `others` are the instance's other volumes, including the root volume. A replaced root volume has lost the record of
-    earlier boots, and is recognised by its late attachment.
+    `others` are the instance's other volumes, including the root volume.
     """
     if volume.copy_of:
         return f"it was created from {volume.copy_of}"
@@ -57,6 +57,8 @@ def why_not_new(volume: Volume, others: tuple[Volume, ...], launch: Launch) -> s
     if not _is_at_launch(launch, volume.created_at):
         return f"it was created at {timestamp(volume.created_at)}, and {launched}"
 
+    # The other volumes count too: a root volume that was attached later is a replacement, and has no record of the
+    # earlier boots.
     for attached in (volume, *others):
         if not _is_at_launch(launch, attached.attached_at):
             return f"{attached.id} was attached at {timestamp(attached.attached_at)}, and {launched}"
