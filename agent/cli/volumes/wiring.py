@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import os
 from collections.abc import Callable
 from datetime import timedelta
@@ -27,9 +28,10 @@ IMDS_WAIT = timedelta(minutes=1)
 def new_volume_size(settings: Settings) -> VolumeSize:
     """Return the size of a new kept volume, without the values that EC2 rejects for its type."""
     volumes = settings.volumes
+    gib = math.ceil(volumes.size / 2**30)
     iops = 0 if volumes.type == "gp2" else volumes.iops
-    # The shift by 30 bits turns bytes into GiB, and the two negations make it round up.
-    return VolumeSize(volumes.type, -(-volumes.size >> 30), iops, volumes.throughput if volumes.type == "gp3" else 0)
+    throughput = volumes.throughput if volumes.type == "gp3" else 0
+    return VolumeSize(volumes.type, gib, iops, throughput)
 
 
 class _BootWiring(InstanceWiring):
@@ -37,8 +39,9 @@ class _BootWiring(InstanceWiring):
 
     @cached_property
     def imds(self) -> Imds:
-        # `wanted` chooses IPv4 or IPv6. The agent also passes the peer URL of the data on its disk; None means no data.
-        return Imds(endpoint_from(os.environ), wanted=lambda: wanted(self.settings.etcd.address_family, None))
+        # `wanted` chooses between IPv4 and IPv6. It gets no peer URL from the data, so only the setting counts.
+        family = self.settings.etcd.address_family
+        return Imds(endpoint_from(os.environ), wanted=lambda: wanted(family, data_peer_url=None))
 
     @cached_property
     def me(self) -> Me:
@@ -51,6 +54,7 @@ class _BootWiring(InstanceWiring):
         return retrying(self.imds.me)
 
     def _own_region(self) -> str:
+        """Return the region that `me` has already, which saves a request to IMDS."""
         assert self.me.location is not None
         return self.me.location.region
 

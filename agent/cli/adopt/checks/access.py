@@ -19,14 +19,14 @@ GRANT_ROOT = "give the agents the role root: a login in [auth], or the common na
 def check_transport(facts: ClusterFacts, own_peer_url: PeerUrl, *, has_certificates: bool) -> Iterator[Finding]:
     """Yield one finding on whether the group's use of TLS fits the old members'.
 
-    A group that has certificates and a plain peer URL has `tls.also = "off"`: it speaks both TLS and plain text.
+    `tls.also = "off"` lets a group with certificates speak plain text too. Its peer URL is then a plain one.
     """
     # Each set is {True} if all those URLs use TLS, {False} if none does, and has both for a mix.
     peer_tls = {is_tls(url) for member in facts.members for url in member.entry.peer_urls}
     client_tls = {is_tls(url) for member in facts.members for url in member.entry.client_urls}
     old_use_tls = any(peer_tls | client_tls)
     old_have_plain_peer = False in peer_tls
-    old_have_port_with_only_tls = {True} in (client_tls, peer_tls)
+    old_have_port_with_only_tls = client_tls == {True} or peer_tls == {True}
     group_has_only_tls = is_tls(own_peer_url)
 
     check = "tls"
@@ -48,6 +48,7 @@ def check_transport(facts: ClusterFacts, own_peer_url: PeerUrl, *, has_certifica
 
 
 def _kind(tls: set[bool]) -> str:
+    """Return "plain text", "TLS", or both."""
     return " and ".join("TLS" if uses_tls else "plain text" for uses_tls in sorted(tls))
 
 
@@ -56,6 +57,7 @@ def check_authentication(facts: ClusterFacts) -> Iterator[Finding]:
     check = "authentication"
     root_failure = facts.root_failure
     if root_failure is None and isinstance(facts.authenticates, Unknown):
+        # The call has worked. It is only unknown whether authentication is on.
         yield ok(check, "the agents may make the calls that need the role root")
     elif root_failure is None:
         yield ok(check, "on, and the agents have the role root" if facts.authenticates else "off")
@@ -79,7 +81,7 @@ def check_client_ports(facts: ClusterFacts, membership: Membership) -> Iterator[
             found = f"{old.entry} does not answer the agents: {old.url.detail}"
             fix = f"{USE_OLD_CA}; its client port must listen on an address that its certificate names"
             yield failure(check, found, "the agents cannot see its state", fix)
-        elif old.url not in own_urls(old.entry, membership, old.entry.client_urls):
+        elif old.url not in own_urls(old.entry, membership, old.entry.client_urls):  # found at an unadvertised URL
             found = f"{old.entry} advertises {listed(old.entry.client_urls)}, and answers at {old.url}"
             impact = "the agents use the latter; clients that follow the member list may not reach it"
             yield warning(check, found, impact, "nothing, or restart it with that URL in --advertise-client-urls")

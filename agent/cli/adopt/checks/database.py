@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator
 from datetime import timedelta
 
@@ -30,7 +31,7 @@ def examine(settings: Settings, facts: ClusterFacts) -> Iterator[Finding]:
 
 def read(settings: Settings) -> int | Unknown:
     """Return the free bytes of the data root's filesystem, or Unknown if they cannot be read."""
-    # The empty text stands for the mount table, which only the filesystem's type and mount point need.
+    # The second argument is the mount table. The free space does not depend on it, so it is left empty.
     return known(lambda: filesystem(settings.etcd.data_root, "").free_bytes)
 
 
@@ -61,6 +62,6 @@ def check(facts: ClusterFacts, quota_bytes: int, free_bytes: int | Unknown) -> I
             check, f"{found}; {units.size(free_bytes)} are free here", impact, f"use larger volumes, {shrink}"
         )
     else:
-        takes = timedelta(seconds=-(-size // TRANSFER_BYTES_PER_SECOND))  # rounded up
+        takes = timedelta(seconds=math.ceil(size / TRANSFER_BYTES_PER_SECOND))
         speed = f"about {units.duration(takes)} for each new member at {units.size(TRANSFER_BYTES_PER_SECOND)}/s"
         yield ok(check, f"{found}; {units.size(free_bytes)} are free here; the transfer takes {speed}")

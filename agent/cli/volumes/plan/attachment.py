@@ -36,8 +36,10 @@ UNHEALTHY_HOOK_WAIT = timedelta(hours=1)
 """How much longer than `volume_wait` to wait for the volume of an unhealthy instance that is in its terminating hook.
 
 A hung instance cannot complete its hook, so it keeps its volume until the hook times out: an hour, by AWS's default.
-A newcomer that gave up just before that would create an empty volume. Its agent would then start too late to see the
-old instance end, and only an agent that has seen it has its instance replaced (`decide/lifecycle/empty_volume.py`).
+
+A newcomer that gave up just before that would create an empty volume, and a recovery may then wait for the old one.
+An agent solves that by having its instance replaced, but only if it saw the old instance alive before that ended
+(`decide/lifecycle/empty_volume.py`). This newcomer's agent would start too late for that.
 """
 
 TERMINATING = (LifecyclePhase.TERMINATING, LifecyclePhase.WARMED_TERMINATING)
@@ -177,9 +179,9 @@ class Progress:
 
 
 class Claim(IntEnum):
-    """Why an instance may take a volume, as `REASONS` spells out. The volume with the lowest value is taken first.
+    """Why an instance may take a volume. The volume with the lowest value is taken first.
 
-    It has nothing to do with an initial member's claim in the bucket.
+    `REASONS`, below, says what each value means. This is not the glossary's claim of an initial member.
     """
 
     USED_HERE = 0
@@ -221,7 +223,8 @@ def next_step(me: Newcomer, facts: Facts, progress: Progress) -> Step:
 def is_terminating(instance: InstanceId, target: str | Unknown | None, fleet: FleetDescription | Unknown) -> bool:
     """Return whether the instance is being terminated. `target` is the target lifecycle state in IMDS.
 
-    IMDS also says "Terminated" when only the root volume is replaced. So it counts only without the group's answer.
+    The group's answer decides, and IMDS counts only without it: IMDS also says "Terminated" when just the root volume
+    is replaced.
     """
     listed_state = None if isinstance(fleet, Unknown) else fleet.lifecycle_of(instance)
     return phase_of(listed_state or target) in TERMINATING
@@ -255,8 +258,8 @@ def _own_volume(me: Newcomer, facts: Facts, volumes: tuple[EbsVolume, ...], prog
     if not here:
         return None
 
-    # Of several, use the one with this member's data: that of an earlier run, or else the one that the ledger names.
     def preference(candidate: tuple[EbsVolume, Attachment]) -> tuple[bool, bool, str]:
+        """Sort the volume with this member's data first: that of an earlier run, or else the one in the ledger."""
         listed, attachment = candidate
         return listed.id != facts.remembered, listed.id not in recorded, attachment.device  # False sorts first
 
@@ -321,6 +324,7 @@ def _without_a_volume(me: Newcomer, facts: Facts, volumes: tuple[EbsVolume, ...]
         return device  # a step that must come first
 
     # An instance that is bound for the warm pool runs no member, so it neither takes nor awaits another's volume.
+    # The target state in IMDS says where the instance is bound. The group's state stands in if IMDS has none.
     listed_state = None if isinstance(fleet, Unknown) else fleet.lifecycle_of(me.instance)
     is_warm = phase_of(facts.target or listed_state) in IN_WARM_POOL
     ours = [volume for volume in volumes if me.owner.owns(volume) and volume.zone == me.zone]
@@ -336,6 +340,7 @@ def _without_a_volume(me: Newcomer, facts: Facts, volumes: tuple[EbsVolume, ...]
         if volume.state is VolumeState.AVAILABLE and volume.id not in progress.refused:
             return Attach(volume.id, device, REASONS[claims[volume.id]])
 
+    # No volume is free. Wait for one that this instance has created, else for another instance's, else create one.
     return (
         _await_creation(me, ours, usable, progress)
         or (None if is_warm else _coming_volume(me, records, fleet, ours, usable, progress))
@@ -470,8 +475,9 @@ def _coming_volume(
         return None
 
     # 3. Give up after a time. A terminating hook and the release that follows it have a timer each, so that a slow
-    # hook does not use up the time for the release.
-    all_await_hooks = len(coming) == sum(_awaits_its_hook(volume, fleet) for volume in occupied)
+    # hook does not use up the time for the release. The hook's timer runs while every coming volume awaits a hook.
+    awaiting_hooks = sum(_awaits_its_hook(volume, fleet) for volume in occupied)
+    all_await_hooks = awaiting_hooks == len(coming)
     topic = Topic.HOOK if all_await_hooks else Topic.VOLUME
     limit = me.volume_wait
     if all_await_hooks and any(_awaits_hook_timeout(volume, fleet) for volume in occupied):
@@ -479,8 +485,9 @@ def _coming_volume(
     if progress.has_waited(topic, limit):
         return None
 
-    # 4. No more newcomers wait than volumes come. A usable volume that is listed as available was just refused by EC2,
-    # or the caller would have attached it. So another newcomer has taken it, and still looks as if it needed a volume.
+    # 4. Do not wait if the newcomers ahead of this one will take all coming volumes. One of them may have a volume
+    # already: if a usable volume is listed as available, EC2 has just refused it, or the caller would have attached
+    # it. So another newcomer has taken it. That one is still counted in the queue, so its volume is counted too.
     just_taken = len(usable) - len(occupied)
     if _newcomers_ahead(me, fleet, ours) >= len(coming) + just_taken:
         return None
@@ -545,9 +552,11 @@ def _newcomers_ahead(me: Newcomer, fleet: FleetDescription, ours: list[EbsVolume
     if own is None:
         return 0
 
-    served = {volume.created_for for volume in ours} | {link.instance for volume in ours for link in volume.attachments}
+    with_volume = {volume.created_for for volume in ours} | {
+        link.instance for volume in ours for link in volume.attachments
+    }
     return sum(
         (instance.launched_at, instance.id) > (own.launched_at, own.id)
         for instance in fleet.staying_with_agent
-        if instance.zone == me.zone and instance.id not in served
+        if instance.zone == me.zone and instance.id not in with_volume
     )
