@@ -88,7 +88,7 @@ def _adopt(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
         _refuse_another_cluster(clients, record, endpoints)
 
     # A group without a cluster begins an adoption. So does one that has given its cluster away.
-    entry = applying_to(record, clients.bucket.handover())
+    entry = applying_to(record, clients.bucket.handover())  # this generation's last handover, with its phase
     none_under_way = record is None or (entry is not None and entry.phase is Phase.HANDED_OVER)
     if none_under_way and endpoints:
         return _begin(settings, wiring, record, endpoints, args)
@@ -98,6 +98,7 @@ def _adopt(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     if only_resumes and none_under_way:
         raise Refused("no adoption is under way: name the old cluster, as in `adopt https://10.0.1.5:2379 --dry-run`")
 
+    # In an adoption, handing the cluster over means giving it back to the old members.
     goes_back = entry is not None and (entry.direction, entry.phase) == (Direction.ADOPT, Phase.HANDING_OVER)
     if only_resumes and goes_back:
         raise Refused("the adoption is rolling back: go on with `adopt --back`, or undo that with `adopt URL`")
@@ -119,6 +120,7 @@ def _refuse_another_cluster(clients: HandoverClients, record: GenerationRecord, 
     if not record.is_adopted and (entry is None or entry.phase is not Phase.HANDED_OVER):
         raise Refused(f"this group has a cluster already (generation {record.generation}): {hint}")
 
+    # Until the first step has written `formed.json`, only the record of an adoption has the cluster's ID.
     own = record.adopted_cluster if formed is None else formed.cluster_id
     for url, status in clients.etcd.statuses(urls).items():
         if isinstance(status, MemberStatus) and status.cluster_id != own:
@@ -133,7 +135,7 @@ def _begin(
     args: argparse.Namespace,
 ) -> int:
     """Examine the old cluster, ask, write the record unless there is one, and run the steps. Return the exit code."""
-    # The checks are about this machine, so `--cluster` is refused. `refuse_by_name` completes the message.
+    # The checks examine this machine, so refuse `--cluster`. The message goes on with "must run on an instance".
     refuse_by_name(settings, "an adoption begins with checks of the network and the disk, so it")
 
     # 1. Examine. The probe changes the member list, so it needs consent: --probe in a dry run, and otherwise --yes.
@@ -190,6 +192,7 @@ def _print(old: OldCluster, *, as_json: bool) -> None:
         return
 
     if members:
+        # The table shows the database's size in words. It is None for a member that does not answer.
         rows = ({**member, "database": member["database"] and size(member["database"])} for member in members)
         console.say(*table([[column.upper() for column in members[0]], *(row.values() for row in rows)]), "")
     console.say(*finding.lines(old.findings), "")

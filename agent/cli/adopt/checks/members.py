@@ -45,7 +45,7 @@ def check_list(membership: Membership, own_peer_url: PeerUrl) -> Iterator[Findin
     The last finding is about the number of voters alone, so an `ok` can follow the failures of single members.
     """
     check = "members"
-    leftover = probe_entry(membership, own_peer_url)
+    leftover = probe_entry(membership, own_peer_url)  # the learner that an interrupted `--probe` has added, or None
     voters = membership.voters
     for member in membership.members:
         remove = f"`etcdctl member remove {member.id}`"
@@ -94,7 +94,7 @@ def _faults(facts: ClusterFacts) -> Iterator[Finding]:
         fix = "remove its cause, then `etcdctl alarm disarm`"
         yield failure(check, f"etcd reports {alarm}", "the cluster refuses writes, and its data may differ", fix)
 
-    # `of_members` reports one feature only, an enabled downgrade, so no other clash is possible here.
+    # A handover must not begin while etcd's downgrade is enabled. That is the only feature that `of_members` reports.
     if pair := clash({Feature.HANDOVER}, of_members(statuses)):
         found = f"a downgrade to {max(status.downgrade_to for status in statuses)} is enabled"
         yield failure(check, found, pair.why, "finish it, or `etcdctl downgrade cancel`")

@@ -104,21 +104,22 @@ def probe(
     try:
         with _listening(peer_url, tls, checks_addresses) as port:
             try:
-                failure = known(lambda: _keep_trying(partial(_add, etcd, peer_url), urls))
-                if failure is None:
+                # `known` gives None if the change has worked, and otherwise the reason why it has not.
+                add_failure = known(lambda: _keep_trying(partial(_add, etcd, peer_url), urls))
+                if add_failure is None:
                     with port.changed:
                         port.changed.wait_for(lambda: voters <= port.connected, wait.total_seconds())
             finally:
                 # Also after a failure: a request whose reply was lost may have added the learner.
                 left_behind = known(lambda: _keep_trying(partial(_remove, etcd, peer_url), urls))
             with port.changed:
-                return Probed(frozenset(port.connected), dict(port.rejected), failure, left_behind)
+                return Probed(frozenset(port.connected), dict(port.rejected), add_failure, left_behind)
     except Unavailable as fault:  # the port could not be opened, so the member list is untouched
         return Probed(failure=fault.unknown)
 
 
 def _keep_trying(change: Callable[[ClientUrl], None], urls: Sequence[ClientUrl]) -> None:
-    """Make the change through each URL in turn, until it succeeds or `CHANGE_WAIT` is over."""
+    """Make the change until it succeeds or `CHANGE_WAIT` is over. Each attempt uses the next URL, in a circle."""
     stop = stop_after_delay(CHANGE_WAIT)
     again = retry_if_exception_type(CallError)
     for attempt in Retrying(retry=again, stop=stop, wait=wait_fixed(0.5), reraise=True):

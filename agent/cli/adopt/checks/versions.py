@@ -1,4 +1,8 @@
-"""Checks that the group's etcd can join the old members, by the checks that its agents will make."""
+"""Checks that the group's etcd can join the old members.
+
+The agents check the versions before they join (`decide/upgrade/checks.py`). This module makes the same checks in
+advance, so that an adoption does not begin only to wait for joins that never happen.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +39,10 @@ def read(settings: Settings) -> str | Unknown:
 
 
 def check(installed: str | Unknown, members: Mapping[str, MemberStatus], policy: Policy) -> Iterator[Finding]:
-    """Yield what keeps the installed etcd from joining, or else one warning or ok. Yield nothing without members."""
+    """Yield a failure for each thing that keeps the `installed` etcd from joining, or else one warning or ok.
+
+    `members` are the old members that have answered. Without any, nothing is yielded.
+    """
     if not members:
         return
 
@@ -65,8 +72,10 @@ def check(installed: str | Unknown, members: Mapping[str, MemberStatus], policy:
         )
         fix = f"to upgrade later, give the group etcd {dotted(cluster_line)} (docs/tasks/upgrade.md)"
         yield warning(CHECK, found_versions, impact, fix)
-    elif advice := next((one for one in map(advice_on, running) if one and one.kind == "lost-promotions"), None):
-        # These releases of etcd may not store a learner's promotion in their database.
+    elif advice := next(
+        (advice for advice in map(advice_on, running) if advice and advice.kind == "lost-promotions"), None
+    ):
+        # An old member runs a release of etcd that may not store a learner's promotion in its database.
         impact = "an old member's database may list voters as learners, and new members receive that database"
         yield warning(CHECK, found_versions, impact, f"upgrade the old members first: {advice.why}")
     else:
