@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 from urllib.parse import urlsplit
 
 from agent.cli.adopt.checks import member_pages
@@ -125,8 +125,14 @@ class Reader:
     tls: TlsFiles | None = None
 
 
-Answers = Mapping[ClientUrl, tuple[Reader, MemberStatus | Unknown]]
-"""Each URL's answer to the first reader that got one."""
+class Answer(NamedTuple):
+    """The status at one URL, with the first reader that got it. If none did, the last reader and its failure."""
+
+    reader: Reader
+    status: MemberStatus | Unknown
+
+
+Answers = Mapping[ClientUrl, Answer]
 
 
 def read(
@@ -135,13 +141,15 @@ def read(
     """Read the cluster with the agents' credentials, and with the operator's where those fail."""
     readers = [agents] if operator is None else [agents, operator]
     answers = _ask(endpoints, readers)
-    given = {url: status for url, (_, status) in answers.items()}
+    given = {url: answer.status for url, answer in answers.items()}
 
     # Without a member list, or with endpoints of several clusters, there is no one set of members to examine.
     membership = _membership(answers)
     clusters = {status.cluster_id for status in given.values() if isinstance(status, MemberStatus)}
-    if isinstance(membership, Unknown) or len(clusters) > 1:
-        return ClusterFacts(given, membership if isinstance(membership, Unknown) else NOT_ASKED)
+    if isinstance(membership, Unknown):
+        return ClusterFacts(given, membership)
+    if len(clusters) > 1:
+        return ClusterFacts(given, membership=NOT_ASKED)
 
     started = [member for member in membership.members if member.started]
     with ThreadPoolExecutor() as pool:
@@ -178,10 +186,13 @@ def _ask(urls: Sequence[ClientUrl], readers: Sequence[Reader]) -> Answers:
         return dict(zip(urls, pool.map(partial(_status, readers), urls), strict=True))
 
 
-def _status(readers: Sequence[Reader], url: ClientUrl) -> tuple[Reader, MemberStatus | Unknown]:
-    """Return the first reader that gets a status, with that status. If none does, return the last with its failure."""
-    status = _with_retry(partial(readers[0].etcd.status, url))
-    return _status(readers[1:], url) if isinstance(status, Unknown) and readers[1:] else (readers[0], status)
+def _status(readers: Sequence[Reader], url: ClientUrl) -> Answer:
+    """Ask the URL for its status with each reader in turn, until one gets it."""
+    reader, *further_readers = readers
+    status = _with_retry(partial(reader.etcd.status, url))
+    if isinstance(status, Unknown) and further_readers:
+        return _status(further_readers, url)
+    return Answer(reader, status)
 
 
 def _membership(answers: Answers) -> Membership | Unknown:
@@ -198,19 +209,20 @@ def _membership(answers: Answers) -> Membership | Unknown:
 def _member(
     entry: Member, membership: Membership, given: Answers, readers: Sequence[Reader], peer_tls: TlsFiles | None
 ) -> OldMember:
-    """Read one old member. `given` has the answers of the operator's endpoints. `readers[0]` is the agents' reader."""
+    """Read one old member. `given` has the answers of the endpoints that the operator has named."""
+    agents = readers[0]  # the operator's reader follows, if there is one
 
     def is_this_member(status: MemberStatus | Unknown) -> bool:
         ids = (status.cluster_id, status.member_id) if isinstance(status, MemberStatus) else None
         return ids == (membership.cluster_id, entry.id)
 
-    # 1. Find the URLs at which this member answers. Any of them serves for the checks. The agents need a URL that
-    # accepts their own credentials, and that means this member on every instance, as each of the `candidates` does.
-    given_urls = [url for url, (_, status) in given.items() if is_this_member(status)]
+    # 1. Find the URLs at which this member answers. The checks can use any of them. The agents need one that accepts
+    # their own credentials, and that leads to this member from every instance, as each of the `candidates` does.
+    given_urls = [url for url, answer in given.items() if is_this_member(answer.status)]
     candidates = candidate_urls(entry, membership, given_urls)
     answers = {**_ask([url for url in candidates if url not in given], readers), **given}
-    answering = [url for url in (*candidates, *given_urls) if is_this_member(answers[url][1])]
-    usable_by_agents = [url for url in answering if url in candidates and answers[url][0] is readers[0]]
+    answering = [url for url in (*candidates, *given_urls) if is_this_member(answers[url].status)]
+    usable_by_agents = [url for url in answering if url in candidates and answers[url].reader is agents]
 
     # 2. Try its peer port. A peer URL at localhost would reach this machine, and `access.py` reports it anyway.
     addresses = {host: resolve(host) for host in map(host_of, entry.peer_urls)}
@@ -219,7 +231,7 @@ def _member(
     peer_failure = next((failure for failure in peer_failures if failure is not None), None)
 
     if not answering:
-        why = _why_silent(entry, [answers[url][1] for url in candidates])
+        why = _why_silent(entry, [answers[url].status for url in candidates])
         return OldMember(entry, status=why, url=why, peer_failure=peer_failure, addresses=addresses)
 
     # 3. Read the rest at the best URL. The member list is a linearizable read, so it shows that the member serves.
@@ -227,11 +239,17 @@ def _member(
     reader, status = answers[url]
     read_through = _with_retry(partial(reader.etcd.membership, url))
     without_certificate = None if reader.tls is None else replace(reader.tls, cert=None, key=None)
+
+    # If the agents cannot use any URL, find out why. `answers` lacks their failure wherever the operator's reader
+    # succeeded, so ask as the agents again.
+    agents_url: ClientUrl | Unknown = url
+    if not usable_by_agents:
+        agents_url = _why_silent(entry, [_status([agents], candidate).status for candidate in candidates])
+
     return OldMember(
         entry,
         status,
-        # `answers` lacks the agents' failure where the operator's reader succeeded, so ask as the agents again.
-        url if usable_by_agents else _why_silent(entry, [_status(readers[:1], other)[1] for other in candidates]),
+        url=agents_url,
         read_failure=read_through if isinstance(read_through, Unknown) else None,
         peer_failure=peer_failure,
         addresses=addresses,

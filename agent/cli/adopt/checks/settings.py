@@ -34,7 +34,7 @@ class Compared:
     ours: str  # the group's value
     consequence: str
     read: Callable[[Mapping[str, str]], str | None] | None = None
-    """Returns a member's value from its flags, or None if they do not reveal it. Without it, `flag` is looked up."""
+    """Returns a member's value from its flags, or None if they do not reveal it. By default, `flag` is looked up."""
 
 
 def check(members: Sequence[OldMember], etcd: Etcd) -> Iterator[Finding]:
@@ -45,7 +45,8 @@ def check(members: Sequence[OldMember], etcd: Etcd) -> Iterator[Finding]:
     for compared in _compared(etcd):
         members_by_value = defaultdict[str | None, list[str]](list)  # under None: those that do not reveal the value
         for name, flags in flags_by_member.items():
-            members_by_value[flags.get(compared.flag) if compared.read is None else compared.read(flags)].append(name)
+            value = flags.get(compared.flag) if compared.read is None else compared.read(flags)
+            members_by_value[value].append(name)
 
         differences = [
             f"{value} on {listed(names)}"
@@ -55,8 +56,10 @@ def check(members: Sequence[OldMember], etcd: Etcd) -> Iterator[Finding]:
         if differences:
             differs = f"{compared.flag} is {'; '.join(differences)}; {compared.ours} in the group"
             yield warning(CHECK, differs, compared.consequence, f"set {compared.setting}, unless you want that change")
+        elif None in members_by_value:
+            unrevealed.append(f"{compared.flag} {compared.ours}")
         else:
-            (unrevealed if None in members_by_value else same).append(f"{compared.flag} {compared.ours}")
+            same.append(f"{compared.flag} {compared.ours}")
 
     if with_v2 := [name for name, flags in flags_by_member.items() if flags.get("enable-v2") == "true"]:
         impact = "the group does not serve that API, and its snapshots lack the keys of v2"
@@ -94,15 +97,15 @@ def _revealed(member: OldMember) -> dict[str, str]:
     flags = {} if isinstance(member.command_line, Unknown) else flags_in(member.command_line)
     if "config-file" in flags:  # etcd then ignores all other flags
         flags = {}
-    return (
-        flags if isinstance(member.quota_bytes, Unknown) else flags | {"quota-backend-bytes": str(member.quota_bytes)}
-    )
+    if not isinstance(member.quota_bytes, Unknown):
+        flags["quota-backend-bytes"] = str(member.quota_bytes)
+    return flags
 
 
 def flags_in(command_line: Sequence[str]) -> dict[str, str]:
     """Return the flags of `--name=value`, `--name value` and `--name`, with one dash or two. The last one counts."""
     flags = {}
-    # The last word is followed by a made-up "-", so a flag there has no value.
+    # `--name` is a switch if another flag follows it. The added "-" makes the same true at the end of the line.
     for word, following in zip(command_line, (*command_line[1:], "-"), strict=False):
         if word.startswith("-"):
             name, equals, value = word.lstrip("-").partition("=")
