@@ -30,7 +30,10 @@ from agent.wiring.tls_files import client_tls_files
 
 @dataclass(frozen=True, slots=True)
 class OldCluster:
-    """The findings, and the facts that the adoption needs. A fact is None if it is unreadable: a finding says why."""
+    """The result of the examination: the findings, and those facts that the adoption itself needs.
+
+    A fact is None if it is unreadable, and a finding then says why. The checks' own input is `ClusterFacts`.
+    """
 
     findings: tuple[Finding, ...]
     membership: Membership | None
@@ -74,7 +77,7 @@ def examine_old_cluster(
                 *group.check_overlap(group_facts, facts.members),
                 *_check_join(settings, clients, facts, membership),
             ]
-            # The probe changes the member list, so it is made only if no other check has failed.
+            # The probe changes the member list, so it is made only if no other check has failed (exit code 0).
             if probe and exit_code(findings) == 0:
                 findings += probing.examine(clients, facts, membership, list(urls.values()))
             else:

@@ -1,4 +1,7 @@
-"""Lists the unmanaged members for the record of an adoption, and for each entry about a handover."""
+"""Lists the unmanaged members for the bucket: for the record of an adoption, and for each entry of a handover.
+
+An entry (`Handover`) has the handover's phase, and tells the agents and later commands which members are unmanaged.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,7 @@ from agent.model.ids import ClientUrl, MemberId
 
 
 def adoption(membership: Membership, urls: Mapping[MemberId, ClientUrl]) -> Cause:
-    """Return the cause for the record of an adopted cluster.
+    """Return the `cause` field for the record of an adopted cluster, which says why that generation began.
 
     It lists the old members with their URLs, so that a later run on any machine finds them without arguments.
     """
@@ -28,7 +31,7 @@ def refreshed(
     fleet: Fleet,
     urls: Mapping[MemberId, ClientUrl],
 ) -> tuple[tuple[UnmanagedMember, ...], tuple[MemberId, ...]]:
-    """Return the unmanaged members for the next entry, and the IDs of the known ones that have been removed.
+    """Return two things for the next entry: its unmanaged members, and the IDs of the known ones that were removed.
 
     `known` are those that the bucket names, and `newcomers` those that `release` is to add. `membership` is a quorum's
     current list, and `urls` has the URL of each member that answers.
