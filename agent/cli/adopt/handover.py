@@ -124,7 +124,7 @@ def handover_clients(clients: Wiring) -> HandoverClients:
     def alert_of(instance: Instance) -> Alert | None:
         """Return the alert in the view of the instance's agent. None if it does not answer, or does not alert."""
         view = ask_for_view(settings, instance.private_ip).view if instance.private_ip else None
-        if view is None or view.instance != instance.id or view.activity.hint is None:
+        if view is None or view.instance != instance.id or view.activity.hint is None:  # only an alert has a hint
             return None
         # An alert's entry in the runbook is named after its reason.
         return Alert(view.activity.entry or "", one_line(view.activity.because), one_line(view.activity.hint))
@@ -184,7 +184,7 @@ def outline(facts: Facts, request: Request) -> list[str]:
     if isinstance(first, Await):
         # The steps are unknown, for example because no quorum answers. A command that has written a phase of its goal
         # resumes, and may wait. Any other command must not begin with steps that the operator has not seen.
-        if facts.phase not in request.goal.value:
+        if not request.goal.has_begun(facts.phase):
             raise Unavailable(UnknownReason.UNREACHABLE, f"nothing was changed: {first.text}")
         return [f"go on, once this has changed: {first.text}"]
 
@@ -207,8 +207,8 @@ def _members_to_remove(facts: Facts, request: Request) -> list[Member]:
     """Return the members that this goal removes, in the order of their removal."""
     if request.goal is Goal.SHARE:
         return []
-    takes_over = request.goal is Goal.TAKE_OVER
-    return in_order((member for member in facts.members if member.is_unmanaged == takes_over), facts.statuses)
+    unmanaged_leave = request.goal is Goal.TAKE_OVER  # otherwise the fleet's members do
+    return in_order((member for member in facts.members if member.is_unmanaged == unmanaged_leave), facts.statuses)
 
 
 def concerns(facts: Facts, request: Request) -> Iterator[Concern]:
@@ -274,20 +274,21 @@ def follow(
         except KeyboardInterrupt:
             console.note("", STOPPED)
             raise
-        if isinstance(chosen, Refusal):
-            raise Refused(chosen.text)
 
-        label = "waiting" if isinstance(chosen, Await) else "step" if isinstance(chosen, Step) else "done"
-        if isinstance(chosen, Step):
-            changed("handover step", f"`{request.direction.value}` took a step: {chosen.text}")
-        console.say(f"{label}: {chosen.text}")
-        if isinstance(chosen, Await) and chosen.to_start is not None:
-            console.say(*how_to_start(chosen.to_start, latest_facts))
-
-        if isinstance(chosen, Done):
-            return 0
-        if isinstance(chosen, Step):
-            steps_taken += 1
+        match chosen:
+            case Refusal():
+                raise Refused(chosen.text)
+            case Done():
+                console.say(f"done: {chosen.text}")
+                return 0
+            case Await():
+                console.say(f"waiting: {chosen.text}")
+                if chosen.to_start is not None:
+                    console.say(*how_to_start(chosen.to_start, latest_facts))
+            case Step():
+                changed("handover step", f"`{request.direction.value}` took a step: {chosen.text}")
+                console.say(f"step: {chosen.text}")
+                steps_taken += 1
 
     console.say(STOPPED)
     return 0
@@ -305,6 +306,7 @@ def _without_repeated_waits(
         voters = sum(not member.is_learner for member in facts.members)
         gist = voters, re.sub(r"\d+", "", chosen.text)
         if not isinstance(chosen, Await) or gist not in waits_shown:
+            # Remember a new wait. Any other result ends the waiting, so the same wait may be shown again after it.
             waits_shown = {*waits_shown, gist} if isinstance(chosen, Await) else set()
             last_news_at = clients.clock.now()
             yield chosen, facts

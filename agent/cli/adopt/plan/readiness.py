@@ -63,7 +63,7 @@ def cluster_of(facts: values.Facts) -> Cluster | values.Await:
         return values.Await(f"no quorum answers: {facts.membership.detail}")
     if isinstance(facts.fleet, Unknown):
         return values.Await(f"EC2 did not list the group: {facts.fleet.detail}")
-    leader = Fitness(facts.membership, facts.statuses, None).leader
+    leader = Fitness(facts.membership, facts.statuses, fleet=None).leader
     if leader is None:
         return values.Await("the leader does not answer, or an election is under way")
     return Cluster(facts, replace(facts.membership, members=facts.members), facts.fleet, leader)
@@ -82,8 +82,8 @@ def why_clashing(cluster: Cluster, newcomer: UnmanagedMember) -> str | None:
     if has_fleet_address or cluster.fleet.mentions(newcomer.name):
         return f"{newcomer} has the name or address of an instance of the group: give it a machine without an agent"
 
-    # A member that an earlier run has added is no clash. It has both the name and the URL once it has started.
-    # Before that it has no name, and is an unmanaged member with the same URL.
+    # A member clashes if it has just one of the two, the URL or the name. With both, it is this newcomer, which an
+    # earlier run has added. Until its first start that member has no name, so an unstarted one is no clash either.
     for member in cluster.membership.members:
         same_url = url in member.peer_urls
         same_name = member.name == newcomer.name
@@ -101,8 +101,9 @@ def why_voters_are_missing(cluster: Cluster) -> str | None:
     if len(fit) >= wanted:
         return None
 
-    # With 5 unmanaged voters, only 2 of the fleet's 3 can vote before one of those leaves. Fewer voters are then
-    # enough, if all are fit and a learner is ready to be the next. While `release` needs the learner slot, none can be.
+    # A cluster has at most 7 voters. With 5 unmanaged ones, only 2 of the fleet's 3 can vote before one of those
+    # leaves. Fewer voters are then enough, if all are fit and a learner of the fleet is ready to be the next.
+    # During a release the fleet has no such learner, because etcd's only learner slot is kept for the new members.
     has_next_voter = any(cluster.works(learner) and not learner.is_unmanaged for learner in cluster.membership.learners)
     slot_is_reserved = cluster.facts.entry is not None and cluster.facts.entry.needs_learner_slot
     if has_no_room(cluster.membership) and (has_next_voter or slot_is_reserved) and len(fit) == len(voters):

@@ -1,6 +1,8 @@
 """Chooses the next step of `adopt` and `release` from the bucket and the member list alone.
 
-So a command can stop anywhere, and go on from any machine. Each goal first writes its phase, then changes the members:
+So a command can stop anywhere, and go on from any machine. The bucket has a series of "entries" (`Handover`). The last
+one names the unmanaged members and the handover's phase. Each goal first writes an entry with its phase, and then
+changes the members:
 
     goal         command                           steps
     share        adopt                             store a snapshot; wait until the agents have joined
@@ -215,11 +217,11 @@ def _begin(cluster: readiness.Cluster, request: Request, entry: Handover) -> Ste
 
 
 def _new_learner_blocks_joins(cluster: readiness.Cluster, request: Request) -> bool:
-    """Return whether a release's learner is listed, and the fleet's voters are all fit, however few they are.
+    """Return whether `release --back` may begin although the fleet lacks voters, because it cannot get them yet.
 
-    `_promote` may have removed one of those voters to make room for the learner, and no agent can join while the
-    learner is listed. So `release --back` must begin without that voter. `_take_over` removes the learner first, and
-    waits for the fleet's voters before it removes a voter that works.
+    That is so if an unmanaged learner is listed, and all voters that the fleet has are fit. `_promote` may have removed
+    one of the fleet's voters to make room for that learner, and no agent can join while the learner is listed.
+    Beginning is safe: `_take_over` removes the learner first, and then waits for the fleet's voters.
     """
     own_voters = cluster.membership.managed_voters
     has_unmanaged_learner = any(learner.is_unmanaged for learner in cluster.membership.learners)
@@ -313,9 +315,8 @@ def _take_over(cluster: readiness.Cluster, request: Request, entry: Handover) ->
     """Return the next step that removes the unmanaged members, or records that none is left."""
     to_remove = [member for member in cluster.membership.members if member.is_unmanaged]
     if not to_remove:
-        return _await_unlisted(cluster) or Step(
-            replace(entry, phase=Phase.TAKEN_OVER), "record that every member has an agent"
-        )
+        last_step = Step(replace(entry, phase=Phase.TAKEN_OVER), "record that every member has an agent")
+        return _await_unlisted(cluster) or last_step
 
     # A silent or stalled voter adds nothing to the quorum, and etcd may let no agent join while it is listed.
     useless = [member for member in to_remove if member.is_learner or not cluster.works(member)]
@@ -333,7 +334,9 @@ def _hand_over(cluster: readiness.Cluster, entry: Handover) -> Step | Await:
 
     # The unmanaged voters must have a quorum of their own before each removal, not only when the phase began.
     why = readiness.why_others_are_not_ready(cluster)
-    return Await(why) if why is not None else _await_unlisted(cluster) or _remove_next(cluster, to_remove)
+    if why is not None:
+        return Await(why)
+    return _await_unlisted(cluster) or _remove_next(cluster, to_remove)
 
 
 def _await_unlisted(cluster: readiness.Cluster) -> Await | None:
@@ -373,7 +376,7 @@ def _remove_next(cluster: readiness.Cluster, to_remove: Sequence[Member]) -> Ste
             return Await(f"no voter that stays can take the leadership from {member}")
         return cluster.step(MoveLeader(best.id), f"transfer leadership from {member} to {best}")
 
-    # `HAND_OVER` is the row of the fitness table for both goals: the fit voters must be a quorum without this member.
+    # The fit voters must be a quorum without this member. Despite its name, `HAND_OVER` asks that for both goals.
     if cluster.fitness.why_needed(member, HAND_OVER):
         return Await(f"{member} stays for now: too few other voters are healthy to keep a quorum")
     return cluster.step(RemoveMember(member.id), f"remove {member}")

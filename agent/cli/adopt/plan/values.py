@@ -21,15 +21,15 @@ from agent.model.memory.learners import Tracks
 
 
 class Goal(Enum):
-    """What a command works towards.
-
-    The value is a pair: the phase that the command writes first, and the phase that it ends in. So `phase in
-    goal.value` means that the command has begun.
-    """
+    """What a command works towards. The value is the phase that the command writes first, and the one it ends in."""
 
     SHARE = (Phase.SHARED, Phase.SHARED)  # both sides have members
     TAKE_OVER = (Phase.TAKING_OVER, Phase.TAKEN_OVER)  # only the fleet's members stay
     HAND_OVER = (Phase.HANDING_OVER, Phase.HANDED_OVER)  # only the unmanaged members stay
+
+    def has_begun(self, phase: Phase | None) -> bool:
+        """Return whether the handover is in one of this goal's own phases."""
+        return phase in self.value
 
 
 COMMANDS: Mapping[tuple[Direction, Goal], str] = {
@@ -74,8 +74,9 @@ class Facts:
     # From the bucket.
     record: GenerationRecord  # of the newest generation
     formed: Formed | None
-    last: Handover | None  # the last entry about a handover, of whichever generation; the next gets its number plus 1
-    entry: Handover | None  # the same entry, if it applies to this generation
+    # The bucket has a series of "entries" about handovers. The last one has the phase and the unmanaged members.
+    last: Handover | None  # the last entry, of whichever generation; the next gets its number plus 1
+    entry: Handover | None  # the same entry, but only if it applies to this generation
     snapshot_age: timedelta | None  # of this generation's last valid snapshot; None: it has none
     hold: Hold | None  # in the bucket, or by a group's tag
 
@@ -121,6 +122,7 @@ class StoreSnapshot:
 
 
 Change = Handover | WriteFormed | StoreSnapshot | AddLearner | PromoteMember | MoveLeader | RemoveMember
+"""What a step does. A `Handover` stands for writing that entry to the bucket."""
 
 
 @dataclass(frozen=True, slots=True)
