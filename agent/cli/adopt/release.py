@@ -93,6 +93,7 @@ def _release(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     clients = handover.handover_clients(wiring)
     request = handover.request_of(args, Direction.RELEASE, newcomers)
     if request.goal is Goal.SHARE and args.targets != [handover.STATUS]:
+        # Refuse `--cluster`. The message goes on with "must run on an instance".
         refuse_by_name(settings, "`release` prints etcd's flags with the paths of an instance, so it")
 
     handover.require_route(wiring, "`release`")
@@ -116,12 +117,12 @@ def _refuse_older_agents(settings: Settings, fleet: Fleet) -> None:
     """Raise Refused if an agent is too old for a handover, and warn of agents that do not answer."""
     states = agent_states(settings, fleet)
 
-    # The IDs of the instances in each of the two states, as a text that is empty if there are none.
+    # Each is a text such as "i-0abc, i-0def", or "" if no agent is in that state.
     older, unknown = (
         ", ".join(name for name in states if states[name] is state) for state in (AgentState.OLDER, AgentState.UNKNOWN)
     )
 
-    # These two features always clash. The call fetches the reason and the fix from the table of such pairs.
+    # A handover and an older agent always clash, so `clash` only looks up the reason and the fix.
     if older and (conflict := clash({Feature.HANDOVER}, {Feature.OLDER_AGENT})):
         raise Refused(f"nothing was changed: an older agent runs on {older}, and {conflict}")
     if unknown:
