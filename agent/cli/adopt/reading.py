@@ -46,7 +46,7 @@ def read_facts(
     """Return the facts. A failure of EC2 or etcd becomes an Unknown, and one of the bucket is raised.
 
     `endpoints` are asked besides the members that are known. `ending` are the URLs of members that were just removed.
-    They are not asked, because etcd panics if it is asked in its last second.
+    They are not asked, because a request in the last second before a removed etcd exits makes it panic.
     """
     # 1. The bucket and the fleet. The entry is read before the member list. So a member of the entry that the list
     # lacks has been removed, and is not one that was added in between.
@@ -118,8 +118,13 @@ def _alerts(clients: HandoverClients, fleet: Fleet | Unknown, membership: Member
 def probed(clients: HandoverClients, facts: Facts, via: ClientUrl) -> Facts:
     """Return the facts with each member's status after a probe through `via`: an idle cluster shows no hung disk."""
     answers_by_url = clients.etcd.probe(via, sorted(facts.urls.values()))
-    answers = ((member, answers_by_url[url]) for member, url in facts.urls.items())
-    statuses = {id_: status for id_, status in answers if isinstance(status, MemberStatus) and status.member_id == id_}
+
+    # A member that has fallen silent is left out, and so is one at whose URL another member answers now.
+    statuses = {}
+    for member_id, url in facts.urls.items():
+        status = answers_by_url[url]
+        if isinstance(status, MemberStatus) and status.member_id == member_id:
+            statuses[member_id] = status
     return replace(facts, statuses=statuses)
 
 
@@ -143,6 +148,6 @@ def _membership(etcd: Etcd, members: Mapping[ClientUrl, MemberStatus], answers: 
     if membership is not None:
         return membership
 
-    # A URL's failure is the reason only if no member has answered at all.
+    # If no member has answered at all, the first URL's failure is the reason. Otherwise the members lack a leader.
     failures = (status for status in answers.values() if isinstance(status, Unknown) and not members)
     return next(failures, Unknown(UnknownReason.FAILED, "no member of this cluster that answers has a leader"))

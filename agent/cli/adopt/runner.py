@@ -56,8 +56,8 @@ def run(
     generation = facts.record.generation
     allowed_phases = {facts.phase, *request.goal.value}
     removed: list[Member] = []
-    ending: set[ClientUrl] = set()  # the URLs of the removed members
-    probed_index = 0
+    ending: set[ClientUrl] = set()  # the URLs of the removed members, which `read_facts` must not ask
+    probed_index = 0  # the raft index of the last probe
     while True:
         try:
             # 1. Read. A member counts as working only once it has applied the last probe. Otherwise a hung member
@@ -66,8 +66,9 @@ def run(
             statuses = {member: status.with_due(probed_index) for member, status in facts.statuses.items()}
             facts = replace(facts, statuses=statuses)
 
-            # 2. Choose. Once this command's phase is written, a return to the earlier one is another command's doing.
-            if facts.phase in request.goal.value:
+            # 2. Choose. At first, the phase that the operator saw is allowed too. Once this command's own phase is
+            # written, only another command can have brought the earlier one back.
+            if request.goal.has_begun(facts.phase):
                 allowed_phases = set(request.goal.value)
             chosen = (
                 _why_overtaken(facts, generation, allowed_phases)
@@ -106,7 +107,7 @@ def _wake_learner(clients: HandoverClients, facts: Facts) -> None:
     never commits. A learner of the fleet gets that entry from its agent.
     """
     if isinstance(facts.membership, Membership) and unmanaged_learner_may_await_an_entry(facts.members, facts.statuses):
-        try_read(partial(clients.etcd.probe, facts.membership.via, ()))
+        try_read(partial(clients.etcd.probe, facts.membership.via, ()))  # (): no member is asked for its status
 
 
 def _with_tracks(facts: Facts, before: Tracks, now: datetime) -> Facts:

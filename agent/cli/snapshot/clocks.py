@@ -53,7 +53,10 @@ class _Dated:
 
 
 def check_present(point: Point, clock: Clock, store: ChunkStore) -> tuple[str, ...]:
-    """Raise Refused for a time in the future. Return a warning if this machine's clock differs from S3's."""
+    """Compare the point with the present: raise Refused for a time in the future.
+
+    That relies on this machine's clock. So return a warning if it differs from S3's, and else an empty tuple.
+    """
     doubts = own_clock_warnings(clock.wall, store.now) if isinstance(point, AtTime) else ()
     reject_future_time(point, clock.wall(), doubts)
     return doubts
@@ -113,7 +116,7 @@ def _of_chunks(time: datetime, store: ChunkStore, generation: GenerationNumber) 
     def was_stored(chunk: ChunkHeader) -> bool:
         return (read_chunk := read(chunk.number)) is not None and read_chunk.was_stored_by(time)
 
-    # Usually S3 agrees on the two chunks around the time, and nothing more is read.
+    # Usually S3's dates of the two chunks around the time are within `TOLERANCE` of their own. Nothing more is read.
     selected = _number(last_or_oldest(store, end.header, lambda chunk: chunk.at <= time))
     if all(abs(chunk.delay) <= TOLERANCE for chunk in dated(selected, selected + 1)):
         return ()
@@ -134,15 +137,15 @@ def _disagreement(time: datetime, backups: Sequence[_Dated], upload: timedelta) 
 
     `backups` are in the order of their writes. A delay of up to `upload` is normal.
     """
-    # The time selects the last backup that states no later time.
-    included = max((position for position, backup in enumerate(backups, 1) if backup.at <= time), default=0)
+    # The time selects the last backup that states no later time. `included` counts the backups up to that one.
+    included = max((count for count, backup in enumerate(backups, start=1) if backup.at <= time), default=0)
     used = backups[included - 1] if included else None
     later = backups[included:]
     s3_revision = max((backup.revision for backup in backups if backup.was_stored_by(time)), default=0)
     advice = "Name a revision instead" + (f": S3 had revision {s3_revision} by then" if s3_revision else "")
 
     # A fast clock: a backup is left out although S3 may have had it at that time, well before the time that it states.
-    early = next((backup for backup in later if backup.stored_at <= time and -backup.delay > TOLERANCE), None)
+    early = next((backup for backup in later if backup.stored_at <= time and backup.delay < -TOLERANCE), None)
     if early is not None:
         fact = f"by S3's time, {early.name} was stored {in_seconds(early.delay)} before the time that it states"
         return (

@@ -117,7 +117,8 @@ def _list(args: argparse.Namespace) -> int:
 
     settings = load_settings(args, as_of=args.as_of)
 
-    # The list says which snapshot a recovery would use, and that depends on the version of the installed etcd.
+    # The list says which snapshot a recovery would use, and that depends on the version of the instances' etcd. So the
+    # version counts only on an instance, and is "" elsewhere.
     installed = ""
     with suppress(CallError):  # an operator's machine may have no etcd
         installed = EtcdBinary(settings.etcd.binary).version() if may_be_an_instance(settings) else ""
@@ -144,6 +145,7 @@ def _verify(args: argparse.Namespace) -> int:
 def _prune(args: argparse.Namespace) -> int:
     from agent.wiring.clients import Wiring
 
+    # With --cluster, the retention settings are the published ones. They must be there, and are shown first.
     clients = Wiring(load_settings(args, needs=RETENTION))
     if clients.settings.named is not None:
         console.note(*retention_lines(clients.settings, clients.settings.named.publication))
@@ -183,7 +185,8 @@ def _restore_test(args: argparse.Namespace) -> int:
     clients = Wiring(settings)
 
     # A bucket copy, or a machine without an agent's disk, gets a test that records nothing.
-    if (is_copy := is_a_copy(clients)) or not may_be_an_instance(settings):
+    is_copy = is_a_copy(clients)
+    if is_copy or not may_be_an_instance(settings):
         return restore_test_here(clients, str(stored(clients, args.name)), is_copy=is_copy, as_json=args.json)
 
     # On an instance the test is the agent's own task. Only the instance's wiring has the tasks and the disk.

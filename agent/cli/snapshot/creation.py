@@ -6,7 +6,7 @@ network (`remote_voter`). With `--at` no member is needed (`take_at`).
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from agent.cli.shared import console
 from agent.cli.shared.cluster import read_statuses, require_one_quorum
@@ -14,9 +14,9 @@ from agent.cli.shared.progress import progress
 from agent.cli.shared.recording import changed
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, Manifest, Origin
 from agent.model.change import SNAPSHOT
-from agent.model.etcd.cluster import MemberStatus
+from agent.model.etcd.cluster import Member, MemberStatus
 from agent.model.etcd.comparison import at_a_glance
-from agent.model.etcd.versions import minor_of
+from agent.model.etcd.versions import Minor, minor_of
 from agent.model.faults import Refused, Unavailable
 from agent.model.host.disk import Disk
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId
@@ -70,11 +70,17 @@ def local_voter(wiring: InstanceWiring) -> tuple[GenerationNumber, MemberStatus]
     return (generation if formed is None or formed.cluster_id == status.cluster_id else IMPORTED_GENERATION), status
 
 
-def remote_voter(clients: Wiring) -> tuple[GenerationNumber, InstanceId, ClientUrl, MemberStatus]:
-    """Choose a voter that works. Raise a CallError if there is none, or if its cluster is not the newest generation.
+class RemoteVoter(NamedTuple):
+    """The voter that a snapshot is streamed from."""
 
-    Return the generation, the instance to name in the manifest, the voter's client URL, and its status.
-    """
+    generation: GenerationNumber
+    instance: InstanceId  # to name in the manifest
+    endpoint: ClientUrl
+    status: MemberStatus
+
+
+def remote_voter(clients: Wiring) -> RemoteVoter:
+    """Choose a voter that works. Raise a CallError if there is none, or if its cluster is not the newest generation."""
     from agent.cli.shared.reachability import reached_urls, run_it_there
 
     urls = reached_urls(clients, "`snapshot take`")
@@ -90,33 +96,33 @@ def remote_voter(clients: Wiring) -> tuple[GenerationNumber, InstanceId, ClientU
         raise Refused(f"{why}, and only a member's disk shows that. {run_it_there(clients)}")
 
     statuses = read_statuses(clients.etcd, membership, clients.policy.preferred, probe=True)
-    working = [
-        (member, statuses[member.id])
-        for member in membership.voters
-        if member.id in statuses and statuses[member.id].works
-    ]
+    working = [voter for voter in membership.voters if voter.id in statuses and statuses[voter.id].works]
     if not working:
         raise Unavailable(UnknownReason.UNREACHABLE, "no voter answers any more: see `status`")
 
     # Avoid a voter whose data seems to differ from the majority's, unless no other works.
     suspected = at_a_glance(membership.members, statuses.values()).differing()
-    working = [(voter, status) for voter, status in working if voter.id not in suspected] or working
+    working = [voter for voter in working if voter.id not in suspected] or working
 
-    # Prefer the oldest etcd. The manifest may name the voter's version as the one that a restore needs, and during an
-    # upgrade the oldest can still read the data. Among equals, prefer a follower.
-    voter, status = min(working, key=lambda pair: (minor_of(pair[1].version) or (0, 0), pair[1].leads))
+    # Prefer the oldest etcd, and among equals a follower. The manifest may say that a restore needs the voter's
+    # version. During an upgrade the older version can still read the data, so naming the newer would ask too much.
+    def preference(voter: Member) -> tuple[Minor, bool]:
+        return minor_of(statuses[voter.id].version) or (0, 0), statuses[voter.id].leads
+
+    voter = min(working, key=preference)
 
     # Only the name of an agent's member is an instance ID.
     instance = clients.me.instance if voter.is_unmanaged else InstanceId(voter.name)
-    return head.generation, instance, clients.policy.preferred(voter.client_urls), status
+    return RemoteVoter(head.generation, instance, clients.policy.preferred(voter.client_urls), statuses[voter.id])
 
 
 def take_from_a_voter(clients: Wiring, *, as_json: bool) -> int:
     """Stream a voter's snapshot through this machine into the bucket."""
     from agent.cli.shared.member_snapshot import snapshot_tasks
 
-    generation, instance, endpoint, status = remote_voter(clients)
-    return take(snapshot_tasks(clients, instance, endpoint), generation, status.db_size_bytes, as_json=as_json)
+    voter = remote_voter(clients)
+    tasks = snapshot_tasks(clients, voter.instance, voter.endpoint)
+    return take(tasks, voter.generation, voter.status.db_size_bytes, as_json=as_json)
 
 
 def take(tasks: Tasks | SnapshotTasks, generation: GenerationNumber, expected_bytes: int, *, as_json: bool) -> int:
