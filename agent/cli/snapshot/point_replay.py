@@ -1,8 +1,8 @@
 """Replays the log archive to the point that `--at` names, for `snapshot take` and `recover`.
 
-The result is stored as an imported snapshot, not in the generation that it comes from. There it would have a lower
-revision than the snapshots before it. Agents up to release 0.4.0 would take that for a rollback, and treat those
-snapshots as undone.
+The result is stored as an imported snapshot (generation 0). In the generation that it comes from, it would be a new
+snapshot with a lower revision than those before it. Agents up to release 0.4.0 would take that for a rollback, and
+treat the others as undone.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ def replay_to(tasks: ArchiveTasks, point: Point) -> Iterator[ReplayedPoint]:
     """
     with tasks.replayer(on_bytes=lambda _: None) as replayer:
         replay, reached = reach(tasks, replayer, point)
-        tasks.release_free_pages(replay)
+        tasks.release_free_pages(replay)  # a defragmentation: etcd counts free pages against its quota
         size_bytes, contents = tasks.measure(replay)
 
         def store() -> Manifest:
@@ -78,6 +78,7 @@ def reach(
     """Return the replay to `point`, and its description. Raise Refused if exactly this point cannot be reached."""
     clock_warnings = clocks.check_present(point, tasks.clock, tasks.chunks)
     console.note(f"replaying the log archive to {describe_point(point)} ...")
+    # Only a time selects a generation here. It is None for a revision, and for a time before the first generation.
     generation = generation_at(point.time, tasks.records()) if isinstance(point, AtTime) else None
 
     try:
@@ -107,6 +108,7 @@ def _earliest_after(point: Point, replayer: Replayer[ScratchDatabase]) -> Iterat
     with suppress(CallError):  # the hint must not replace the refusal that it is for
         names = [snapshot.name for snapshot in replayer.listed if snapshot.sound and not snapshot.archived]
         reachable = periods(replayer.store, list(valid_manifests(replayer.manifest, names)))
+        # Take the first period that does not end before the point. It gives a hint only if it begins after the point.
         if isinstance(point, AtTime):
             since = min((period.since for period in reachable if period.until >= point.time), default=point.time)
             if since > point.time:
@@ -135,7 +137,8 @@ def _describe_result(
     if not isinstance(point, AtTime):
         return reached
 
-    # The next chunk shows whether the archive goes on without a gap. It may also be missing, or unreadable.
+    # For a time, the result is as of that chunk's time. The next chunk shows whether the archive goes on without a gap.
+    # It may also be missing, or unreadable.
     header = tasks.chunks.header(chunk.generation, chunk.number + 1)
     next_chunk = header if isinstance(header, ChunkHeader) else None
     is_damaged = header is not None and next_chunk is None
