@@ -72,7 +72,7 @@ def add_verbs(verbs: argparse._SubParsersAction[argparse.ArgumentParser]) -> Non
 
 
 def _find(args: argparse.Namespace, *selectors: Selector) -> tuple[States, list[Source | Point]]:
-    """Return what opens states, and the snapshot or point that each selector stands for."""
+    """Return the snapshot or point that each selector stands for, after the `States` with which to open them."""
     from agent.wiring.clients import Wiring
 
     clients = Wiring(load_settings(args))
@@ -97,7 +97,7 @@ def _get(args: argparse.Namespace) -> int:
         raise Refused("a terminal would interpret the bytes: redirect --raw to a file or a pipe, or leave it out")
 
     states, (source,) = _find(args, args.source)
-    with states.keys(source, wanted=key.__eq__) as index:  # an index of this one key
+    with states.keys(source, wanted=lambda stored_key: stored_key == key) as index:
         entry = next(index.entries(), None)
         if entry is None or entry.deleted:
             raise Refused(f"{abridged(key)} is not in {index}: {_why_absent(entry, index, states.snapshots)}")
@@ -131,7 +131,7 @@ def _why_absent(deletion: Entry | None, index: KeyIndex, snapshots: Snapshots) -
         return f"it was never written up to that revision{later}"
 
     # Compaction may have dropped the value. Suggest the newest earlier snapshot from before the compacted revision.
-    # For a replay, the snapshot that it began with is an earlier state too.
+    # In a replay, `index.name` is the snapshot that it began with, which is an earlier state too.
     earlier = (
         snapshot.name
         for snapshot in newest_first(snapshots.listed)
@@ -180,8 +180,9 @@ def _diff(args: argparse.Namespace) -> int:
     states, (first_state, second_state) = _find(args, args.first, args.second)
     counts = Counter[Kind]()
     with states.keys(first_state, wanted) as first, states.keys(second_state, wanted) as second:
-        # A key may have been deleted at a revision that the second state has lost to compaction. Only the range of
-        # those revisions can be shown then. Across generations, a recovery may also have lost the key.
+        # The second state may have compacted revisions that the first has not reached. If the first is at 100 and the
+        # second is compacted up to 150, a deletion can only be placed within `dropped`, which is (101, 150).
+        # Across generations, a recovery may also have lost the key.
         compacted = second.database.compact_revision
         dropped = (first.revision + 1, compacted) if first.revision < compacted else None
         spans_recovery = first.name.generation != second.name.generation
@@ -205,7 +206,7 @@ def _counted_and_listed(all_keys: Iterable[Difference], counts: Counter[Kind]) -
 
 
 def _line(difference: Difference, dropped: tuple[int, int] | None, *, spans_recovery: bool) -> str:
-    """Return one key's line. `dropped` is the range of revisions that neither state has in its history, or None."""
+    """Return one key's line. `dropped` is the first and the last revision that neither state has, or None."""
     if difference.after is not None:
         when = f"at revision {difference.after.mod_revision}"
     elif difference.deleted_at is not None:

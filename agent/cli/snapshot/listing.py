@@ -46,6 +46,7 @@ def show_list(
     too_new = "" if best is None else _too_new(manifests.get(best), installed)
 
     # The rows. Snapshots that a rollback has undone can have the highest revisions, but come last in their generation.
+    # Each row is an entry of `--json`: that of `_row`, plus the fields that need a manifest or `of`.
     shown = sorted(listed, key=lambda one: (one.name.generation, not one.undone, history_order(one)), reverse=True)
     rows = [
         _row(bucket, head, snapshot, snapshot.name == best, too_new)
@@ -168,12 +169,12 @@ def _state(bucket: S3Bucket, snapshot: ListedSnapshot) -> tuple[str, str]:
     """Return the snapshot's state, and the reason if it is not valid."""
     if snapshot.bad:
         why = try_read(lambda: bucket.why_bad(snapshot.name))
-        return "bad", f"the reason is {why}" if isinstance(why, Unknown) else why or "no reason given"
+        return "bad", f"the reason is {why}" if isinstance(why, Unknown) else (why or "no reason given")
     if snapshot.stored_bytes is None:
         return "unfinished", "it has no data"
-    return (
-        ("sound", "") if snapshot.committed else ("unfinished", "it has no manifest: still uploading, or interrupted")
-    )
+    if not snapshot.committed:
+        return "unfinished", "it has no manifest: still uploading, or interrupted"
+    return "sound", ""
 
 
 def _cells(row: dict[str, Any]) -> Iterable[str]:

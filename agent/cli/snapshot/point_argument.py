@@ -48,7 +48,7 @@ def selector_argument(text: str) -> Selector:
         return point_argument(text)
 
     name, at, revision = text.partition("@")
-    if at and not re.fullmatch(r"[1-9][0-9]{0,17}", revision):
+    if at and not re.fullmatch(r"[1-9][0-9]{0,17}", revision):  # a positive number that fits etcd's 64 bits
         raise argparse.ArgumentTypeError(f"expected a revision after the @, as in latest@812, got {text!r}")
     return Source(name, int(revision) if at else None)
 
@@ -57,9 +57,10 @@ def is_point(text: str) -> bool:
     """Return whether the text has the form of a time or a revision, valid or not, and is no snapshot's name."""
     try:
         parse_point(text, SystemClock().wall())
-    except ValueError as error:
-        # Any other ValueError is about a point with a wrong value, such as revision 0.
-        return not isinstance(error, NotATime) and parse_name(text) is None
+    except NotATime:
+        return False
+    except ValueError:
+        pass  # it has the form of a point, but a wrong value, such as revision 0
     return parse_name(text) is None
 
 
@@ -86,7 +87,7 @@ def parse_point(text: str, now: datetime, local: tzinfo | None = None) -> tuple[
 def _unix_hint(number: int, now: datetime) -> str:
     """Return a hint if the revision could be meant as a Unix time, in seconds or in milliseconds. Otherwise "".
 
-    Recoveries raise revisions into the same range. So only a time near the present gets the hint.
+    A revision bump can make real revisions as large as a Unix time. So only a time near the present gets the hint.
     """
     for seconds in (number, number // 1000):
         if (now - 5 * YEAR).timestamp() <= seconds <= (now + YEAR).timestamp():

@@ -23,7 +23,7 @@ class Reached:
     asked: str  # the operator's point, in words
     base: SnapshotName  # the snapshot that the entries were applied to
     revision: int
-    at: datetime  # of the chunk that was used: the cluster had reached `revision` by then
+    at: datetime  # the time of the last chunk that was used: the cluster had reached `revision` by then
     etcd_version: str  # the version that can read the result
     warnings: tuple[str, ...] = ()
     keys: tuple[int, int] | None = None  # the number of keys then and now, which only `recover` counts; None: unknown
@@ -92,7 +92,10 @@ def reach_of(chunk: ChunkHeader) -> str:
 
 
 def at_option(chunk: ChunkHeader) -> str:
-    """Return the option that reaches exactly the end of this chunk. Its revision is only a lower bound."""
+    """Return the option that reaches exactly the end of this chunk, such as `--at 2026-11-22T07:00:00.250000Z`.
+
+    It names the chunk's time, because the chunk's revision is only a lower bound.
+    """
     return f"--at {chunk.at.astimezone(UTC):%FT%X.%fZ}"
 
 
@@ -122,7 +125,8 @@ def gap_warnings(
     earlier = newest_first(snapshot for snapshot in listed if snapshot.name.taken_at <= point.time)
     names = (snapshot.name for snapshot in earlier)
     ahead = [name for name in names if (name.generation, name.revision) > (used.generation, revision)]
-    goes_on_soon = following is not None and not warnings and following.at - point.time <= CLEARLY_AFTER
+    is_unbroken = not warnings  # so far, there is one only for damage or a gap
+    goes_on_soon = following is not None and is_unbroken and following.at - point.time <= CLEARLY_AFTER
     if ahead and not goes_on_soon:
         warnings.append(f"{missing} are missing: `recover --from {max(ahead)}` is nearer to it")
 

@@ -43,8 +43,10 @@ def periods(store: ChunkStore, usable: Sequence[Manifest]) -> Iterator[Period]:
 def has_no_chunk_between(store: ChunkStore, generation: GenerationNumber, since: datetime, until: datetime) -> bool:
     """Return True only if the generation certainly has no chunk with a time after `since` and up to `until`."""
     end = archive_end(store, generation)
-    if end is None or end.header is None:
-        return end is None  # no chunk at all is certain; chunks that cannot be read are not
+    if end is None:
+        return True  # the generation has no chunk at all
+    if end.header is None:
+        return False  # it has chunks, but they cannot be read
 
     # `last` is the last chunk up to `until`, or the oldest chunk's number if none is that early.
     last = last_or_oldest(store, end.header, lambda chunk: chunk.at <= until)
@@ -58,15 +60,19 @@ def has_no_chunk_between(store: ChunkStore, generation: GenerationNumber, since:
 
 
 def _lowest_index(store: ChunkStore, last: ChunkHeader, wanted: int) -> int:
-    """Return a raft index from which on the series of `last` still has chunks.
+    """Return how far back the series of `last` still has chunks, as a raft index.
 
-    If the series reaches back to the index `wanted`, that is some index up to `wanted`, because no lower one matters.
-    Otherwise it is the first index of the series' oldest remaining chunk.
+    The search stops at the chunk with the index `wanted`, so a series may reach further back than a result that is at
+    most `wanted`. A higher result is the first index of the series' oldest remaining chunk.
     """
     # Search backwards, which needs no listing. That ends at the chunk with `wanted`, at the series' first chunk, or
     # just after a chunk that cannot be read.
     first_chunk = last.series.first_chunk
-    lowest = descend(store, last, lambda chunk: chunk.number < first_chunk or chunk.end.index < wanted)
+
+    def is_too_early(chunk: ChunkHeader) -> bool:
+        return chunk.number < first_chunk or chunk.end.index < wanted
+
+    lowest = descend(store, last, is_too_early)
     if lowest.first_index <= wanted or lowest.number == first_chunk:
         return lowest.first_index
 
@@ -91,8 +97,8 @@ def _period(store: ChunkStore, last: ChunkHeader, bases: Sequence[Manifest]) -> 
     if base is None:
         return None
 
-    # A time selects the last chunk up to then, which must have reached the snapshot's last entry. If the chunk with
-    # that entry cannot be read, only the last chunk is known to have.
+    # `--at` uses the last chunk up to its time, and that chunk must have reached the snapshot's last entry. So the
+    # period begins no earlier than the chunk with that entry. If that is unreadable, only `last` is known to be as far.
     with_base = store.header(last.generation, chunk_with(store, last, base.raft_index))
     since = max(base.name.taken_at, (with_base if isinstance(with_base, ChunkHeader) else last).at)
 

@@ -79,6 +79,7 @@ def _save(args: argparse.Namespace) -> int:
     if (backups := backups_as_of(clients, args.as_of, args.at or args.source)) is not None:
         clients = backups.clients
 
+    # A file has a whole database. So a revision needs a replay, and cannot be read from a later snapshot's history.
     chosen = args.at or choose(clients, args.source or Source("latest"), in_history=False)
     if isinstance(chosen, Source) and chosen.revision is not None:
         raise Refused(
@@ -88,7 +89,7 @@ def _save(args: argparse.Namespace) -> int:
     # 2. Get the state into a temporary file, measure it, and copy it to the target.
     with States(clients).named(chosen) as (copy, _):
         # Closing the index drops only its tables. Its revision, time and description are still used below.
-        with copy.index(None, lambda _: True) as index:
+        with copy.index(revision=None, wanted=lambda _: True) as index:
             keys = sum(1 for _ in index.existing())
 
         # A snapshot file ends with etcd's digest. A stored snapshot has that already, and a replay gets it in `_write`.
@@ -97,7 +98,7 @@ def _save(args: argparse.Namespace) -> int:
         version = bolt.contents(tree).format_version or copy.base.etcd_version
         accounts = bolt.accounts_in(tree)
 
-        target.check(size_bytes)
+        target.check(size_bytes)  # again, because only now is the size known
         if not args.dry_run:
             with target.writing() as file:
                 _write(copy, file, size_bytes)
