@@ -13,7 +13,7 @@ ABSENT: Version = (0, b"", None)
 """Stands in for a key of which a snapshot has no trace: like a deletion, but at revision 0."""
 
 _KEY: Final = 1
-"""The position of the key in a `Version`."""
+"""The position of the key in a `Version`, which is the tuple (revision, key, content). A deletion has no content."""
 
 
 class Kind(StrEnum):
@@ -45,8 +45,8 @@ def differences(first: KeyIndex, second: KeyIndex) -> Iterator[Difference]:
         if after is not None:
             yield Difference(_kind_of_write(before, after), key, before, after)
         elif before is not None:
-            # Only a deletion after that write explains the absence. The second snapshot may have none, which is
-            # revision 0, or an earlier one if it is the older snapshot.
+            # The key is gone. `revision` is that of its deletion only if it follows the first snapshot's write. It is 0
+            # if the second snapshot has no trace of the key, and may be earlier if that snapshot is the older one.
             deleted_at = revision if revision > written_at else None
             yield Difference(Kind.DELETED, key, before, None, deleted_at)
 

@@ -33,7 +33,8 @@ SELECT key, revision, deleted, value_bytes, stored_bytes, at, length,
 FROM records GROUP BY key ORDER BY key"""
 """One row for each key, sorted by key, so `ORDER BY rowid` reads this table in the order of the keys.
 
-With `max`, SQLite takes the plain columns from the row that has the maximum: the key's newest record.
+With `max`, SQLite takes the plain columns from the row that has the maximum: the key's newest record. `position` is
+that record's place among all records, which gives the keys in the order in which etcd stores them.
 """
 
 ROW = "(?, ?, ?, ?, ?, ?, ?)"
@@ -48,15 +49,20 @@ ENTRIES = "SELECT key, revision, deleted, value_bytes, stored_bytes, at, length,
 PAIRS = "SELECT at, length FROM keys WHERE NOT deleted ORDER BY rowid"
 SIZES = """SELECT key, versions, all_bytes, (NOT deleted) * stored_bytes, (NOT deleted) * (length(key) + value_bytes)
 FROM keys ORDER BY rowid"""
+"""The rows of `KeyIndex.sizes`, as `Sizes` describes them. `(NOT deleted) *` makes a size 0 for a deleted key."""
 DELETIONS = """SELECT revision, count(*), min(key), max(written)
 FROM (SELECT key, revision, deleted, lag(revision, 1, 0) OVER (PARTITION BY key ORDER BY rowid) AS written FROM records)
 WHERE deleted AND revision > ? AND revision <= ? GROUP BY revision ORDER BY revision"""
 """The rows of `KeyIndex.deletions`. `written` is the revision of the same key's previous record, or 0 without one."""
 
 Sizes = tuple[bytes, int, int, int, int]
-"""The key, the number of its versions and their stored bytes, and the current version's stored bytes and data bytes.
+"""A key's sizes, in this order:
 
-The last two are 0 for a deleted key.
+1. the key
+2. the number of its versions
+3. the stored bytes of all versions
+4. the stored bytes of the current version; 0 for a deleted key
+5. the bytes of the key and its current value, as a client reads them; 0 for a deleted key
 """
 
 Version = tuple[int, bytes, KeyValue | None]
@@ -106,6 +112,8 @@ class KeyIndex:
         self._base = manifest
         self.name = name = manifest.name
         self.is_replayed = replayed_until is not None
+
+        # The time of the data. A snapshot from `take --at` was taken later than the time that it was replayed to.
         self.as_of = replayed_until or (name.taken_at if manifest.replayed is None else manifest.replayed.at)
 
         with self._translating():
@@ -135,7 +143,7 @@ class KeyIndex:
             self._insert(record for record in records if record[REVISION] <= self.revision and wanted(record[KEY]))
 
             (table_bytes,) = self._tables.execute(TABLE_BYTES).fetchone()
-            scratch.require_room(3 * table_bytes)  # for the sorted runs, their merge, and the result
+            scratch.require_room(3 * table_bytes)  # SQLite sorts on disk: sorted parts, their merge, and the result
             self._tables.execute(KEYS)
 
     def _insert(self, records: Iterable[Record]) -> None:

@@ -127,7 +127,10 @@ def _checked(state: plan.State, setup: plan.Setup) -> tuple[plan.State, plan.Set
 
 
 def _concerns(facts: tuple[plan.State, plan.Setup]) -> Iterator[Concern]:
-    """Yield what the operator accepts with a termination. `confirmed` refuses if a concern is new after the prompt."""
+    """Yield what the operator accepts with a termination.
+
+    `confirmed` refuses if a concern is new after the prompt. So each text says what would have changed meanwhile.
+    """
     state, setup = facts
     if state.has_begun:  # the command only follows
         return
@@ -165,8 +168,11 @@ class Follower:
     clock: Clock
     state: plan.State  # as last read
     activities: tuple[ScalingActivity, ...] = ()  # the group's, as last read
-    abandoned_since: datetime | None = None  # or since the last attempt to complete the hook; None: not abandoned
-    outcome: str = HOOK_WAITS  # of that attempt, in words
+
+    # The time for `ABANDONED_AFTER` runs from when the hook was first seen abandoned, and again from each attempt to
+    # complete it. None: the hook is not abandoned.
+    abandoned_since: datetime | None = None
+    outcome: str = HOOK_WAITS  # of the last attempt, in words
 
     def wait(self, timeout: timedelta) -> None:
         wait_for(self._poll, self.clock, timeout, GOES_ON)
@@ -225,7 +231,7 @@ def _report_end(args: argparse.Namespace, first: plan.State, follower: Follower,
 
 
 def _report(args: argparse.Namespace, first: plan.State, text: str, successor: object = None) -> int:
-    """Print `text`, or the JSON document in its place, and return the exit code."""
+    """Print `text`, or the JSON document in its place, and return 0. `first` is the state before any change."""
     if args.json:
         console.result(
             {

@@ -52,6 +52,7 @@ def stored(clients: Wiring, selector: Selector) -> Source:
     doubts = clocks.check_present(selector, clients.clock, clients.chunks)
     listed = _own_snapshots(clients)
     name = _before(clients, selector, listed)
+    # No replay is made, so only the snapshots' times are compared with S3's: without chunks, and in all generations.
     _warn(*doubts, *clocks.of_backups(selector, None, listed, FIRST_GENERATION))
     if name is None:
         why = f"there is no valid snapshot up to {describe_point(selector)}"
@@ -184,9 +185,9 @@ class States:
 
     @contextmanager
     def named(self, chosen: Source | Point) -> Iterator[tuple[Copy, int | None]]:
-        """Download the snapshot or replay to the point. Provide the copy, and the revision to read in it.
+        """Open what `choose` has returned: download the snapshot, or replay to the point.
 
-        That revision is None if it is the copy's newest.
+        Provide the copy, and the revision to read in it. That revision is None if it is the copy's newest.
         """
         if isinstance(chosen, Source):
             with self.snapshots.download(self.snapshots.resolve(chosen)) as (manifest, file):
@@ -199,7 +200,7 @@ class States:
                 self._print_warning(one_line(f"warning: {warning}"))
 
             # `recover` stops writes with a NOSPACE alarm, and the replay may include it. That alarm does not mean that
-            # the database is full, so drop it. Real alarms stay.
+            # the database is full, so drop it. It has a member ID of its own, so real alarms stay.
             with translate_copy_errors("the replayed database"):
                 space_alarms.drop(result.database.path, only_of=STOP_ALARM.member)
             return result
@@ -211,7 +212,7 @@ class States:
     def _replayed(
         self, run: Callable[[ArchiveTasks, Replayer[ScratchDatabase]], Replay[ScratchDatabase]]
     ) -> Iterator[Copy]:
-        """Run a replay in a scratch folder, and provide its result.
+        """Run a replay in a scratch folder, and provide its result. `give-back` uses this with another `run`.
 
         The folder is deleted before the caller gets the result, which lives on only in the open file.
         """

@@ -58,8 +58,8 @@ def _verify_one(bucket: S3Bucket, store: SnapshotStore, name: SnapshotName, *, m
     except CallError as trouble:
         # MALFORMED proves a snapshot bad in two cases: the manifest itself is invalid, or the check of the data has
         # refused it. Data that was only unavailable may be fine.
-        conclusive = (Refused, Unavailable) if manifest is None else Refused
-        bad = isinstance(trouble, conclusive) and trouble.unknown.why is UnknownReason.MALFORMED
+        conclusive_errors = (Refused, Unavailable) if manifest is None else Refused  # None: its read has failed
+        bad = isinstance(trouble, conclusive_errors) and trouble.unknown.why is UnknownReason.MALFORMED
         if bad and mark:
             bucket.mark_bad(name, str(trouble))
             changed("verify", f"`snapshot verify` marked {name} as bad")
@@ -125,7 +125,7 @@ def restore_test_here(clients: Wiring, which: str, *, is_copy: bool, as_json: bo
     with room_for_etcd(clients, "`snapshot drill`") as folder:
         endpoint = ClientUrl("") if is_copy else _member_to_compare(clients)  # "": no member is compared
         context = TaskContext(settings.cluster.name, clients.me.instance, __version__, endpoint, settings.etcd.binary)
-        archive = clients.archive_tasks(folder) if clients.policy.archive_interval else None
+        archive = clients.archive_tasks(folder) if clients.policy.archive_interval else None  # None: it is switched off
         root = DataRoot(folder, clients.clock, "")  # a restore test needs no boot ID
         tests = RestoreTests(context, bucket, clients.store, clients.etcd, root, archive, is_copy=is_copy)
         with progress("fetching the snapshot", manifest.size_bytes) as on_bytes:
