@@ -49,7 +49,10 @@ def _restart(args: argparse.Namespace) -> int:
 
 
 def restart_with(args: argparse.Namespace, clients: Wiring, agents: Agents, who: str, cluster: str) -> int:
-    """Check the cluster, show the plan, and carry it out. Only the result goes to standard output."""
+    """Check the cluster, show the plan, and carry it out. Only the result goes to standard output.
+
+    This is the command with its clients passed in. `who` is the operator, and `cluster` names the cluster in words.
+    """
     order = _read_order(clients, agents, args.instances)
     if args.dry_run:
         console.say(*_plan_lines(cluster, order))
@@ -64,7 +67,7 @@ def restart_with(args: argparse.Namespace, clients: Wiring, agents: Agents, who:
             ),
         )
 
-    # In a dry run the turns are not run, so both of their lists stay empty.
+    # A dry run builds the turns without running them, so it reports no member as restarted or gone.
     targets, summary, _ = order
     turns = Turns(
         agents=agents,
@@ -114,7 +117,8 @@ def _read_order(clients: Wiring, agents: Agents, wanted: Sequence[str]) -> _Orde
     if why := why_busy(clients.bucket.restart_request()):
         raise Refused(f"nothing was changed: {why}")
 
-    # An operator may expect `--set etcd.…` or an environment variable to reach the members. The plan warns of that.
+    # Find the settings that came from `--set` or from the environment. An operator may expect those of etcd to reach
+    # the members, so the plan warns that they do not.
     given = [key for key, origin in clients.settings.origins.items() if origin.startswith(("flag", "environment"))]
     return _Order(targets, summary, (*plan.effects(targets, answers, given), *notices.doubts))
 
