@@ -178,7 +178,7 @@ def _differences(state: State, setup: Setup) -> Iterator[str]:
     """Yield why a replacement would spread or keep the data of a member that differs from the majority."""
     fix = "remove that member as `status` shows"
     if state.member not in setup.differing:
-        # Another member differs. That blocks only the replacement of a member that answers.
+        # Another member differs. That blocks only the replacement of a member that answers: a broken one may still go.
         if state.member_answers:
             for member in setup.differing:
                 yield f"{member} has other data than the majority, and a successor may copy it: first {fix}"
@@ -215,8 +215,8 @@ def _changes(state: State) -> Iterator[str]:
     ]
     yield from (f"{instance.id} is {instance.state}" for instance in stopped if instance.id != state.instance)
 
-    # The group is scaling if it has more or fewer instances than it wants. `surplus` counts only those that are up, but
-    # a stopped one counts for the group too.
+    # The group is scaling if it has more or fewer instances than it wants. `fleet.surplus` is that difference, but
+    # leaves out the stopped instances, which the group counts. `uncounted` is set if its capacity is not in instances.
     if state.fleet.uncounted is None and (surplus := state.fleet.surplus + len(stopped)):
         wanted = state.fleet.desired_capacity
         yield f"the desired capacity is {wanted}, and Auto Scaling has {wanted + surplus}"
@@ -316,17 +316,18 @@ def _why_members_are_not_whole(state: State) -> Iterator[str]:
 
     membership = state.members.membership
     voters = voters_wanted(membership, state.fleet)
-    # A group with more instances than voters has one standby learner.
-    with_standby = voters if state.fleet.uncounted else min(state.fleet.desired_capacity, voters + 1)
+
+    # A group with more instances than voters has one standby learner: with 4 instances, 3 voters and 4 members.
+    members = voters if state.fleet.uncounted else min(state.fleet.desired_capacity, voters + 1)
     if state.member is not None:
         yield f"member {state.member.id} is still listed on {state.instance}"
     elif len(membership.voters) < voters:
         yield f"{len(membership.voters)} of {voters} members vote"
-    elif len(membership.members) < with_standby:
+    elif len(membership.members) < members:
         yield "the standby learner has not joined"
-    else:
-        # With None for the member that would leave, all voters are judged.
-        yield from state.members.why_needed(None, REPLACE) if voters > 1 else ()
+    elif voters > 1:
+        # With None for the member that would leave, this names each voter that is not fit.
+        yield from state.members.why_needed(None, REPLACE)
 
 
 def _since_termination(state: State, activities: Sequence[ScalingActivity]) -> list[ScalingActivity]:

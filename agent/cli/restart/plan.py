@@ -36,7 +36,7 @@ class Target:
     instance: str
     member: str
     role: Role  # when it was chosen
-    process: str  # the agent's name for the etcd process that ran then; each start of etcd gives another
+    process: str  # identifies the etcd process that ran then. Each start gives another text, so a restart shows.
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,19 +72,22 @@ def choose(
     faults = []
     for row in (rows[instance] for instance in sorted(set(wanted or rows))):
         agent = agents[row.instance]
-        view = agent.view.restart if agent.view and agent.state is AgentState.RUNNING else None
-        if view is None:
+        restart = agent.view.restart if agent.view and agent.state is AgentState.RUNNING else None
+        if restart is None:
             faults.append(f"the agent on {row.instance} {_AGENT_FAULTS[agent.state]}")
-        elif view.obstacle:
-            faults.append(would_stay_down(row.instance, view.obstacle))
-        elif not view.process:
+        elif restart.obstacle:
+            faults.append(would_stay_down(row.instance, restart.obstacle))
+        elif not restart.process:
             faults.append(f"the agent on {row.instance} has not seen its etcd run: try again")
         else:
-            targets.append(Target(row.instance, str(row.member), row.role, view.process))
+            targets.append(Target(row.instance, str(row.member), row.role, restart.process))
 
     # An agent that reloads its CAs restarts etcd by itself, and two members could then be down at once.
-    views = ((instance, answer.view) for instance, answer in agents.items())
-    reloading = (instance for instance, view in views if view and view.tls and view.tls.reload_due)
+    reloading = (
+        instance
+        for instance, answer in agents.items()
+        if answer.view and answer.view.tls and answer.view.tls.reload_due
+    )
     faults += [f"the agent on {instance} is about to restart its etcd for new CAs: wait" for instance in reloading]
     if faults:
         return NoRestart("; ".join(faults))
@@ -94,7 +97,9 @@ def choose(
 def effects(targets: Sequence[Target], agents: Mapping[str, AgentAnswer], given: Sequence[str]) -> Iterator[str]:
     """Yield what the restart would change, and what it would not. `given` are the settings passed to the command."""
     views = [view for target in targets if (view := agents[target.instance].view) is not None]
-    applied = [view.restart.applies if view.restart else None for view in views]  # None: that agent does not know
+
+    # Each agent names the settings that a restart of its etcd would change. None: that agent does not know.
+    applied = [view.restart.applies if view.restart else None for view in views]
     if changes := sorted({change for of_one_agent in applied for change in of_one_agent or ()}):
         yield f"It applies the changed {', '.join(changes)}."
     elif None not in applied:
@@ -126,13 +131,14 @@ def why_not_now(summary: Summary, instances: Sequence[str], noticed: Sequence[st
 
 def _objections(summary: Summary, instances: Sequence[str], noticed: Sequence[str]) -> Iterator[str]:
     """Yield the reasons against a restart, the most basic first. Only the first is shown."""
-    if summary.no_quorum_since is not None or summary.replaced:
+    if summary.no_quorum_since is not None or summary.replaced:  # `replaced`: a later generation has begun
         yield f"the cluster does not serve: {summary.verdict.rstrip('.')}; see `status`"
 
     # The other voters must be a quorum, which takes three voters. A learner can restart in a cluster of any size.
     voters = sum(row.votes for row in summary.members)
     stops_a_voter = not instances or any(row.votes and row.instance in instances for row in summary.members)
-    if stops_a_voter and voters - 1 < RESTART.enough(voters):
+    quorum = RESTART.enough(voters)
+    if stops_a_voter and voters - 1 < quorum:
         count = counted(voters, "voter")
         yield (
             f"with {count}, clients are not served while one restarts. Scale to three instances first, "

@@ -136,6 +136,7 @@ class Turns:
         if why := plan.why_not_now(self.summary, [target.instance], noticed):
             return f"waiting: {why}"
 
+        # The request names one etcd process. So only its agent acts on it, and only once.
         self._keep_in_force(RestartRequest(target.process, self.who, self.nonce))
         if target not in self._asked:
             self._asked.append(target)
@@ -177,5 +178,6 @@ class Turns:
 
 
 def _trouble(view: AgentView) -> str:
-    """Return what the agent waits for or alerts about, as a suffix."""
-    return "" if view.activity.entry is None else f" (its agent says: {view.activity.because})"
+    """Return what the agent waits for or alerts about, as a suffix. "" if it does neither."""
+    is_untroubled = view.activity.entry is None  # only a wait or an alert has an entry in the runbook
+    return "" if is_untroubled else f" (its agent says: {view.activity.because})"
