@@ -111,6 +111,7 @@ def _space(args: argparse.Namespace) -> int:
         earlier_index = (
             None if since is None else stack.enter_context(snapshots.open(Source(str(since)), starting_with(prefix)))
         )
+        # The names decide between two snapshots of the same time.
         if earlier_index is not None and (earlier_index.as_of, earlier_index.name) >= (index.as_of, index.name):
             raise Refused(
                 f"{earlier_index.name} is not earlier than {index.name}: pass --since with an older one, or `{NONE}`"
@@ -132,7 +133,8 @@ def _space(args: argparse.Namespace) -> int:
 
 def _name(clients: Wiring, snapshots: Snapshots, selector: Selector) -> SnapshotName:
     """Return the snapshot that the selector names, or else the newest up to its point."""
-    # Only a whole database has a size. So `str` makes a revision part of the name, and NAME@REVISION is refused.
+    # A size belongs to a whole snapshot, so NAME@REVISION must be refused. `str` keeps "@REVISION" in the name, and
+    # `resolve` then finds no such snapshot.
     return snapshots.resolve(Source(str(stored(clients, selector))))
 
 
@@ -144,7 +146,7 @@ def lines(report: SpaceReport, now: datetime, present: Present | None = None) ->
     for label, facts in _facts(report, now, present):
         yield from labelled(label, facts)
 
-    # Without an earlier snapshot, the last two of the cells are cut off.
+    # `_cells` ends with the two cells about growth. Without an earlier snapshot, they have no heading and are cut off.
     with_growth = report.earlier is not None
     heading = ("stored", "history", "keys", "versions", "per key", *(("growth", "new keys") if with_growth else ()))
     rows = ((*_cells(usage)[: len(heading)], name) for usage, name in _rows(report.tree, 0))
@@ -177,7 +179,10 @@ def separator_hint(tree: Node, separator: bytes) -> Iterator[str]:
 
 
 def _facts(report: SpaceReport, now: datetime, present: Present | None) -> Iterator[tuple[str, list[str]]]:
-    """Yield each label with its lines. `report.now` is the chosen snapshot, and `present` is the live database."""
+    """Yield each label with its lines.
+
+    `now` is the time, `present` is the live database, and `report.now` is the chosen snapshot, which may be older.
+    """
     database = report.now.size
     compacted = report.now.compact_revision
     history = f"compacted up to {compacted}" if compacted else "never compacted"
