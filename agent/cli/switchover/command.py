@@ -30,7 +30,10 @@ from agent.wiring.clients import Wiring
 
 CHECKS = 20
 CHECK_PAUSE = timedelta(milliseconds=250)
-"""`CHECKS` pauses are 5 s. That is longer than the election which follows a transfer that failed halfway."""
+"""The result is checked up to `CHECKS` times, with this pause in between.
+
+That takes about 5 s, which is longer than the election that follows a transfer that failed halfway.
+"""
 
 DESCRIPTION = """\
 Transfers etcd's leadership to another voter, and waits until that voter leads. Writes pause briefly, and clients
@@ -75,6 +78,7 @@ def switchover_with(
     switchover = Switchover(clients.etcd, partial(clients.clock.sleep, CHECK_PAUSE), clients.policy.preferred)
 
     fleet = _read_fleet(clients)
+    # This machine's own address is added, so that on an instance the command works while EC2 does not answer.
     addresses = [clients.me.private_ip, *(instance.private_ip for instance in (fleet.up if fleet else ()))]
     membership = require_one_quorum(clients.etcd, client_urls(clients.policy, addresses))
     transfer = switchover.run(membership, fleet, with_spot_notice(membership.voters), args.to)
@@ -148,7 +152,7 @@ class Switchover:
         for number in range(checks):
             if number:
                 self.pause()
-            leader = Fitness(membership, self._statuses(membership), None).leader
+            leader = Fitness(membership, self._statuses(membership), fleet=None).leader
             if leader == to:
                 return
 

@@ -142,6 +142,7 @@ def _tls_problems(clients: Wiring) -> tuple[Problem, ...] | Unknown:
     if summary is None and clients.settings.tls.mode != "off":
         return Unknown(UnknownReason.UNREACHABLE, f"no agent reports it on port {clients.settings.http.listen.port}")
 
+    # A problem's entry in the runbook shows its kind.
     entries = (Kind.CLIENT_TLS_FAILS.entry, Kind.PEER_TLS_FAILS.entry)
     failing = (problem for problem in (summary.problems if summary else ()) if problem.entry in entries)
     return tuple(Problem(Blocker.CERTIFICATES, problem.what, problem.todo) for problem in failing)
@@ -191,6 +192,7 @@ def read_cluster(clients: Wiring) -> plan.Running:
 
     # Only members with the formed cluster's ID count. Those of a replaced generation may still answer.
     membership = report.observed.membership
+    # Without `cluster.lines`, no member has reported its version.
     formed = report.memory.bucket.formed
     if report.head and formed and isinstance(membership, Membership) and membership.cluster_id == formed.cluster_id:
         statuses = {
@@ -212,7 +214,7 @@ def probed(cluster: plan.Running, etcd: EtcdClient) -> plan.Running:
     by_id = {status.member_id: status for status in answers if not isinstance(status, Unknown)}
 
     # A member that was silent before the probe stays None, and one that is silent after it becomes None.
-    members = {name: before and by_id.get(before.member_id) for name, before in cluster.members.items()}
+    members = {name: by_id.get(before.member_id) if before else None for name, before in cluster.members.items()}
     if not any(members.values()):
         raise Unavailable(UnknownReason.UNREACHABLE, "no member answers any more: see `status`")
     return replace(cluster, members=members)
@@ -261,7 +263,8 @@ def _plan_lines(cluster: plan.Running, target: str, steps: Sequence[plan.Step]) 
     running = " and ".join(map(dotted, sorted(cluster.lines)))
     yield f"From etcd {running} to {target} in {len(steps)} step{'s' if len(steps) > 1 else ''}:"
     for number, step in enumerate(steps, start=1):
-        first = f"run `etcd-asg-agent upgrade back --to {step.to.rpartition('.')[0]}`, then " if step.back else ""
+        line = step.to.rpartition(".")[0]  # 3.6 of 3.6.17
+        first = f"run `etcd-asg-agent upgrade back --to {line}`, then " if step.back else ""
         yield f"{number}. {first}roll out etcd {step.to}{' or a later patch' if step.or_later else ''}"
         yield from _problem_lines(step)
 
@@ -306,7 +309,8 @@ class Downgrader:
             if problem := next(plan.target_problems(target, older, cluster.policy), None):
                 raise Refused(f"do not roll out this version: {problem.fact}; {problem.fix}")
         else:
-            (step,) = plan.plan(probed(cluster, self.etcd), target)  # all members run the next line, so there is one
+            # All members still run the line just above the target, so the plan has exactly one step.
+            (step,) = plan.plan(probed(cluster, self.etcd), target)
             console.say(*_problem_lines(step))
             if step.problems:
                 raise Refused("the downgrade was not begun, and nothing has changed")
@@ -335,7 +339,7 @@ class Downgrader:
             stage = None if isinstance(cluster, Unknown) else plan.downgrade_stage(cluster, older)
             console.record(to=dotted(older), stage=stage and stage.name.lower())
 
-            # The downgrade is no longer enabled, and no older or silent member keeps the cluster's version down.
+            # The downgrade had begun, so NOT_BEGUN means that the cluster has returned to the newer version.
             if stage is plan.Downgrade.NOT_BEGUN:
                 raise Refused("the downgrade has ended early: it was cancelled, or no member of the older etcd is left")
             if isinstance(cluster, plan.Running) and stage is plan.Downgrade.DONE:

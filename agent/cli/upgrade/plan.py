@@ -98,6 +98,7 @@ def depends_on_files(cluster: Running, target: str) -> bool:
     """Return whether a step to `target` can fail on what the members' files hold."""
     lowest = min(cluster.lines)
     steps = plan(cluster, target)
+    # Each step is judged as if it started from the lowest line. `or lowest` is only for the type: a step has a line.
     return any(_can_fail_on_v2(lowest, versions.minor_of(step.to) or lowest, step.to) for step in steps)
 
 
@@ -131,16 +132,19 @@ def _route(cluster: Running, target: str) -> list[versions.Minor]:
     """Return the line of each step, in order."""
     goal = versions.minor_of(target)
     assert goal is not None
-    _, goal_minor = goal
     major, lowest_minor = min(cluster.lines)
-    _, highest_minor = highest = max(cluster.lines)
+    highest = max(cluster.lines)
+    _, highest_minor = highest
+    _, goal_minor = goal
 
     # Downwards, each line below the highest is a step: from 3.7 to 3.5, those are 3.6 and 3.5.
     if goal < highest:
         return [(major, minor) for minor in range(highest_minor - 1, goal_minor - 1, -1)]
 
-    # Upwards, the running line is a step of its own if it needs another patch. If it is the target's line, a silent
-    # member also makes it one, because that member's patch is unknown.
+    # Upwards, the steps begin with the next line. The running line comes first if its members need another patch:
+    # - If the target is a release of the running line, each member must run exactly that release.
+    # - Otherwise each must run at least the line's minimum.
+    # If the target is on the running line, a silent member needs the step too, because its patch is unknown.
     stays_on_line = goal_minor == lowest_minor
     if stays_on_line and _is_a_release(target):
         needs_patch = any(status is None or status.version != target for status in cluster.members.values())
@@ -238,8 +242,9 @@ def downgrade_stage(cluster: Running, older: versions.Minor) -> Downgrade:
     if cluster.downgrade_to == older:
         return Downgrade.REPLACING if converted and (all_answer or has_older_member) else Downgrade.CONVERTING
 
-    # 3. It is not enabled. No member can join while it is, so in an instance refresh the first joining agent cancels
-    # it. From then on, an older member keeps the cluster's version down, or a silent one, such as that agent's learner.
+    # 3. The downgrade is not enabled, but may still be under way. No member can join while it is enabled, so in an
+    # instance refresh the first joining agent cancels it. The cluster's version then stays low as long as a member runs
+    # the older etcd, or as long as one is silent, such as that agent's new learner.
     is_kept_down = has_older_member or (converted and not all_answer)
     return Downgrade.REPLACING if is_kept_down else Downgrade.NOT_BEGUN
 
@@ -247,5 +252,5 @@ def downgrade_stage(cluster: Running, older: versions.Minor) -> Downgrade:
 def is_one_step_back(cluster: Running, older: versions.Minor) -> bool:
     """Return whether a downgrade to `older` can begin, be under way, or have just ended."""
     newer = versions.next_minor(older)
-    # If all members run `older`, the downgrade may have ended. That is impossible if no newer line is known.
+    # If all members run `older`, a downgrade may have just ended, unless `older` is the newest line that is supported.
     return cluster.lines <= {older, newer} and (newer in cluster.lines or older < versions.LINES[-1].minor)
