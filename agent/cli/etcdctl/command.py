@@ -82,9 +82,11 @@ def _etcdctl(parser: argparse.ArgumentParser, args: argparse.Namespace) -> NoRet
     clients = Wiring(_with_own_certificate(load_settings(args), line))
     program = _program(clients.settings.etcd.binary)
     flags = {**_readable_files(clients.client_tls, line), **plan.timeouts(line)}
+    # Given an incomplete login of the operator's own, etcdctl would fall back to the administrator's certificate.
     line = with_complete_login(line, flags)
 
-    # Choose the endpoints, unless the operator has named some. Then the members are read only for the password.
+    # If the operator has named endpoints, the members are read only if the password depends on them. Otherwise read
+    # the members now, and choose the endpoints among them.
     if line.gives(*NAMES_ENDPOINTS):
         environment = _environment(clients, line, None)
     else:
@@ -97,10 +99,10 @@ def _etcdctl(parser: argparse.ArgumentParser, args: argparse.Namespace) -> NoRet
 
 
 def _with_own_certificate(settings: Settings, line: EtcdctlLine) -> Settings:
-    """Return the settings with etcdctl's --cert and --key, for a named cluster with the operator's own CA.
+    """Return the settings, with etcdctl's --cert and --key as this command's own certificate if it has no other.
 
-    Such settings name no certificate on this machine, and no CA in Parameter Store can sign one. So this command's own
-    reads of the members use the operator's certificate too.
+    That is so with `--cluster` and `tls.mode = "files"`. The published settings name no certificate on this machine,
+    and no CA in Parameter Store can sign one. But this command needs one to read the members.
     """
     certs = line.values("cert")
     keys = line.values("key")
@@ -137,7 +139,7 @@ def _readable_files(tls: TlsFiles | None, line: EtcdctlLine) -> dict[str, str]:
 def _environment(clients: Wiring, line: EtcdctlLine, sight: plan.Sight | None) -> Mapping[str, str]:
     """Return etcdctl's environment, with the agents' password if etcd needs it and only members will get it.
 
-    `sight` is None if the members have not been read yet.
+    `sight` is what was read of the members, or None if they have not been read yet.
     """
     agents_login = login(clients.settings)
     if agents_login is None or line.gives(*NAMES_A_USER):

@@ -26,8 +26,8 @@ INHERITED = (
 )
 """The flags whose `ETCDCTL_*` variables stay in force.
 
-All other such variables are dropped, because they may name another cluster or user. So may one that a future release
-of etcdctl adds, which is why this lists the harmless ones.
+All other such variables are dropped, because they may name another cluster or user. This lists the harmless ones, and
+not the harmful ones, so that a variable which a future etcdctl adds is dropped too.
 """
 
 PROXIES = ("HTTPS_PROXY", "https_proxy")
@@ -139,7 +139,7 @@ def endpoints(line: EtcdctlLine, sight: Sight, wanted: str | None) -> list[Clien
     if not sight.serving:
         raise _refusal("no member accepts a connection, so etcdctl has no endpoint: see `status`")
 
-    # `snapshot save` takes exactly one endpoint.
+    # `snapshot save` takes exactly one endpoint, so choose the best source.
     if line.runs("snapshot"):
         return [max(sight.serving, key=lambda url: _snapshot_rank(sight.statuses.get(url), sight))]
 
@@ -147,7 +147,8 @@ def endpoints(line: EtcdctlLine, sight: Sight, wanted: str | None) -> list[Clien
     if line.runs("member"):
         return [url for url in sight.serving if not _is_named(sight.statuses.get(url), line)] or sight.serving
 
-    # A report on the endpoints must not leave a failed member out.
+    # A report on the endpoints must not leave a failed member out. So name all voters, or all instances if the member
+    # list is unknown.
     if line.runs("endpoint"):
         voters = (sight.policy.client_url_of(member) for member in sight.members if not member.is_learner)
         instances = map(sight.policy.client_url, sight.addresses.values())

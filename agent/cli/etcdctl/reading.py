@@ -53,6 +53,7 @@ def _read_addresses(clients: Wiring) -> dict[str, str]:
         if instance.private_ip
     }
 
+    # Without a listing, go on with the instances that EC2 has still described, and with this one.
     if isinstance(listing, Unknown):
         if me.private_ip:
             addresses[me.instance] = me.private_ip
@@ -82,7 +83,7 @@ def needs_a_password(clients: Wiring, sight: Sight) -> bool:
 
     etcdctl gets the password only then. A login needs a quorum, so a needless one would make etcdctl wait for that.
     """
-    # `require_root` calls HashKV, which has the long deadline `count`. This call reads no key, so it gets a short one.
+    # `require_root` calls HashKV, whose deadline `Deadlines.count` is long. Here it reads no key, so shorten that.
     deadlines = Deadlines(count=clients.settings.timing.etcd_status_timeout)
     with closing(EtcdClient(clients.client_tls, deadlines)) as etcd:
         return any(isinstance(try_read(partial(etcd.require_root, url)), LockedOut) for url in sight.serving)

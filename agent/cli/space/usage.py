@@ -79,11 +79,13 @@ def tree(prefix: bytes, sizes: Iterable[Sizes], earlier: Iterable[Sizes], shape:
 def _leaves(prefix: bytes, sizes: Iterable[Sizes], shape: Shape) -> Keys:
     """Yield one item for each leaf of the tree below the prefix.
 
-    A leaf is a single key, or a prefix on the tree's last level. Such a prefix is yielded as its first key, with the
-    sums of all its keys. With depth 1, /a/x and /a/y give one item for /a/x, and /b gives its own.
+    A leaf is a single key, or a prefix on the tree's last level. Such a prefix is yielded with the sums of all its
+    keys, under its first key, from which `_children` finds the prefix again. With depth 1, /a/x and /a/y give one item
+    for /a/x, and /b gives its own.
     """
     # This loop runs for every key, so it adds plain numbers, and builds a Usage only for each leaf.
     first_key = leaf_prefix = None  # of the leaf that is being summed; no prefix if that is a single key
+    # The leaf's sums, as in `Usage`. `stored`, `current` and `data` are bytes, and `stored - current` is the history.
     keys = versions = stored = current = data = 0
     for key, its_versions, its_stored, its_current, its_data in sizes:
         if leaf_prefix is None or not key.startswith(leaf_prefix):
