@@ -72,7 +72,8 @@ class Keys:
 
     peers: signing.Pair
     clients: signing.Pair
-    chain: tuple[str, ...] = ()  # in PEM: `clients` signed by the CA before it, that one by the one before, and so on
+    # Certificates in PEM that lead from `clients` back to earlier CAs: CA 3 signed by CA 2, then CA 2 signed by CA 1.
+    chain: tuple[str, ...] = ()
 
     def chain_at(self, now: datetime) -> tuple[str, ...]:
         """Return the chain up to its first expired certificate."""
@@ -148,16 +149,17 @@ class AuthorityStore:
 
     def keys(self, numbers: Collection[int]) -> dict[int, Keys]:
         """Return the signing keys of these CAs. Raise `Unavailable` if one is missing or invalid."""
-        wanted = {f"{number:06d}/{AUTHORITY}": number for number in numbers}
+        stored: dict[str, str] = {}
+        for number in numbers:
+            stored.update(self._parameters(f"/{number:06d}", decrypted=True))
+
         # A CA's folder has its keys in the parameter `authority`, and its chain in `issues`.
-        stored = {
-            name: value for number in numbers for name, value in self._parameters(f"/{number:06d}", decrypted=True)
-        }
-        by_number = {
-            number: replace(self._read(name, stored[name]), chain=_chain_in(stored.get(f"{number:06d}/{ISSUES}", "")))
-            for name, number in wanted.items()
-            if name in stored
-        }
+        wanted = {f"{number:06d}/{AUTHORITY}": number for number in numbers}
+        by_number = {}
+        for name, number in wanted.items():
+            if name in stored:
+                keys = self._read(name, stored[name])
+                by_number[number] = replace(keys, chain=_chain_in(stored.get(f"{number:06d}/{ISSUES}", "")))
 
         if set(by_number) != set(numbers):
             raise InvalidAuthority(f"{self._path} does not hold all of the CAs {wanted}")
@@ -168,10 +170,8 @@ class AuthorityStore:
         where = f"{self._path}/{name}"
         try:
             doc = Document(value)
-            pairs = doc.within("peers"), doc.within("clients")
-            peers, clients = (
-                signing.authority_from(document.text("certificate"), document.text("key")) for document in pairs
-            )
+            parts = doc.within("peers"), doc.within("clients")
+            peers, clients = (signing.authority_from(part.text("certificate"), part.text("key")) for part in parts)
             cluster = doc.text("cluster")
         except ValueError:
             raise InvalidAuthority(f"{where} is not a valid CA") from None  # the cause's text could quote a key
