@@ -3,8 +3,11 @@
     peer.crt, peer.key, peers-ca.crt         for connections between members
     server.crt, server.key                   etcd's server certificate with its chain; clients-ca.crt verifies clients
     agent.crt, agent.key                     the agent's client certificate
-    both-clients-ca.crt, both-peers-ca.crt   during a change from or to `files`: with the operator's CAs
+    both-clients-ca.crt, both-peers-ca.crt   the cluster's CAs and the operator's; only during a change of mode
     about.json                               the set's metadata
+
+With `tls.mode = "files"` the operator supplies all certificates. During a change between that mode and "ca", members of
+both kinds must trust each other.
 
 Keys are generated locally, are readable only by their owner and never leave the instance.
 """
@@ -81,7 +84,10 @@ class InstanceCertificates:
         handshake_within: timedelta,
         also: OperatorsAuthorities | None = None,
     ) -> None:
-        """`life` is that of each certificate. `also` is set only during a change from or to the mode `files`."""
+        """`life` is that of each certificate, and `handshake_within` the timeout of a handshake.
+
+        `also` is set only during a change from or to the mode `files`.
+        """
         self._also = also
         self._sets = sets
         self._store = store
@@ -154,8 +160,9 @@ class InstanceCertificates:
         except CallError as trouble:
             return trouble.unknown if isinstance(trouble, Unavailable | Refused) else Unknown(UnknownReason.FAILED)
 
-        # Leave out the operator's CAs, which this instance trusts too. etcd sends a subject exactly as the certificate
-        # has it, so a search for its bytes finds it. Any other CA counts as unknown.
+        # A subject is that of one of the cluster's CAs, of one of the operator's, or of an unknown CA. Leave out the
+        # operator's, which this instance trusts too. etcd sends a subject exactly as the certificate has it, so a
+        # search for its bytes in `operators` finds it.
         subjects = (subject for subject in shown.authorities if subject in known or subject not in operators)
         return frozenset(known.get(subject, UNKNOWN_AUTHORITY) for subject in subjects)
 

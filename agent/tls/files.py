@@ -41,7 +41,8 @@ def read_files(tls: ServerTls, agent_cert: Path, *, self_issued: bool) -> TlsFil
             unusable.append(f"{path} cannot be used: {error}")
         return []
 
-    # The agent may use the server's file. That file then has one entry, with the role that comes last here.
+    # Each port has its bundle of CAs, and its certificates' files with their names for messages. If the agent uses the
+    # server's file, both have the same key in the dict, and that one entry is named "the server certificate".
     ports = (
         (Port.CLIENT, tls.ca, {agent_cert: "the agent's certificate", tls.cert: "the server certificate"}),
         (Port.PEER, tls.peer_ca, {tls.peer_cert: "the peer certificate"}),
@@ -49,11 +50,12 @@ def read_files(tls: ServerTls, agent_cert: Path, *, self_issued: bool) -> TlsFil
     in_use: list[CertificateInUse] = []
     for port, bundle, roles in ports:
         authorities = dict.fromkeys(read(bundle, is_bundle=True), bundle)  # each CA, with the file that it is in
-        needed: set[x509.Certificate] = set()
+        needed: set[x509.Certificate] = set()  # the CAs that this port's certificates depend on
         for path, role in reversed(roles.items()):  # the server's first
             if chain := read(path, is_bundle=False):
-                # A file may have intermediate CAs after its certificate. In the agent's own files those are the chain
-                # to earlier CAs. Only clients with an old bundle use that, so its expiry is no fault of this instance.
+                # A file may have further CAs after its certificate. In an operator's file they count like those of the
+                # bundle. In the agent's own file they are the chain to earlier CAs. Only clients with an old bundle use
+                # that, so its expiry is no fault of this instance.
                 leaf, *intermediates = chain
                 if not self_issued:
                     authorities = dict.fromkeys(intermediates, path) | authorities  # a known CA keeps its file

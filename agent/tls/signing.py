@@ -1,17 +1,16 @@
 """Creates keys, certificate authorities and certificates in memory. Does no I/O.
 
 Keys are ECDSA on P-256 and signatures use SHA-256. Every etcd, Go and OpenSSL in use verifies these, and both keys and
-certificates of a CA fit into one standard SSM parameter (4 KB). Only an agent that signs imports
-`cryptography`.
+certificates of a CA fit into one standard SSM parameter (4 KB). Only an agent that signs imports `cryptography`.
 
 etcd's requirements (`listener_tls.go` in its client/pkg/transport; `crypto/x509`):
-- A server certificate needs both key usages: etcd also presents it as a client, to peers and from its gateway.
+- A server certificate needs both key usages: etcd also presents it as a client, to peers and from its HTTP gateway.
 - If a peer certificate lists addresses, it must list the connection's source address. That is the instance's address,
   or loopback in the lab.
-- With RBAC, a client certificate's CN is the user name. The gateway uses the server certificate for all its clients
-  (CVE-2018-16886), and a request without a token and without an Accept header acts as its CN. So that CN must not be a
-  user: it is the instance ID. The agent's CN is `root`, which has no effect until authentication is enabled.
-- With RBAC, the gateway refuses a client certificate that has a CN. Its clients log in with a password.
+- With authentication on, a client certificate's common name (CN) is the user name. The agent's CN is `root`.
+- The gateway passes its clients' requests on with the server certificate (CVE-2018-16886). A request without a token
+  and without an Accept header then acts as the server's CN. So that CN must not be a user: it is the instance ID.
+- With authentication on, the gateway refuses a client certificate that has a CN. Its clients log in with a password.
 """
 
 from __future__ import annotations
@@ -75,7 +74,7 @@ def can_cross_sign(authority: Pair, now: datetime) -> bool:
         for extension in root.extensions
         if isinstance(extension.value, x509.BasicConstraints)
     )
-    return 0 not in path_lengths and root.not_valid_after_utc > now
+    return 0 not in path_lengths and root.not_valid_after_utc > now  # a path length of 0 allows no CA below
 
 
 def cross_sign(new: Pair, old: Pair, now: datetime) -> str:
