@@ -53,10 +53,12 @@ class HandshakeProbe:
         etcd = self._etcd
         agent_cert = self._files[Port.CLIENT].cert or etcd.cert
         stamp = _stamp(etcd.ca, etcd.cert, etcd.peer_ca, etcd.peer_cert, agent_cert)
-        if self._contents is None or self._contents[0] != stamp or self._contents[1].unusable:
-            self._contents = (stamp, read_files(etcd, agent_cert, self_issued=self._self_issued))
 
-        contents = self._contents[1]
+        # Read the files again if they have changed, or if one was unusable last time.
+        cached_stamp, contents = self._contents or (None, None)
+        if contents is None or cached_stamp != stamp or contents.unusable:
+            contents = read_files(etcd, agent_cert, self_issued=self._self_issued)
+            self._contents = (stamp, contents)
         return contents if contents.unusable else replace(contents, unusable=self._unusable_key())
 
     def _unusable_key(self) -> str:
@@ -82,7 +84,7 @@ class HandshakeProbe:
             context = self._context(port)
         except Unavailable as trouble:
             why = f"the certificate, its key and the CAs do not load ({trouble.unknown.detail})"
-            # If etcd's own certificate and key still load, the fault is the agent's alone, and other clients may work.
+            # `unsent`: only the agent's certificate is at fault. etcd's own still loads, so other clients may work.
             return Refusal(why, unsent=port is Port.CLIENT and self._server_files_load())
 
         host, port_number = host_and_port(ClientUrl(url))
@@ -98,6 +100,7 @@ class HandshakeProbe:
             raise Unavailable(UnknownReason.TIMEOUT, f"{url} completes no handshake in time") from error
         except OSError as error:
             if isinstance(error, ssl.SSLError) and "ALERT" in (error.reason or ""):
+                # TLSV1_ALERT_UNKNOWN_CA, for example, becomes "unknown ca".
                 alert = str(error.reason).partition("ALERT_")[2].lower().replace("_", " ")
                 return self._after_alert(alert, port)
             raise Unavailable(UnknownReason.UNREACHABLE, f"{url}: {error.strerror or error}") from error
@@ -129,9 +132,9 @@ class HandshakeProbe:
         if not self._operators_bundles:
             return NOT_ASKED
 
-        # `process.authorities` is the digest of the CAs at etcd's start. An etcd that an older agent started has none,
-        # so judge that one by its handshakes, once. If they name the files' CAs, assume the files' present digest.
-        # Otherwise assume "", which differs from every digest.
+        # Compare the digest of the files' CAs with `process.authorities`, the digest at etcd's start.
+        # An etcd that an older agent started has no such digest, so one is assumed for it, once. If its handshakes name
+        # the files' CAs, that is the files' present digest. Otherwise it is "", which differs from every digest.
         try:
             digest = digest_of(self._etcd)
             if not process.authorities and process.pid not in self._assumed_digest:
