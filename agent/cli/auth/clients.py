@@ -108,8 +108,8 @@ def lockouts(facts: AuthFacts, usage: UsageByMember, tls_mode: str = "ca") -> It
     if seen.go_requests or not all_read:
         yield GO_CLIENTS
 
-    # Clients of the gateway are always named. Their writes are estimated as all writes minus the unary calls of Go
-    # clients, so a Go client's reads can hide them.
+    # Always warn about clients of the gateway, because the metrics can miss them. Their requests are estimated as all
+    # writes minus the unary calls of Go clients. Those calls include reads, so the estimate may be too low.
     has_tls = any(url.startswith("https://") for member in facts.membership.members for url in member.client_urls)
     gateway = GATEWAY_CLIENTS if seen.other_requests or not all_read else UNSEEN_GATEWAY_CLIENTS
     with_tls = LOGIN_AND_OWN_CERTIFICATE if tls_mode == "files" else LOGIN_AND_CERTIFICATE
@@ -120,7 +120,8 @@ def open_gateway(facts: AuthFacts, server_name: str | None, risks: Sequence[str]
     """Yield a warning if the HTTP gateway would let a client without a password act as a user.
 
     The gateway passes requests on with the server's certificate, whose common name is `server_name`. That matters if
-    it is a user with a role, or root, which gets one. If the name is not known here, yield the `risks` of the settings.
+    this name is a user with a role. The user root always counts, because `auth enable` gives it the role root.
+    If the name is not known here, yield the `risks` that the settings alone show.
     """
     if server_name is None:
         yield from risks
