@@ -158,7 +158,10 @@ READS_ONCE = "A client that reads its bundle only at its start, such as the Kube
 
 
 def clients_need(step: str, number: int, issuer: Keys, now: datetime) -> str:
-    """Return what etcd's clients need before the step `issues` or `alone`. `issuer` is CA `number`, the old one."""
+    """Return what etcd's clients need before the step `issues` or `alone`.
+
+    `number` and `issuer` are the number and the keys of the CA that issues now. Before `issues`, that is the old one.
+    """
     from agent.tls.authorities import inherited_chain
     from agent.tls.signing import can_cross_sign, expiry_of
 
@@ -166,7 +169,7 @@ def clients_need(step: str, number: int, issuer: Keys, now: datetime) -> str:
         return "give each client a new certificate (tls issue), because that step shuts out the old CA's."
 
     # Before `issues`. A client that keeps its old bundle still works if the servers present a chain to a CA in it.
-    # That chain has the new CA signed by the old one, and what the old one keeps of its own chain.
+    # That chain has the new CA signed by the old one, and then the `older` certificates, each one CA further back.
     bundle = f"give each client the new bundle (tls bundle). {READS_ONCE}"
     if not can_cross_sign(issuer.clients, now):
         return f"{bundle} must then be restarted, because the old CA cannot sign the new one."
@@ -217,17 +220,17 @@ def _status(args: argparse.Namespace) -> int:
     membership, unreached, why_unreached = _reach(clients)
     members = unreached if membership is None else check_members(membership, peer_port, keys)
 
-    # 2. Find the next step, and the warnings. `change` is a step and what blocks it, if the mode is changing.
+    # 2. Find the next step, and the warnings. `change` is None unless the mode is changing.
     change = plan.change_step(tls.mode, tls.also, members)
     refused = (
         plan.refused_steps(tls.mode, tls.also, try_read(partial(_in_use, clients, membership))) if tls.also else ()
     )
-    warnings = [*filter(None, [why_unreached]), *plan.gateway_risks(tls.mode, tls.also), *plan.missing_chains(members)]
+    warnings = [why_unreached] if why_unreached else []
+    warnings += [*plan.gateway_risks(tls.mode, tls.also), *plan.missing_chains(members)]
     now = SystemClock().wall()
     certificates = None if authorities is None else of_one_read(try_read(clients.client_records), now)
     if authorities is not None:
-        _, step, _ = plan.next_step(authorities, members)
-        warnings += _shut_out_by(step, clients)
+        warnings += _shut_out_by(plan.next_step(authorities, members).step, clients)
 
     # 3. Print. A change of mode comes before a rotation, which is refused meanwhile.
     if args.json:
@@ -235,7 +238,7 @@ def _status(args: argparse.Namespace) -> int:
             **({} if authorities is None else _authorities_as_json(authorities, keys, members)),
             "members": [*map(_member_as_json, members)],
             "client_certificates": plain(certificates),
-            "change": change and {"step": change[0], "waits": list(change[1]), "refused": list(refused)},
+            "change": change and {"step": change.text, "waits": list(change.waits), "refused": list(refused)},
             "warnings": warnings,
         }
         console.result(document)
@@ -251,7 +254,7 @@ def _status(args: argparse.Namespace) -> int:
     _print_clients(certificates, now)
     _print_warnings(warnings)
     if change is not None:
-        _print_step(f"next step of the change of mode: {change[0]}", change[1])
+        _print_step(f"next step of the change of mode: {change.text}", change.waits)
         for text in refused:
             console.say(f"  refused: {text}")
     elif authorities is not None:
@@ -369,6 +372,7 @@ def _issue(args: argparse.Namespace) -> int:
 
     if args.no_common_name:
         console.say(NAMES_NO_USER)
+    # A newer CA is trusted, but does not issue yet: a rotation is at its first step.
     if authorities.issuer != authorities.trusted[-1]:
         console.say(SHUT_OUT_BY_ROTATION)
 
@@ -511,8 +515,8 @@ def _init(args: argparse.Namespace) -> int:
     if existing is not None:
         return _replace_expired(clients, existing, args.number)
 
-    # Parameter Store has no CA. If the agents have published one, that CA was lost. The next number is then taken from
-    # an instance's certificates.
+    # Parameter Store has no CA. If the agents have published one, that CA was lost. The next number must then come from
+    # an instance's certificates, so refuse `--cluster`. The message goes on with "must run on an instance".
     if settings.named is not None and settings.named.authorities:
         require_an_instance(settings, "the next number follows from the members' certificates, so `tls init`")
 
@@ -609,9 +613,10 @@ def _read(store: AuthorityStore) -> tuple[Authorities, dict[int, Keys]]:
 
 
 def _reach(clients: Wiring) -> tuple[Membership | None, Sequence[plan.Unchecked], str]:
-    """Return the member list, no unchecked instances, and "".
+    """Read the member list for `tls status`, which must also work on a machine that cannot reach the members.
 
-    If this machine cannot ask the members, return None, each instance as unchecked, and a warning that says why.
+    - If it reaches them, return (the member list, (), "").
+    - Otherwise return (None, each instance as unchecked, a warning that says why).
     """
     if may_be_an_instance(clients.settings):
         return _membership(clients), (), ""
@@ -647,7 +652,7 @@ def _in_use(clients: Wiring, membership: Membership | None) -> frozenset[Feature
     settings = clients.require_discovery().settings
     record = clients.bucket.head(None)
 
-    # `those` selects the features whose condition is true.
+    # With authentication on and no `auth.user`, the agents log in by certificate. `those` keeps the true features.
     needs_certificate = not settings.auth.user and clients.etcd.authenticates(membership.via)
     own = those({Feature.AUTH_WITHOUT_PASSWORD: needs_certificate, Feature.HTTPS: settings.http.tls})
     return own | of_handover(record, applying_to(record, clients.bucket.handover()))

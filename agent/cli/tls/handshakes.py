@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 from agent.cli.tls.plan import Handshakes, Unchecked
 from agent.model.etcd.cluster import Member, Membership
 from agent.model.faults import CallError
+from agent.model.host.certificates import UNKNOWN_AUTHORITY
 from agent.model.settings.shared_settings import is_tls
 from agent.system.clock import SystemClock
 
@@ -30,7 +31,7 @@ def check_members(membership: Membership, peer_port: int, keys: Mapping[int, Key
 def check_member(member: Member, peer_port: int, keys: Mapping[int, Keys], within: timedelta) -> Handshakes | Unchecked:
     """Return the CAs that the member trusts on both ports, and those that issued its certificates.
 
-    The number 0 stands for any CA that is not in `keys`, such as the operator's own or a retired one.
+    `UNKNOWN_AUTHORITY` stands for any CA that is not in `keys`, such as the operator's own or a retired one.
     """
     from agent.tls.handshake import read_handshake
     from agent.tls.signing import issuer_of, subject_of
@@ -55,14 +56,19 @@ def check_member(member: Member, peer_port: int, keys: Mapping[int, Keys], withi
     except CallError as trouble:
         return Unchecked(name, str(trouble), plain)
 
-    # Both cases must delay a rotation: one of the cluster's CAs that only one port trusts, and another CA that either
-    # port trusts. So the former is left out, and the latter is included.
-    (client_issuer, client_end), (peer_issuer, peer_end) = issuer_of(client.certificate), issuer_of(peer.certificate)
-    at_client = frozenset(client_cas.get(authority, 0) for authority in client.authorities)
-    at_peer = frozenset(peer_cas.get(authority, 0) for authority in peer.authorities)
-    trusts = (at_client & at_peer) | ((at_client | at_peer) & {0})
-    issuers = frozenset({client_cas.get(client_issuer, 0), peer_cas.get(peer_issuer, 0)})
+    # A wrong trust on either port must delay a rotation. So a CA of the cluster counts as trusted only if both ports
+    # trust it, and an unknown CA counts if either does.
+    at_client = frozenset(client_cas.get(authority, UNKNOWN_AUTHORITY) for authority in client.authorities)
+    at_peer = frozenset(peer_cas.get(authority, UNKNOWN_AUTHORITY) for authority in peer.authorities)
+    trusts = (at_client & at_peer) | ((at_client | at_peer) & {UNKNOWN_AUTHORITY})
+
+    client_issuer, client_end = issuer_of(client.certificate)
+    peer_issuer, peer_end = issuer_of(peer.certificate)
+    issuers = frozenset(
+        {client_cas.get(client_issuer, UNKNOWN_AUTHORITY), peer_cas.get(peer_issuer, UNKNOWN_AUTHORITY)}
+    )
 
     # If the issuer has a chain to earlier CAs, the server should present it, for clients with an old bundle.
     owes_chain = client_issuer in client_cas and bool(keys[client_cas[client_issuer]].chain_at(SystemClock().wall()))
-    return Handshakes(name, trusts, issuers, min(client_end, peer_end), plain, owes_chain and not client.has_chain)
+    omits_chain = owes_chain and not client.has_chain
+    return Handshakes(name, trusts, issuers, min(client_end, peer_end), answers_plain=plain, omits_chain=omits_chain)

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from typing import NamedTuple
 
 from agent.model.aws.kms import SSM_KEY, is_same_key, is_ssm_key
 from agent.model.bucket.client_record import ClientRecord, ClientRecords
@@ -66,8 +67,16 @@ class Unchecked:
 # ---- a rotation ------------------------------------------------------------------------------------------------------
 
 
-def next_step(authorities: Authorities, members: Sequence[Handshakes | Unchecked]) -> tuple[int, str, tuple[str, ...]]:
-    """Return the number of the CA and the step to write next, and a line for each thing that the step waits for."""
+class RotationStep(NamedTuple):
+    """The step of a rotation to write next."""
+
+    number: int  # of the new CA
+    step: str  # "authority", "issues" or "alone"
+    waits: tuple[str, ...]  # a line for each thing that it waits for; empty if it is safe now
+
+
+def next_step(authorities: Authorities, members: Sequence[Handshakes | Unchecked]) -> RotationStep:
+    """Return the next step of the rotation, or the first step of a new one."""
     oldest = authorities.trusted[0]
     newest = authorities.trusted[-1]
     trusted = frozenset(authorities.trusted)
@@ -86,14 +95,14 @@ def next_step(authorities: Authorities, members: Sequence[Handshakes | Unchecked
 
     # 1. One CA is trusted. The next rotation begins once every member has completed the last one.
     if oldest == newest:
-        return newest + 1, "authority", (*unchecked, *trust_others, *show_others)
+        return RotationStep(newest + 1, "authority", (*unchecked, *trust_others, *show_others))
 
     # 2. The new CA may issue once every member trusts it. Otherwise a member would reject the new certificates.
     if authorities.issuer != newest:
-        return newest, "issues", (*unchecked, *trust_others)
+        return RotationStep(newest, "issues", (*unchecked, *trust_others))
 
     # 3. The old CA may be dropped once no member presents a certificate of it.
-    return newest, "alone", (*unchecked, *show_others)
+    return RotationStep(newest, "alone", (*unchecked, *show_others))
 
 
 def shut_out_warnings(afterwards: ClientRecords | Unknown, now: datetime) -> list[str]:
@@ -132,8 +141,10 @@ def key_refusal(own: str, published: str | None, *, by_name: bool, is_in_use: bo
     - `by_name` says that the command has its settings from `--cluster`, and not from a settings file.
     - `is_in_use` says that the trusted CAs are encrypted with `own`.
     """
-    # An omitted key must not expose the CA by accident. It passes only if a settings file omits it, the CAs have AWS's
-    # key already, and the agents name no other. Published settings may be those from before an instance refresh.
+    # An omitted key means AWS's key, which must not expose the CA by accident. So an omission passes only if:
+    # - it is that of a settings file, because published settings may be those from before an instance refresh,
+    # - the trusted CAs have AWS's key already, and
+    # - the agents name no other key.
     if not own and (by_name or not is_in_use or not is_ssm_key(published or "")):
         return (
             f"tls.kms_key_id is empty here, so the new CA would get {OPEN_KEY}. {REFRESH_FIRST}; a settings "
@@ -183,12 +194,19 @@ def missing_chains(members: Sequence[Handshakes | Unchecked]) -> list[str]:
 # ---- a change of mode ------------------------------------------------------------------------------------------------
 
 
-def change_step(mode: str, also: str, members: Sequence[Handshakes | Unchecked]) -> tuple[str, tuple[str, ...]] | None:
-    """Return the step that follows these settings, and what blocks it. None: no change is under way."""
+class ChangeStep(NamedTuple):
+    """The next step of a change of mode."""
+
+    text: str  # what the operator is to do
+    waits: tuple[str, ...]  # a line for each member that is not ready for it
+
+
+def change_step(mode: str, also: str, members: Sequence[Handshakes | Unchecked]) -> ChangeStep | None:
+    """Return the step that follows these values of `tls.mode` and `tls.also`. None if no change is under way."""
     # Settings without `tls.also` may be the last step of a change, so members from the step before may still run.
     if not also:
         plain = tuple(f"{member.name} still answers plain text" for member in members if member.answers_plain)
-        return ("finish the instance refresh, which closes plain text", plain) if plain else None
+        return ChangeStep("finish the instance refresh, which closes plain text", plain) if plain else None
 
     # The next step may begin once every member runs with these settings.
     behind = (member for member in members if isinstance(member, Unchecked) or _settings_shown(member) != (mode, also))
@@ -196,7 +214,7 @@ def change_step(mode: str, also: str, members: Sequence[Handshakes | Unchecked])
         f"{member.name}: {member.why}" if isinstance(member, Unchecked) else f"{member.name} has other TLS settings"
         for member in behind
     )
-    return CHANGE_TEXT[also], tuple(waits)
+    return ChangeStep(CHANGE_TEXT[also], tuple(waits))
 
 
 def refused_steps(mode: str, also: str, in_use: Collection[Feature] | Unknown) -> tuple[str, ...]:
