@@ -66,7 +66,7 @@ def auth_blockers(facts: AuthFacts) -> Iterator[str]:
         if isinstance(status, Unknown):
             yield f"member {member} does not answer ({status.detail}): wait until `status` shows a healthy cluster"
         elif agent is None and (conflict := clash({Feature.AUTH_STEP}, {Feature.HANDOVER})):
-            # The two features always clash. The call fetches the reason and the fix from the table of such pairs.
+            # A member without an agent means a handover. That always clashes, so `clash` only looks up the reason.
             yield f"member {member} has no agent in the fleet, and {conflict}"
         elif isinstance(agent, AgentAuth) and agent.quorum_at is None:
             yield f"{member.name}: its agent reaches no quorum: see `status` there"
@@ -92,8 +92,8 @@ def _why_locked_out(credentials: Credentials, facts: AuthFacts) -> str | None:
     if facts.is_administrator(certificate):
         return _why_plain_text_blocks(credentials, facts)
 
-    # Otherwise a password must do. A missing user root is created with this command's password only if the command
-    # logs in as root too. So it must then run on that agent's instance, which has the password.
+    # Otherwise a password must do. If the agent logs in as root and that user is missing, this command creates it. It
+    # can give root the password only if it logs in as root too, as it does on that agent's instance.
     if login == ROOT and ROOT not in facts.users and not facts.root_gets_password:
         return "it needs root's password, which this command lacks: run the command there"
     if login is not None:
@@ -114,8 +114,8 @@ def _why_plain_text_blocks(credentials: Credentials, facts: AuthFacts) -> str:
     """
     fact = f"it logs in by its certificate, but plain text is still served by {', '.join(facts.plain_members)}"
 
-    # Without a password, the table of clashing features has the reason. With one, the switch could not test it, because
-    # etcd would accept the agent by its certificate.
+    # Only the reason differs. An agent without a password could not log in without TLS, and `clash` has the words for
+    # that. An agent with one could, but the switch would not test it, because etcd accepts the certificate first.
     conflict = clash(those({Feature.AUTH_WITHOUT_PASSWORD: credentials.login_user is None}), {Feature.NO_TLS})
     why = "the certificate would hide a wrong password, which plain text needs" if conflict is None else conflict.why
     return f"{fact}: finish the change to TLS ({why})"
