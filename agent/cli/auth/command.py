@@ -240,7 +240,8 @@ class AuthSwitch:
     def _concerns(self, facts: AuthFacts) -> list[Concern]:
         """Return the warnings that the operator accepts. Those that depend on the metrics are left out.
 
-        The clients' requests change all the time, and such a change must not void the confirmation.
+        The clients' requests change all the time, and such a change must not void the confirmation. So the warnings
+        are made for an empty `usage`, as if no client had been seen.
         """
         return [Concern(warning, warning) for warning in self.warnings(facts, usage={})]
 
@@ -328,12 +329,15 @@ class AuthSwitch:
         end = self.clock.now() + timeout
         waiting = facts.to_verify  # a new list at each use, so instances can be removed from it
 
-        # The agents' clocks may differ from this one. So each agent's first answer marks "now" on its own clock.
+        # The agents' clocks may differ from this one. So each agent's first answer marks "now" on its own clock, and a
+        # later answer must show a quorum after that.
         first_answers: dict[str, AgentAuth] = {}
         while True:
             for name, answer in self._ask_all(waiting).items():
-                if isinstance(answer, AgentAuth) and has_quorum_since(first_answers.setdefault(name, answer), answer):
-                    waiting.remove(name)
+                if isinstance(answer, AgentAuth):
+                    first = first_answers.setdefault(name, answer)
+                    if has_quorum_since(first, answer):
+                        waiting.remove(name)
             if not waiting:
                 return
             if self.clock.now() >= end:
