@@ -14,11 +14,12 @@ class TaskContext:
     """The cluster, the instance and the local etcd that tasks work on."""
 
     cluster: str  # the cluster's name
-    instance: InstanceId  # which manifests and restore tests name as their origin
+    instance: InstanceId  # this machine; manifests and the results of restore tests record it
     agent: str  # the agent's version
     endpoint: ClientUrl  # the local etcd, or the member that a command has chosen
     binary: str  # the etcd program
-    quota_bytes: int = Policy("").quota_bytes  # the limit of etcd's database; by default, that of a default policy
+    quota_bytes: int = Policy("").quota_bytes
+    """The limit of etcd's database. The default is that of `Policy`, for which the cluster's name does not matter."""
     timing_flags: tuple[tuple[str, str], ...] = ()
     """The cluster's timing flags, as names and values, for a rescue's temporary etcd (see `ReplayEtcd`)."""
     memory_bytes: int = field(default_factory=linux.memory_bytes)  # this machine's total memory

@@ -49,8 +49,9 @@ def copy_reference(
 ) -> Reference | Unknown:
     """Pass a member's database to `store`, and return that member, or else the reason why none was copied.
 
-    The copy has every write from before this call. `via` is the member that is asked for the member list. It is ""
-    if no member may be compared, as in the test of a bucket copy. `differing` members are known to have wrong data.
+    The copy has every write from before this call. `via` is the endpoint that is asked for the member list, normally
+    the local etcd. It is "" if no member may be compared, as in the test of a bucket copy. `differing` members are
+    known to have wrong data.
     """
     if not manifest.is_of_a_running_member or manifest.origin is Origin.IMPORT:
         return OTHER_HISTORY
@@ -85,22 +86,26 @@ def _candidates(
     if own.cluster_id != manifest.cluster_id:
         return OTHER_HISTORY
 
-    # Choose the voters. `differing` comes from earlier rounds, so the members are compared afresh as well.
+    # Leave out the voters with wrong data. `differing` comes from earlier rounds, so they are compared afresh as well.
     voters = [member for member in etcd.local_members(via) if not member.is_learner]
     excluded = {*differing, *compare_with(etcd, voters, via, own).differing()}
-    others = (voter for voter in voters if voter.id != manifest.member_id or len(voters) == 1)
-    wanted = {member.id: member for member in others if member.id not in excluded}
+
+    # Leave out the snapshot's own member, unless it is the only voter.
+    independent = (voter for voter in voters if voter.id != manifest.member_id or len(voters) == 1)
+    eligible = {member.id: member for member in independent if member.id not in excluded}
 
     # Ask them for their status. `via` is asked too, because it may be another URL of one of them.
-    urls = dict.fromkeys([via, *(url for member in wanted.values() for url in member.client_urls)])
+    urls = dict.fromkeys([via, *(url for member in eligible.values() for url in member.client_urls)])  # each once
     answers = {
         url: status
         for url, status in etcd.statuses(list(urls)).items()
-        if isinstance(status, MemberStatus) and status.cluster_id == manifest.cluster_id and status.member_id in wanted
+        if isinstance(status, MemberStatus)
+        and status.cluster_id == manifest.cluster_id
+        and status.member_id in eligible
     }
 
-    in_order = sorted(answers, key=lambda url: (answers[url].leads, url != via))
-    return [Reference(wanted[answers[url].member_id].name, url, answers[url].db_size_bytes) for url in in_order]
+    in_order = sorted(answers, key=lambda url: (answers[url].leads, url != via))  # False sorts before True
+    return [Reference(eligible[answers[url].member_id].name, url, answers[url].db_size_bytes) for url in in_order]
 
 
 def _unless_defragmenting(etcd: EtcdClient, member: Reference, blobs: Iterator[bytes]) -> Iterator[bytes]:

@@ -1,4 +1,8 @@
-"""Makes snapshots out of the log archive: for a recovery, or of a point in time. Also expires the archive."""
+"""Makes snapshots out of the log archive: for a recovery, or of a point in time. Also expires the archive.
+
+`agent.archive.replay` does the replay itself, in *stages*. Each stage is one run of a temporary etcd. It works on a
+copy of the database, so that it can be undone, or else *in place*, which saves the space for that copy.
+"""
 
 from __future__ import annotations
 
@@ -50,7 +54,7 @@ class ArchiveTasks:
         If `root` has the snapshot as a fetched source, the replayer moves that file away instead of downloading it.
         """
         listed = self.store.listed()
-        extra_copies = 0 if self.etcd.in_place else 1  # the replay's first stage needs room to copy the database
+        extra_copies = 0 if self.etcd.in_place else 1
         with working_folder(self.scratch, "replay") as folder:
 
             def load(base: Manifest) -> ScratchDatabase:
@@ -68,7 +72,7 @@ class ArchiveTasks:
         self, end: ChunkHeader | UnreadEnd, on_bytes: OnBytes, root: DataRoot | None = None
     ) -> Manifest | None:
         """Store the newest state that the archive reaches as a snapshot. Return None if a snapshot has it already."""
-        in_place = replace(self, etcd=replace(self.etcd, in_place=True))  # this replay never goes back a stage
+        in_place = replace(self, etcd=replace(self.etcd, in_place=True))  # a replay to the end undoes no stage
         with in_place.replayer(on_bytes, root) as replayer:
             replay = replayer.to_end(end)
             if replay is None:
@@ -96,7 +100,7 @@ class ArchiveTasks:
         defragment_copy(self.etcd.binary, replay.database.path, self.policy.quota_bytes)
 
     def measure(self, replay: Replay[ScratchDatabase]) -> tuple[int, BackupInspection]:
-        """Return the bytes that storing the result uploads, and what a cluster would have that is restored from it."""
+        """Return the size of the result's upload in bytes, and the inspection of its contents."""
         path = replay.database.path
         revision = replay.database.revision
         with translate_copy_errors("the replayed database"):
@@ -111,7 +115,7 @@ class ArchiveTasks:
         try:
             with translate_copy_errors("the replayed database"):
                 # A cluster that starts from an import should take puts at once. A generation's own snapshot keeps its
-                # NOSPACE alarms, because the log archive may be replayed on it (see `space_alarms`).
+                # NOSPACE alarms: without them, a later replay on it would apply puts that the cluster refused.
                 if generation == IMPORTED_GENERATION:
                     space_alarms.drop(replay.database.path)
                 uploaded = self.store.upload_database(name, replay.database.path, on_bytes)
@@ -134,7 +138,7 @@ class ArchiveTasks:
             )
             self.store.commit(manifest)
         except Refused as refused:
-            # A failure to store the result, even a damaged one, is no fault of the archive. So it may be retried.
+            # Even a damaged result proves nothing against the archive. Unavailable lets the rules try again.
             raise Unavailable(refused.unknown.why, str(refused)) from refused
 
         return manifest
