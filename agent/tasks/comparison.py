@@ -20,10 +20,13 @@ def compare_with(etcd: Etcd, members: Sequence[Member], endpoint: ClientUrl, own
     """Compare the revisions of the members that answer. `own` is an earlier answer of the member at this endpoint."""
     # Each other member is asked at one URL. If it has several, prefer one with the endpoint's scheme (http or https).
     scheme = urlsplit(endpoint).scheme
-    url_lists = (member.client_urls for member in members if member.client_urls and member.id != own.member_id)
-    urls = {min(url_list, key=lambda url: urlsplit(url).scheme != scheme) for url_list in url_lists}
+    urls = set[ClientUrl]()
+    for member in members:
+        if member.client_urls and member.id != own.member_id:
+            urls.add(min(member.client_urls, key=lambda url: urlsplit(url).scheme != scheme))
 
-    # A write can tear one answer to Status, so a contradiction counts only if a second answer proves it.
+    # Ask twice. If a member applies a write while it answers, its revision may not fit its raft index. So one answer
+    # proves no difference (see `agent.model.etcd.comparison`).
     first = _answers(etcd, sorted({endpoint, *urls}), own)
     second = _answers(etcd, list(first), own)
     return compare(members, first.values(), second.values())

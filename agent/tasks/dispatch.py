@@ -94,9 +94,10 @@ class Tasks:
         A task with `rescued` is a rescue, in one of two forms. `TakeSnapshot` streams from an etcd that serves its
         whole raft log. `RescueLog` works on the files of a stopped etcd.
         """
-        # A rescue that was prepared for the same raft log lacks only its manifest.
         if task.rescued is not None:
-            if (prepared := self._prepared.commit(task.generation, task.rescued)) is not None:
+            # If this raft log was uploaded in advance, writing its manifest completes the rescue.
+            prepared = self._prepared.commit(task.generation, task.rescued)
+            if prepared is not None:
                 return prepared
             self._root.clear_scratch()  # make room for the copy of the data
 
@@ -125,7 +126,7 @@ class Tasks:
     def take(
         self, generation: GenerationNumber, origin: Origin, rescued: Rescued | None, on_bytes: OnBytes
     ) -> Manifest:
-        """Take a snapshot of the running local etcd."""
+        """Take a snapshot of the running local etcd. Commands call this and `restore_test` directly, without `run`."""
         return self._snapshots.take(generation, origin, rescued, on_bytes)
 
     def restore_test(self, name: SnapshotName, on_bytes: OnBytes) -> Manifest:
@@ -163,7 +164,8 @@ class Tasks:
         # etcd counts the snapshot's free pages against its quota.
         defragment_copy(self._context.binary, unfinished / "member" / "snap" / "db", self._context.quota_bytes)
 
-        # A client's old login token names a raft index. At a lower index, etcd would let that client hang.
+        # A client's old login token names a raft index, and etcd waits for that index before it rejects the token. A
+        # restore begins near index 0, so that client would hang.
         with translate_copy_errors("the restored data directory"):
             raise_index(unfinished, task.raft_index)
 

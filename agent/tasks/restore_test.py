@@ -150,6 +150,11 @@ class _Tools:
     is_copy: bool
     paced_by: Clock | None
 
+    @property
+    def is_beside_member(self) -> bool:
+        """Whether a member runs on this machine, and shares its disk and memory with the test."""
+        return self.paced_by is not None
+
 
 class _Ended(Exception):
     """A test's end before its last step. `str()` of it says why."""
@@ -184,15 +189,15 @@ class _Test:
         try:
             self._require_room()
             self._copy_member()
-            with _judging(""):
+            with _judging():
                 self._download(on_bytes)
                 self._check_snapshot()
 
-            with _judging("the log archive cannot be replayed: ", skips="the log archive was not replayed: "):
+            with _judging(fails="the log archive cannot be replayed: ", skips="the log archive was not replayed: "):
                 self._check_replay()
 
             self._copy.unlink(missing_ok=True)  # nothing more is compared
-            with _judging(""):
+            with _judging():
                 self._start_etcd()
         except _Ended as end:
             self.findings.insert(0, str(end))
@@ -203,7 +208,10 @@ class _Test:
     # ---- the two files -----------------------------------------------------------------------------------------------
 
     def _require_room(self, member_bytes: int = 0) -> None:
-        """Skip the test unless the largest of its databases fits twice. What it has written so far counts as free."""
+        """Skip the test unless this machine has the disk space and memory for the largest of the test's databases.
+
+        `member_bytes` is the size of a copy that is about to be written. The test's own files count as free space.
+        """
         with durable_files.refusing(f"reading {self._folder}"):
             sizes = [path.stat().st_size for path in (self._backup, self._copy) if path.exists()]
             free_bytes = shutil.disk_usage(self._folder).free + scratch.used_bytes(self._folder)
@@ -211,7 +219,7 @@ class _Test:
         context = self._tools.context
         room = Room(free_bytes, context.memory_bytes, linux.available_memory_bytes())
         database_bytes = max(self._manifest.size_bytes, member_bytes, *sizes)
-        lack = lack_for_restore_test(room, database_bytes, beside_member=self._tools.paced_by is not None)
+        lack = lack_for_restore_test(room, database_bytes, beside_member=self._tools.is_beside_member)
         if lack is not None:
             why = f"there is no room to try a restore: {lack.describe(context.instance)}"
             raise _Ended(RestoreTestResult.SKIPPED, why)
@@ -247,7 +255,8 @@ class _Test:
         """Provide a new file, and a function to call after each write. That function pauses for the member's disk."""
         clock = self._tools.paced_by
         with path.open("wb", buffering=0) as file:
-            yield file, (lambda: None) if clock is None else Pace(path, clock).wait
+            pause = (lambda: None) if clock is None else Pace(path, clock).wait
+            yield file, pause
 
     # ---- the snapshot ------------------------------------------------------------------------------------------------
 
@@ -337,12 +346,12 @@ class _Test:
         if archive is None:
             return
 
-        # A later snapshot must not stand in for this one, so the replayer is given no other. `tested` is empty if
-        # this snapshot is no longer valid.
+        # A later snapshot must not stand in for this one, so the replayer is given only the tested one.
         usable = newest_first(self._tools.store.listed(), manifest.name.generation)
         tested = [snapshot for snapshot in usable if snapshot.name == manifest.name]
-        is_newest = tested == usable[:1]
-        last = self._last_chunk(archive, is_newest=is_newest) if tested else None
+        last = None
+        if tested:  # otherwise this snapshot is no longer valid, and nothing is replayed
+            last = self._last_chunk(archive, is_newest=tested == usable[:1])
 
         def load(_: Manifest) -> ScratchDatabase:
             self._require_room()
@@ -359,7 +368,8 @@ class _Test:
         reach = _describe_reach(replay, archive.clock.wall())
         if replay.stopped:
             reach = f"{reach}, and ends early: {replay.stopped}"
-            if not (NOT_ARRIVED.search(replay.stopped) and self._may_lack_chunks(archive, replay.index)):
+            is_harmless = NOT_ARRIVED.search(replay.stopped) and self._may_lack_chunks(archive, replay.index)
+            if not is_harmless:
                 raise _Ended(RestoreTestResult.FAILED, reach)
         elif self._tools.is_copy:
             reach = f"{reach}, where the copy ends"
@@ -387,8 +397,9 @@ class _Test:
             self.findings.append("the log archive was not replayed: its newest chunks are damaged or archived")
             return None
 
-        # The newest series does not continue this snapshot, and a later snapshot normally begins that series. In a
-        # bucket copy that snapshot may not have arrived, so an earlier series that continues this one is replayed.
+        # If the newest series does not continue this snapshot, it normally has a later snapshot of its own, and there
+        # is nothing to replay here. But in a bucket copy that later snapshot may not have arrived. So a copy is
+        # replayed if an earlier series continues this snapshot. The replayer finds that series from `last`.
         if not last.series.continues(manifest):
             return last if self._tools.is_copy and reach_finder(archive.chunks, last)(manifest) else None
 
@@ -407,7 +418,7 @@ class _Test:
         In a bucket copy they may be in transit. Elsewhere they may have expired, if a later snapshot has their entries.
         """
         usable = newest_first(self._tools.store.listed(), self._manifest.name.generation)
-        newest = valid_manifests(archive.manifest, (snapshot.name for snapshot in usable[:1]))
+        newest = valid_manifests(archive.manifest, (snapshot.name for snapshot in usable[:1]))  # at most one
         return self._tools.is_copy or any(manifest.raft_index > after_index for manifest in newest)
 
     # ---- the restore -------------------------------------------------------------------------------------------------
@@ -428,7 +439,7 @@ class _Test:
 
 
 @contextmanager
-def _judging(fails: str, skips: str = "") -> Iterator[None]:
+def _judging(*, fails: str = "", skips: str = "") -> Iterator[None]:
     """Turn a refusal in the block into the test's result. `fails` and `skips` begin the message.
 
     - If the backup itself is refused, the test fails.

@@ -49,8 +49,8 @@ class ThreadTaskRunner:
         self._clock = clock
         self._lock = threading.Lock()  # guards the three fields below
         self._state: TaskState = NoTask()  # what the rounds see
-        self._restore_test: TaskRunning | None = None  # the running test, whether or not `_state` shows it
-        self._failed_test: TaskEnded | None = None  # a test that failed unseen, until `_state` has shown it
+        self._running_test: TaskRunning | None = None  # the restore test that runs, whether or not `_state` shows it
+        self._unseen_failure: TaskEnded | None = None  # a restore test that failed unseen, until `_state` shows it
 
     def state(self) -> TaskState:
         with self._lock:
@@ -62,22 +62,25 @@ class ThreadTaskRunner:
         A restore test does not start if an unseen one still runs or has failed, even one of another snapshot.
         """
         with self._lock:
-            # Any task that the state shows as running blocks a restore test. A restore test blocks no other kind.
-            working = self._state if isinstance(task, RestoreTest) else blocking_task(self._state)
-            if isinstance(working, TaskRunning):
-                doing = plain_names.activity(external_name(working.task))
+            # A restore test waits for any running task. Another kind of task may begin beside a restore test.
+            is_test = isinstance(task, RestoreTest)
+            in_the_way = self._state if is_test else blocking_task(self._state)
+            if isinstance(in_the_way, TaskRunning):
+                doing = plain_names.activity(external_name(in_the_way.task))
                 raise Refused(f"the agent is still {doing}", UnknownReason.FAILED)
 
-            if isinstance(task, RestoreTest) and self._restore_test is not None:
-                self._state = self._restore_test  # the previous test still runs: show it instead
+            # Show an unseen restore test in place of a new one.
+            if is_test and self._running_test is not None:
+                self._state = self._running_test
                 return
-            if isinstance(task, RestoreTest) and self._failed_test is not None:
-                self._state, self._failed_test = self._failed_test, None  # it failed beside another task
+            if is_test and self._unseen_failure is not None:
+                self._state = self._unseen_failure
+                self._unseen_failure = None
                 return
 
             self._state = TaskRunning(task, self._clock.now())
-            if isinstance(task, RestoreTest):
-                self._restore_test = self._state
+            if is_test:
+                self._running_test = self._state
 
         name = external_name(task).lower()
         threading.Thread(target=self._run, args=(task, self._clock.now()), name=name, daemon=True).start()
@@ -90,15 +93,18 @@ class ThreadTaskRunner:
 
         with self._lock:
             if isinstance(task, RestoreTest):
-                self._restore_test = None
+                self._running_test = None
             if self._is_current(task):
                 self._state = ended
             elif ended.trouble is not None:
                 # Only a restore test can be unseen. If it got a result, that is in the bucket and needs no report.
-                self._failed_test = ended
+                self._unseen_failure = ended
 
     def _outcome(self, task: Task, since: datetime) -> TaskEnded:
-        """Run the task and return how it ended. Only `Unusable` is final, which can make a recovery skip a source."""
+        """Run the task and return how it ended.
+
+        A failure is `final` only if it is `Unusable`, a proof against the data. A recovery may then skip that source.
+        """
         try:
             manifest = self._run_task(task, partial(self._record_progress, task))
         except (Unavailable, Refused) as trouble:
