@@ -18,6 +18,7 @@ class Cursor:
     """A position in the entries after `index`, up to the end of the chunk `end`.
 
     The current entry is the last one that was taken. At first it is the entry `index`, which the database has already.
+    A header's own `end` is the position of its chunk's last entry, so `end.end.index` is the cursor's last index.
     """
 
     def __init__(self, store: ChunkStore, end: ChunkHeader, index: int) -> None:
@@ -55,7 +56,8 @@ class Cursor:
     def take(self, count: int, most_bytes: int) -> Iterator[bytes]:
         """Yield up to `count` entries, ending with the one that reaches `most_bytes`.
 
-        If the `end` of the last header was moved to the middle of its chunk, `count` must not lead beyond that entry.
+        A caller may have moved `end.end` to the middle of its chunk, to stop early. That limit is not checked within a
+        chunk, so `count` must not lead beyond it.
         """
         last = self.index + count
         limit = self.taken_bytes + most_bytes
@@ -86,8 +88,8 @@ class Cursor:
         A damaged chunk alone ends nothing: the shipper that found it may have written its entries again.
         Raise Refused if the entry may be in a chunk that S3 has archived.
         """
-        damage = ""
-        archived = None
+        damage = ""  # the first fault on the way, which may explain a missing entry
+        archived = None  # the last chunk on the way that S3 has archived
         while not self.stopped and (self._chunk is None or self._chunk.header.end.index < index):
             chunk = next(self._chunks, None)
             if isinstance(chunk, Damaged):

@@ -39,7 +39,10 @@ def diverges_before(last: ChunkHeader, store: ChunkStore, raft_log: RaftLog, app
 
 
 def _is_empty(digest: int, entry: LogEnd) -> bool:
-    """Return whether the entry has no content. A digest is a CRC of the content that starts from the entry's term."""
+    """Return whether the entry has no content.
+
+    A digest is a CRC of the content, with the entry's term as its start value. Without content, it is still the term.
+    """
     return digest == entry.term
 
 

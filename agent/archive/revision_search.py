@@ -41,21 +41,23 @@ class RevisionSearch:
     _too_early: int = 0  # at this index, etcd had a lower revision
     _too_far: int | None = None  # at this index, it had the revision or a higher one; None: there was no miss
 
-    def step(self, cursor: Cursor, limit: int, reached: int) -> Iterable[bytes] | None:
+    def step(self, cursor: Cursor, limit_bytes: int, reached: int) -> Iterable[bytes] | None:
         """Return the next entries to apply, or None to end the stage.
 
-        `reached` is etcd's present revision. The stage also ends once `cursor.taken_bytes` reaches `limit`.
+        `reached` is etcd's present revision. The stage also ends once `cursor.taken_bytes` reaches `limit_bytes`.
         """
         missing = self.revision - reached
-        if missing <= 0 or cursor.taken_bytes >= limit or not cursor.has_more():
+        if missing <= 0 or cursor.taken_bytes >= limit_bytes or not cursor.has_more():
             return None
 
         self._steps += 1
         self._step_after = cursor.index
         self._exact_until = cursor.index + missing
+
+        # Take whole chunks if their headers allow it. Otherwise take an exact step, or a guess if its stride is longer.
         if self._entries_before_revision(cursor, reached):
-            return self._chunks_before_revision(cursor, limit, reached)
-        return cursor.take(max(missing, self._stride(cursor.index)), limit - cursor.taken_bytes)
+            return self._chunks_before_revision(cursor, limit_bytes, reached)
+        return cursor.take(max(missing, self._stride(cursor.index)), limit_bytes - cursor.taken_bytes)
 
     def has_passed(self, index: int, reached: int) -> bool:
         """Return whether a stage that ended here may have entries after the one that gave the revision."""
@@ -77,17 +79,17 @@ class RevisionSearch:
         # time: a miss over a million entries is followed by steps of at most 1,000.
         return max(self._too_early - index, (self._too_far - index) // EXACT_STEPS)
 
-    def _chunks_before_revision(self, cursor: Cursor, limit: int, reached: int) -> Iterator[bytes]:
+    def _chunks_before_revision(self, cursor: Cursor, limit_bytes: int, reached: int) -> Iterator[bytes]:
         """Yield the entries of the next chunks, as long as their headers suggest that the revision comes later."""
         while (
-            cursor.taken_bytes < limit
+            cursor.taken_bytes < limit_bytes
             and cursor.has_more()
             and (count := self._entries_before_revision(cursor, reached))
         ):
-            yield from cursor.take(count, limit - cursor.taken_bytes)
+            yield from cursor.take(count, limit_bytes - cursor.taken_bytes)
 
-            # The step is still exact here, and may have reached the revision. Ask etcd before the next chunk is
-            # downloaded, because that chunk may be unreadable and not needed.
+            # Here the step is still exact, and may have reached the revision, because a header may be one too low. Ask
+            # etcd before the next chunk is downloaded: that chunk may be unreadable, and not needed.
             assert cursor.header is not None
             if cursor.index == self._exact_until and cursor.header.revision >= self.revision - 1:
                 return
@@ -97,8 +99,9 @@ class RevisionSearch:
         assert cursor.chunk is not None
         header = cursor.chunk.header
 
-        # A header's revision is only a lower bound, and often one too low. So a header that is one below the wanted
-        # revision may hide it, unless the chunk seems to have no write at all.
+        # A header's revision is only a lower bound, and often one too low. In a search for revision 100, a chunk whose
+        # header says 98 counts as earlier. One that says 99 does not, unless it seems to have no write at all: none of
+        # its entries is taken yet, and etcd has its revision already.
         changes_nothing = header.revision <= reached and header.first_index > cursor.index
         is_earlier = header.revision < self.revision - 1 or changes_nothing
 
