@@ -28,10 +28,12 @@ def continuation(store: ChunkStore, base: Manifest, end: ChunkHeader, last: Cont
 
     The series of `end` must continue the snapshot, and reach beyond it. `last` is the result of the previous check.
     """
-    # Find the chunk with the first entry that the snapshot lacks. The previous check may have found it already.
+    # Find the chunk with the first entry that the snapshot lacks. A check of the same snapshot has found it already.
     next_index = base.raft_index + 1
-    is_known = last is not None and last.is_whole and last.snapshot == base.name and last.first_chunk <= end.number
-    first = last.first_chunk if last is not None and is_known else chunk_with(store, end, next_index)
+    if last is not None and last.is_whole and last.snapshot == base.name and last.first_chunk <= end.number:
+        first = last.first_chunk
+    else:
+        first = chunk_with(store, end, next_index)
 
     header = store.header(end.generation, first)
     has_start = isinstance(header, ChunkHeader) and header.series == end.series and header.first_index <= next_index

@@ -56,18 +56,21 @@ def expired_chunks(
 
     Yield nothing until `generation` has a valid snapshot: before that, a recovery may need an older archive.
     """
-    starts = starts_of_replays(listed, policy)
-    if not any(name.generation == generation for name in starts):
+    bases = starts_of_replays(listed, policy)  # the kept snapshots on which a point in time may be replayed
+    if not any(name.generation == generation for name in bases):
         return
 
-    for older in (stored for stored in store.generations() if stored <= generation):  # includes `generation`
-        # `up_to` is the newest expired chunk. None: all have expired, for lack of a kept snapshot. 0: none has.
-        names = [name for name in starts if name.generation == older]
-        up_to = _oldest_needed(store, older, names, manifest) - 1 if names else None
-        chunks = () if up_to == 0 else store.listed(older, up_to)
+    for stored_generation in (stored for stored in store.generations() if stored <= generation):
+        names = [name for name in bases if name.generation == stored_generation]
+        if not names:
+            chunks = store.listed(stored_generation, None)  # without a kept snapshot, all have expired
+        elif (oldest_needed := _oldest_needed(store, stored_generation, names, manifest)) == 1:
+            continue
+        else:
+            chunks = store.listed(stored_generation, oldest_needed - 1)
         numbers = sorted(chunk.number for chunk in chunks if chunk.age_seconds >= min_age.total_seconds())
         if numbers:
-            yield Expired(older, numbers)
+            yield Expired(stored_generation, numbers)
 
 
 def _oldest_needed(
@@ -84,6 +87,8 @@ def _oldest_needed(
     # The last header of each readable series, newest first. Chunks before the oldest of these cannot be read.
     ends = tuple(series_ends(store, end.header))
     last_unreadable = ends[-1].series.first_chunk - 1
+
+    # That answer costs a request for each chunk, so it is computed only if needed, and at most once.
     has_archived_series = cache(lambda: last_unreadable > 0 and _has_archived(store, generation, last_unreadable))
 
     def first_chunk_for(base: Manifest) -> int | None:
@@ -92,12 +97,12 @@ def _oldest_needed(
             return 1  # the series that S3 has archived may continue this snapshot
         return start
 
-    # Each search costs requests, so the starts are found lazily. Normally the oldest snapshot's start is the first.
-    starts = filter(None, map(first_chunk_for, _oldest_first(names, manifest)))
+    # Each search costs requests, so they are made lazily. Normally the oldest snapshot needs the earliest chunk.
+    first_chunks = filter(None, map(first_chunk_for, _oldest_first(names, manifest)))
 
-    # A rollback repeats revisions, so the snapshot with the lowest revision need not have the first start.
+    # A rollback repeats revisions, so the snapshot with the lowest revision may not need the earliest chunk.
     spans_a_rollback = len({header.series.rolled_back_at for header in ends}) > 1
-    return min(starts, default=1) if spans_a_rollback else next(starts, 1)
+    return min(first_chunks, default=1) if spans_a_rollback else next(first_chunks, 1)
 
 
 def _has_archived(store: ChunkStore, generation: GenerationNumber, up_to: int) -> bool:

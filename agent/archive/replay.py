@@ -10,6 +10,8 @@ A replay runs in stages. Each stage starts a temporary etcd on the database, and
 A recovery may give up writes only on proof that no instance can replay them, such as a wrong checksum. So two lists
 collect the reasons why a snapshot was skipped. `problems` has such proofs. `obstacles` has the reasons that are no
 proof, such as a snapshot that S3 has archived, with which a later try may get further.
+
+Throughout, `base` is the snapshot that a replay starts from, and `wanted` is the last chunk that it may read.
 """
 
 from __future__ import annotations
@@ -90,7 +92,7 @@ class Replayer(Generic[D]):
         if last is None:
             raise Unusable(f"every chunk of generation {end.generation} is damaged")
 
-        # The rules test the archive's end for a rollback. They could not test a header that was found only here.
+        # The rules have checked `end` for a rollback. If `last` was found only here, that check is still to be made.
         if last != end and self._is_undone(last):
             return None
 
@@ -114,20 +116,25 @@ class Replayer(Generic[D]):
         Return None if the archive adds nothing.
         """
         problems: list[str] = []
-        best = LogEnd(0, 0)  # the furthest end of the snapshots that no series continues
+        best = LogEnd(0, 0)  # a result must get beyond this: the furthest snapshot that no series continues
         end_after = reach_finder(self.store, last)
         for snapshot, base in self._snapshots(last.generation):
-            # `base` is None if S3 has archived the manifest. `wanted` ends the series that continues the snapshot.
-            wanted = None if base is None else end_after(base)
-            if base is not None and wanted is None:
-                # No series continues this snapshot, as for a rescue. A replay on an older one has to get beyond it.
-                best = max(best, base.end)
-            elif base is not None and wanted == last and last.end.index <= base.raft_index:
-                # The snapshot has all that the archive has. A snapshot that lies in a gap does not return here, but
+            # 1. If the manifest can be read, find the end of the series that continues this snapshot.
+            wanted = None
+            if base is not None:
+                wanted = end_after(base)
+                if wanted is None:
+                    # No series continues it, as for a rescue. A replay on an older snapshot has to get beyond it.
+                    best = max(best, base.end)
+                    continue
+
+                # Stop if the snapshot has all that the archive has. One that lies in a gap does not return here, but
                 # is loaded below: if it is corrupt, an older snapshot and the entries before the gap still count.
-                return None
-            elif base is None or wanted is None or snapshot.archived:
-                # S3 has archived the manifest or the data.
+                if wanted == last and last.end.index <= base.raft_index:
+                    return None
+
+            # 2. Replay, unless S3 has archived the snapshot's manifest or its data.
+            if base is None or wanted is None or snapshot.archived:
                 obstacles.append(_needs_restore(snapshot))
             elif (replay := self._replay_without_failure(base, wanted, problems, obstacles)) is not None:
                 stopped = replay.stopped or _unreached(wanted, last, newest_chunk)
@@ -153,7 +160,8 @@ class Replayer(Generic[D]):
 
         # The failure may be this instance's, so it is no proof. An older snapshot helps only if this one is damaged.
         obstacles.append(Refused(replay.stopped, UnknownReason.FAILED))
-        if not DAMAGE.search(replay.stopped) and DAMAGE_IN_PLACE not in replay.stopped:
+        is_damaged = DAMAGE.search(replay.stopped) or DAMAGE_IN_PLACE in replay.stopped
+        if not is_damaged:
             raise obstacles[-1]
         replay.database.discard()
         return None
@@ -190,7 +198,9 @@ class Replayer(Generic[D]):
     def _readable_end(self, generation: GenerationNumber) -> ChunkHeader | None:
         """Return the header of the generation's last intact chunk, or None if there is none."""
         end = archive_end(self.store, generation)
-        return None if end is None else end.header or last_intact(self.store, generation, end.newest.number)
+        if end is None:
+            return None
+        return end.header or last_intact(self.store, generation, end.newest.number)
 
     def _to_time(self, end: ChunkHeader, point: AtTime) -> Replay[D] | None:
         """Replay up to the last chunk from before this time. Return None if the generation has no such chunk."""
@@ -264,6 +274,7 @@ class Replayer(Generic[D]):
         The manifest is None if S3 has archived it. A snapshot whose manifest is missing or invalid is left out.
         """
         for listed in newest_first((snapshot for snapshot in self.listed if fits(snapshot.name)), generation):
+            # `manifests` has one item, or none if the snapshot is left out.
             manifests = (None,) if listed.manifest_archived else valid_manifests(self.manifest, [listed.name])
             yield from ((listed, base) for base in manifests)
 
@@ -351,9 +362,12 @@ class _Stages(Generic[D]):
         done = self._done
         cursor = self._cursor
         if search is None:
-            database = done.database.with_entries(cursor.take(done.wanted.end.index - done.index, most_bytes))
+            remaining = done.wanted.end.index - done.index
+            database = done.database.with_entries(cursor.take(remaining, most_bytes))
         else:
-            database = done.database.with_entries((), partial(search.step, cursor, cursor.taken_bytes + most_bytes))
+            # No entries are given in advance: the search chooses each step by the revision that etcd has reached.
+            next_step = partial(search.step, cursor, cursor.taken_bytes + most_bytes)
+            database = done.database.with_entries((), next_step)
 
         # An etcd that skipped entries looks healthy, and only its revision shows the fault. The chunks' headers give a
         # lower bound. The upper bound holds because an entry raises the revision by at most one.

@@ -10,7 +10,6 @@ from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import replace
 from datetime import timedelta
-from functools import partial
 from itertools import chain
 from pathlib import Path
 from typing import Any
@@ -55,7 +54,7 @@ class SnapshotTasks:
         self._store = store
         self._etcd = etcd
         self._root = root  # None: on an operator's machine, which rescues nothing
-        self._version = EtcdBinary(context.binary).version  # a function that returns the installed version
+        self._binary = EtcdBinary(context.binary)
 
     def take(
         self,
@@ -74,10 +73,14 @@ class SnapshotTasks:
 
         # 1. Look for a rollback, and for wrong data. Both need a quorum, so a rescue skips them. The order is the
         # proof of a rollback: list the snapshots, make a linearizable read, then ask the voters (see `rollback`).
-        listed = self._store.listed() if rescued is None else ()
-        if rollback.above_revision(listed, generation, 0):  # the generation has any valid snapshot
-            self._etcd.membership(endpoint)  # linearizable: a member that only lags catches up here, or fails
-        undone = self._ask_the_majority(listed, generation) if rescued is None else []
+        listed: Sequence[ListedSnapshot] = ()
+        undone: list[SnapshotName] = []
+        if rescued is None:
+            listed = self._store.listed()
+            has_valid_snapshots = bool(rollback.above_revision(listed, generation, 0))
+            if has_valid_snapshots:
+                self._etcd.membership(endpoint)  # linearizable: a member that only lags catches up here, or fails
+            undone = self._ask_the_majority(listed, generation)
 
         # 2. Read what the manifest says of the member. The member list is read after the status, because a proof of
         # loss needs the list to have every change up to the status's raft index.
@@ -88,7 +91,7 @@ class SnapshotTasks:
             self._clock.sleep(timedelta(seconds=1))
             name = self._new_name(generation, status.revision)
 
-        # 3. Upload. etcd applies nothing while it computes a fingerprint, so only an operator's snapshot gets one.
+        # 3. Upload. Only an operator's snapshot gets a fingerprint, because etcd applies nothing while it computes one.
         version_before = self._version_needed(status)
         fingerprint = self._fingerprint(endpoint, status.revision) if origin is Origin.DEMAND else None
         with self._stream(endpoint) as (blobs, compact_revision):
@@ -96,8 +99,11 @@ class SnapshotTasks:
             # own version reads both.
             is_same_version = version_before == self._version_needed(status)
             etcd_version = version_before if is_same_version else status.version
-            upload = self._store.upload if rescued is None else partial(self._upload_and_keep, status.db_size_bytes)
-            uploaded = upload(name, blobs, on_bytes)
+
+            if rescued is None:
+                uploaded = self._store.upload(name, blobs, on_bytes)
+            else:
+                uploaded = self._upload_and_keep(status.db_size_bytes, name, blobs, on_bytes)
 
         # 4. Write the manifest. The fingerprint's hash is void if etcd has compacted since it was computed.
         manifest = Manifest(
@@ -115,7 +121,8 @@ class SnapshotTasks:
         if commit:
             self._store.commit(manifest)
 
-        # 5. Snapshots are marked as undone only now, when the current state is stored.
+        # 5. Mark the undone snapshots only now, when the current state is stored. One whose revision the new snapshot
+        # has reached is not marked: the new snapshot already counts as the newer of the two.
         self._mark_undone([earlier for earlier in undone if earlier.revision > name.revision], name)
         return manifest
 
@@ -191,8 +198,8 @@ class SnapshotTasks:
     def _stream(self, endpoint: ClientUrl) -> Iterator[tuple[Iterator[bytes], int | None]]:
         """Open the snapshot stream, and yield it with the member's compact revision, if that can be read.
 
-        etcd reads a snapshot in one transaction, which is open once the first chunk arrives. So the snapshot is
-        compacted no further than the member is after that.
+        etcd reads a snapshot in one transaction, which is open once the first chunk arrives. The compact revision is
+        read after that chunk, so the snapshot's own compact revision is not higher.
         """
         with closing(self._etcd.snapshot(endpoint)) as blobs:  # else a retained exception keeps the transaction open
             first = next(blobs, b"")
@@ -229,7 +236,7 @@ class SnapshotTasks:
         # because a recovery compares them with the other sources.
         manifest = Manifest(
             **self._common_fields(name, Origin.RESCUE, uploaded),
-            etcd_version=version_needed(self._version(), contents.format_version),
+            etcd_version=version_needed(self._binary.version(), contents.format_version),
             cluster_id=inspection.cluster_id,
             member_id=inspection.member_id,
             raft_term=inspection.position.last_term,
