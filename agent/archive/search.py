@@ -76,10 +76,15 @@ def _headers(
     store: ChunkStore, generation: GenerationNumber, number: int
 ) -> Iterator[tuple[int, ChunkHeader | Damaged | Archived]]:
     """Yield the number and the header of each existing chunk, from this number down. The first needs no listing."""
-    if number:
-        earlier = (chunk.number for chunk in store.listed(generation, number - 1, SEARCH_PAGE))
-        answers = ((asked, store.header(generation, asked)) for asked in chain((number,), earlier))
-        yield from ((asked, header) for asked, header in answers if header is not None)
+    if not number:
+        return  # the numbers begin at 1
+
+    # The listing is lazy. It makes its first request only if the caller wants more than the chunk `number`.
+    earlier = (chunk.number for chunk in store.listed(generation, number - 1, SEARCH_PAGE))
+    for asked in chain((number,), earlier):
+        header = store.header(generation, asked)
+        if header is not None:
+            yield asked, header
 
 
 def descend(store: ChunkStore, end: ChunkHeader, fits: Fits) -> ChunkHeader:
@@ -106,7 +111,10 @@ def descend(store: ChunkStore, end: ChunkHeader, fits: Fits) -> ChunkHeader:
 
 
 def last_or_oldest(store: ChunkStore, end: ChunkHeader, fits: Fits) -> ChunkHeader | int:
-    """Return the header of the last chunk up to `end` that fits. If none fits, return the oldest chunk's number."""
+    """Return the header of the last chunk up to `end` that fits.
+
+    If none fits, return the oldest chunk's number instead. That chunk may have no readable header.
+    """
     # Each pass descends to a chunk that fits, or to a gap. At a gap, a listing finds the next readable chunk before it.
     while not fits(end):
         oldest = descend(store, end, fits).number
@@ -132,7 +140,7 @@ def chunk_with(store: ChunkStore, end: ChunkHeader, index: int) -> int:
     series = end.series
 
     def begins_by_then(header: ChunkHeader) -> bool:
-        # After a rollback an earlier series can have higher indexes, so its chunks fit by their numbers.
+        # Every chunk of an earlier series fits, whatever its indexes: after a rollback, those can be higher.
         return header.number <= series.first_chunk or header.first_index <= index
 
     header_or_number = last_or_oldest(store, end, begins_by_then)
@@ -157,8 +165,13 @@ def reach_finder(
     The search ends at the last rollback, and raises Refused at a chunk that needs an S3 restore. With `whole_past` it
     passes both.
     """
-    ends = series_ends(store, end, _last_readable if whole_past else last_intact)
-    ends = takewhile(lambda header: whole_past or header.series.rolled_back_at == end.series.rolled_back_at, ends)
+    if whole_past:
+        ends = series_ends(store, end, _last_readable)
+    else:
+        last_rollback = end.series.rolled_back_at
+        ends = takewhile(
+            lambda header: header.series.rolled_back_at == last_rollback, series_ends(store, end, last_intact)
+        )
 
     def find(base: Manifest) -> ChunkHeader | None:
         nonlocal ends

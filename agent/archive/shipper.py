@@ -18,7 +18,8 @@ The rule `take-snapshot` gives a new series its snapshot. A generation's first s
 snapshot, on the agent that takes it. So the archive is up to date at the moment when that snapshot is stored.
 
 Throughout, `job` is the assignment from the last round, `now` is the monotonic time at which the step began, and `at`
-is the wall time for a chunk's header.
+is the wall time for a chunk's header. Three fields of `job` are about the generation's snapshots: `snapshot` is a
+stored one, `begun` is the last one that this agent began, and `start` is the one of them at which a series can begin.
 """
 
 from __future__ import annotations
@@ -137,7 +138,7 @@ class Shipper:
         self._progress = _Progress()
         self._state = Shipping(ShippingState.WAITING)
         self._retry = FIRST_RETRY  # the pause after the next failure
-        self._supported_since = clock.wall()  # earlier entries may come from etcd 3.4
+        self._supported_since = clock.wall()  # since when no etcd 3.4 was seen; earlier entries may come from one
 
     def state(self) -> Shipping:
         return self._state
@@ -147,14 +148,15 @@ class Shipper:
         job = self.assignment
         began = self._clock.now()
         if job is None:
-            self._generation, self._state = 0, Shipping(ShippingState.WAITING)
+            self._generation = 0
+            self._state = Shipping(ShippingState.WAITING)
             return FIRST_RETRY
-        if job.generation != self._generation:
-            self._generation, self._progress = job.generation, _Progress()
+        self._follow_generation(job)
 
         try:
             if not self._is_supported(job):
-                self._supported_since, self._state = self._clock.wall(), Shipping(ShippingState.UNSUPPORTED)
+                self._supported_since = self._clock.wall()
+                self._state = Shipping(ShippingState.UNSUPPORTED)
                 return LONGEST_RETRY
             pause = self._ship(job, began) if self._progress.ships else self._stand_by(job, began)
         except (Unavailable, Refused) as trouble:
@@ -174,8 +176,7 @@ class Shipper:
         A standby does this too: if all instances shut down, its member may be the last to stop. No series begins,
         because no snapshot would follow. Raise a CallError at the first failure.
         """
-        if job.generation != self._generation:
-            self._generation, self._progress = job.generation, _Progress()
+        self._follow_generation(job)
         if self._state.state is ShippingState.DENIED or not self._is_supported(job):
             return True  # in both cases the archive is off, and only snapshots protect the data
 
@@ -189,7 +190,10 @@ class Shipper:
         progress = self._progress
         now = self._clock.now()
         at = self._clock.wall()
-        if (progress.header is None or progress.header.end.index < applied.index) and not self._read_end(job, now):
+
+        # If entries seem to be missing, list the archive's end: another agent may have shipped them.
+        seems_behind = progress.header is None or progress.header.end.index < applied.index
+        if seems_behind and not self._read_end(job, now):
             return False
 
         # Write chunks until the archive has the last applied entry. Give up wherever a step would begin a new series.
@@ -202,19 +206,24 @@ class Shipper:
 
             # The revision holds only after the last applied entry. The first entry that was read is in the archive.
             reached = revision if committed.end.index == applied.index else last.revision
-            self._put(
-                self._chunk(job, last.series, replace(committed, entries=committed.entries[1:]), reached, at), now
-            )
+            new_entries = replace(committed, entries=committed.entries[1:])
+            self._put(self._chunk(job, last.series, new_entries, reached, at), now)
 
         return last is not None
+
+    def _follow_generation(self, job: Assignment) -> None:
+        """Forget the progress if the assignment is for another generation, which has an archive of its own."""
+        if job.generation != self._generation:
+            self._generation = job.generation
+            self._progress = _Progress()
 
     def _check_chunks(self, job: Assignment, now: datetime) -> None:
         """Check that the bucket still has what was shipped after the newest snapshot, if that is due."""
         progress = self._progress
         base = job.snapshot
-        end = self._progress.header
+        end = progress.header
         every = check_every(base, end, self._interval, self._clock.wall())
-        progress.checked_at = progress.checked_at or now
+        progress.checked_at = progress.checked_at or now  # the first check waits for a whole period too
         if base is None or end is None or every is None or now - progress.checked_at < every:
             return
 
@@ -312,7 +321,9 @@ class Shipper:
             # Take over if the entry is missing. Do so too if the member is behind the archive: that may be a rollback,
             # and only `_next_chunk` can tell.
             if header.end.index < progress.awaited_index or applied < progress.header.end.index:
-                progress.ships, progress.confirmed_at, progress.awaited_index = True, None, None
+                progress.ships = True
+                progress.confirmed_at = None
+                progress.awaited_index = None
                 return timedelta(0)
 
             self._note_newest(header.number, header)
@@ -347,8 +358,10 @@ class Shipper:
         """Note the archive's newest chunk. If that is another than before, a wait at a gap begins again."""
         progress = self._progress
         if number != progress.number:
-            progress.stalled_since, progress.is_lacking = None, False
-        progress.number, progress.header = number, header
+            progress.stalled_since = None
+            progress.is_lacking = False
+        progress.number = number
+        progress.header = header
 
     # ---- shipping ----------------------------------------------------------------------------------------------------
 
@@ -359,7 +372,8 @@ class Shipper:
         # 1. The archive has everything. Only the agent that wrote the last chunk remains the shipper.
         if self._has_nothing_to_ship(job):
             progress.note_saved(job, now)
-            progress.is_behind, progress.stalled_since = False, None
+            progress.is_behind = False
+            progress.stalled_since = None
             progress.ships = progress.header is not None and progress.header.instance == self._me
             return self._interval
 
@@ -385,8 +399,10 @@ class Shipper:
         # 4. Stand by if a step above has said so, or if nothing was written and the last chunk is another agent's.
         header = progress.header
         if not progress.ships or (chunk is None and header is not None and header.instance != self._me):
-            progress.ships, progress.is_behind = False, False
-            progress.awaited_index, progress.awaited_since = status.applied_index, now
+            progress.ships = False
+            progress.is_behind = False
+            progress.awaited_index = status.applied_index
+            progress.awaited_since = now
             return self._standby_wait(job.turn)
 
         # 5. The archive has caught up. If that took a chunk, clients are writing, so later writes may be missing.
@@ -407,12 +423,15 @@ class Shipper:
         end = archive_end(self._store, job.generation)
         newest_number = 0 if end is None else end.newest.number
 
+        # Without a known chunk, expect chunk 1 if another agent has taken a snapshot: a series began with that.
+        has_anothers_snapshot = job.snapshot is not None and job.begun is None
+        expected_number = progress.number or (1 if has_anothers_snapshot else 0)
+
         # Fewer chunks than expected may mean that the newest were deleted. Another agent may be about to write the
         # number after them, and two agents that write different numbers would never notice each other. So wait once,
-        # and believe the next listing. Without a known chunk, expect the one that came with another agent's snapshot.
-        has_anothers_snapshot = job.snapshot is not None and job.begun is None
-        expected_number = progress.number or int(has_anothers_snapshot)
-        progress.doubts_end = newest_number < expected_number and not progress.doubts_end
+        # and believe the next listing.
+        has_waited = progress.doubts_end
+        progress.doubts_end = newest_number < expected_number and not has_waited
         if progress.doubts_end:
             return False
 
@@ -430,10 +449,11 @@ class Shipper:
         header = self._progress.header
         if header is None:
             return False
-        unchanged = job.applied_index <= header.end.index and _same_minor(
-            self._version_needed(job.etcd_version), header
-        )
-        return unchanged and self._log.ends_with(header.end.index, header.digest)
+        if job.applied_index > header.end.index:
+            return False
+
+        is_same_version = _same_minor(self._version_needed(job.etcd_version), header)  # another needs a new series
+        return is_same_version and self._log.ends_with(header.end.index, header.digest)
 
     def _put(self, chunk: Chunk, now: datetime) -> None:
         """Write the chunk. If another agent's chunk has its number, stand by for that agent."""
@@ -443,8 +463,8 @@ class Shipper:
         if not isinstance(stored, ChunkHeader):
             raise Unavailable(UnknownReason.FAILED, f"{header} exists, and cannot be read")
 
-        # This chunk begins a series, and is not the archive's very first.
-        if stored == header and header.number == header.series.first_chunk > 1:
+        begins_a_later_series = header.number == header.series.first_chunk and header.number > 1
+        if stored == header and begins_a_later_series:
             why = self._progress.why_new
             log.warning(
                 "the log archive starts from scratch at entry %d, and needs a snapshot: %s", header.end.index, why
@@ -452,7 +472,8 @@ class Shipper:
 
         self._note_newest(stored.number, stored)
         self._progress.is_own = stored == header
-        self._progress.confirmed_at, self._progress.ships = now, stored.instance == self._me
+        self._progress.confirmed_at = now
+        self._progress.ships = stored.instance == self._me
 
     def _next_chunk(self, job: Assignment, status: MemberStatus, now: datetime) -> Chunk | None:
         """Return the chunk to write now, by the table in the module's docstring. None: there is none yet."""
@@ -467,15 +488,19 @@ class Shipper:
             rolled_back = status.applied_index < last.end.index
             return self._new_series(job, "the disks were rolled back", rolled_back=True) if rolled_back else None
 
-        # Read from the archive's last entry on. None means that the log's files do not show these entries yet.
+        # Read from the archive's last entry on.
         committed = self._log.read(last.end.index, _applied(status), CHUNK_BYTES)
         if isinstance(committed, NotInLog):
             return self._after_gap(job, last, status, now)
-        if committed is not None and self._was_rolled_back(last, committed):
+        if committed is None:  # the log's files do not show these entries yet
+            return None
+
+        if self._was_rolled_back(last, committed):
             return self._new_series(job, "the disks were rolled back", rolled_back=True)
-        if committed is not None and not _same_minor(version := self._version_needed(status.version), last):
+        version = self._version_needed(status.version)
+        if not _same_minor(version, last):
             return self._new_series(job, f"etcd {version} follows {last.series.etcd_version}")
-        if committed is None or len(committed.entries) == 1:  # nothing follows the archive's last entry
+        if len(committed.entries) == 1:  # nothing follows the archive's last entry
             return None
 
         # The status's revision holds only after the last applied entry. A chunk of a backlog repeats the earlier one.
@@ -519,7 +544,7 @@ class Shipper:
             return None
 
         series = Series(first_chunk=1, first_index=committed.end.index, cluster_id=job.cluster_id, etcd_version=version)
-        return self._chunk(job, series, committed, revision=0, at=at)
+        return self._chunk(job, series, committed, revision=0, at=at)  # a header's revision is only a lower bound
 
     def _after_gap(self, job: Assignment, last: ChunkHeader, status: MemberStatus, now: datetime) -> Chunk | None:
         """Stand by and return None while another agent may have the entries that the local raft log lacks.
@@ -539,7 +564,8 @@ class Shipper:
         slowest_takeover = WAITS_TO_TAKE_OVER * self._standby_wait(turn=job.voters - 1) + LONGEST_RETRY
         others_had_time = progress.is_lacking and now - (progress.stalled_since or now) >= slowest_takeover
         if job.voters > 1 and not others_had_time:
-            progress.ships, progress.is_lacking = False, True
+            progress.ships = False
+            progress.is_lacking = True
             return None
 
         return self._new_series(job, f"no raft log has entry {last.end.index} any more")

@@ -84,6 +84,14 @@ class Login:
         return line
 
 
+@dataclass(frozen=True, slots=True)
+class _Rejection:
+    """A member's rejection of the password."""
+
+    at: float  # by `perf_counter`
+    detail: str
+
+
 class Tokens:
     """The token to send with each call, by endpoint. Thread-safe."""
 
@@ -98,8 +106,7 @@ class Tokens:
         self._voter: Link | None = None  # a voter that has issued a token
         self._borrow_after = 0.0  # the `perf_counter` before which that voter is not asked again
 
-        # When each endpoint last rejected the password, by `perf_counter`, and with which error.
-        self._refused: dict[ClientUrl, tuple[float, Unavailable]] = {}
+        self._rejections: dict[ClientUrl, _Rejection] = {}  # each endpoint's last one, until a login succeeds
 
     def metadata(self, endpoint: ClientUrl) -> Metadata:
         """Return the gRPC metadata for a call. It is empty until etcd has required authentication."""
@@ -125,19 +132,20 @@ class Tokens:
         # A login helps if etcd wants a token, or if the certificate's user lacks the permission.
         details = error.details() or ""
         by_certificate = link.endpoint not in self._by_endpoint  # without a token, its common name is the user
-        if self._login is None or not (needs_token(details) or (by_certificate and details.endswith(NOT_PERMITTED))):
+        may_help = needs_token(details) or (by_certificate and details.endswith(NOT_PERMITTED))
+        if self._login is None or not may_help:
             return False
 
         with self._lock:
-            refused = self._refused.get(link.endpoint)
-            if refused is not None and perf_counter() - refused[0] < RETRY_PAUSE.total_seconds():
-                raise LoginRefused(refused[1].unknown.detail)
+            rejection = self._rejections.get(link.endpoint)
+            if rejection is not None and perf_counter() - rejection.at < RETRY_PAUSE.total_seconds():
+                raise LoginRefused(rejection.detail)
 
             failed_token = self._by_endpoint.pop(link.endpoint, "")
             return self._authenticate(link, self._login, min(timeout, LOGIN_TIMEOUT), failed_token)
 
     def _authenticate(self, link: Link, login: Login, timeout: timedelta, failed_token: str) -> bool:
-        """Get a token for the endpoint, unless authentication is off. Return True, or raise Unavailable.
+        """Get a token for the endpoint, unless authentication is off. Return True (resend), or raise Unavailable.
 
         `failed_token` is the one that etcd has just rejected, or "" if the call had none.
         """
@@ -154,11 +162,11 @@ class Tokens:
             message = f"Authenticate as {login.user!r} at {link.endpoint}: {details or error.code().name}"
             fault = LoginRefused(message) if rejected else Unavailable(UnknownReason.FAILED, message)
             if rejected:
-                self._refused[link.endpoint] = (perf_counter(), fault)
+                self._rejections[link.endpoint] = _Rejection(perf_counter(), fault.unknown.detail)
             raise fault from None
 
         self._voter = link
-        self._refused.pop(link.endpoint, None)
+        self._rejections.pop(link.endpoint, None)
         return True
 
     def _request_token(self, link: Link, login: Login, timeout: timedelta) -> str:
