@@ -62,7 +62,10 @@ AUTHENTICATION = (
 """The beginnings of the messages with which etcd's authentication rejects a call."""
 
 NO_LOGIN = ("user name is empty", "name not found", "user not found", "permission denied", "authentication failed")
-"""Parts of the rejections that last until the operator acts, such as a certificate that names no root user."""
+"""Parts of those `AUTHENTICATION` messages that become `LoginRefused`, because they last until the operator acts.
+
+An example is the rejection of a certificate that names no root user.
+"""
 
 UNAUTHENTICATED = (
     "user name is empty",
@@ -70,7 +73,7 @@ UNAUTHENTICATED = (
     "revision of auth store is old",
     "revision in header is old",
 )
-"""The ends of the rejections that a new token may cure: the caller is unidentified, and does not lack a permission."""
+"""The ends of those `AUTHENTICATION` messages that a new token may cure: etcd does not know who the caller is."""
 
 # The messages of gRPC.
 HANDSHAKE_FAILURES = (
@@ -169,6 +172,7 @@ def translate_rpc_error(doing: str, error: Any) -> Unavailable | Refused:
 def translate_error(doing: str, code: lib.grpc.StatusCode, details: str) -> Unavailable | Refused:
     """Return the error to raise. Its text is `doing` and the relevant part of the details, on one line."""
     classified = classify(code, details)
+    # gRPC reports a failed connection as "failed to connect to all addresses; last error: CAUSE".
     cause = details.rpartition("last error: ")[2] or code.name
     text = f"{doing}: {cause}"
     if details.startswith(AUTHENTICATION) and any(part in details for part in NO_LOGIN):
