@@ -73,7 +73,9 @@ class TlsFiles:
     ca: Path
     cert: Path | None = None
     key: Path | None = None
-    first_ca: Path | None = None  # during a change of the TLS mode (`tls.also`), it stands in until `ca` exists
+    first_ca: Path | None = None
+    """The operator's CA during a change of the TLS mode (`tls.also`). `ca` is then a bundle of both modes' CAs, and
+    this file is trusted until that bundle has been written."""
     prepare: Callable[[], None] | None = field(default=None, compare=False)
     """Writes the files when a connection needs them, as on an operator's machine. It may raise Unavailable."""
 
@@ -185,7 +187,7 @@ class Link:
         return Stream("Watch", call)
 
     def auth(self, name: str) -> Method[bytes, Any]:
-        """Return a call that manages users. It takes an encoded request, because python-etcd3's lack newer fields."""
+        """Return a call that manages users. Its request is given as bytes: python-etcd3's classes lack newer fields."""
         # UserAdd answers with AuthUserAddResponse, and AuthEnable with AuthEnableResponse.
         answer = getattr(lib.etcdrpc, f"Auth{name.removeprefix('Auth')}Response")
         path = f"/etcdserverpb.Auth/{name}"
@@ -230,7 +232,8 @@ class LinkPool:
 
             self._open.move_to_end(endpoint)
             if len(self._open) > MAX_CHANNELS:
-                self._open.popitem(last=False)[1].close()
+                _, least_recently_used = self._open.popitem(last=False)
+                least_recently_used.close()
             return link
 
     def is_open(self, endpoint: ClientUrl) -> bool:
@@ -264,7 +267,8 @@ class LinkPool:
 
     def _close_all(self) -> None:
         while self._open:
-            self._open.popitem()[1].close()
+            _, link = self._open.popitem()
+            link.close()
 
     def _connect(self, endpoint: ClientUrl) -> Link:
         try:

@@ -51,6 +51,9 @@ from agent.system.signals import interrupt_deferred
 BATCH_DEADLINES = 4
 """The number of Status deadlines after which no new batch starts. It bounds a round if many endpoints hang."""
 
+
+NO_RESPONSE_CODES = ("UNAVAILABLE", "DEADLINE_EXCEEDED")
+"""gRPC's codes for a call that got no answer."""
 OnCall = Callable[[str, str, float], None]
 """A callback for every call: its method, its result (`ok`, `refused` or an `UnknownReason`) and its seconds."""
 
@@ -82,7 +85,7 @@ class HashKv:
 class EtcdClient:
     """`agent.interfaces.Etcd` over gRPC. Thread-safe. Uses TLS if the endpoint's scheme is `https`."""
 
-    MESSAGE_LIMITS: ClassVar[MessageLimits] = SMALL_MESSAGES
+    MESSAGE_LIMITS: ClassVar[MessageLimits] = SMALL_MESSAGES  # a subclass that transfers keys and values lifts them
 
     def __init__(
         self,
@@ -120,12 +123,10 @@ class EtcdClient:
         reachable = try_read(partial(accepting, others, self._deadlines.status))
         results = self._batches(connected if isinstance(reachable, Unknown) else [*connected, *reachable])
 
-        fallback = (
-            reachable
-            if isinstance(reachable, Unknown)
-            else Unknown(UnknownReason.UNREACHABLE, "it accepts no connection")
-        )
-        return {url: results.get(url, fallback) for url in endpoints}
+        # An endpoint without a result accepts no connection. But if the test itself failed, that failure is its reason.
+        no_connection = Unknown(UnknownReason.UNREACHABLE, "it accepts no connection")
+        not_queried = reachable if isinstance(reachable, Unknown) else no_connection
+        return {url: results.get(url, not_queried) for url in endpoints}
 
     def _batches(self, endpoints: Sequence[ClientUrl]) -> dict[ClientUrl, MemberStatus | Unknown]:
         """Query in batches, until `BATCH_DEADLINES` have passed. The remaining endpoints are then unknown.
@@ -336,9 +337,10 @@ class EtcdClient:
             self._call(link, link.authenticate, nameless, self._deadlines.read)
         except Unavailable as fault:
             # The login always fails. Its message says whether it failed because authentication is off.
-            if not str(fault).endswith(AUTH_DISABLED) and "authentication failed" not in str(fault):
-                raise
-            return not str(fault).endswith(AUTH_DISABLED)
+            is_off = str(fault).endswith(AUTH_DISABLED)
+            if is_off or "authentication failed" in str(fault):
+                return not is_off
+            raise
         return True
 
     def set_authentication(self, endpoint: ClientUrl, *, enabled: bool) -> None:
@@ -554,6 +556,7 @@ class EtcdClient:
             with _translate_closed_channel(link):
                 answer = wait()
         except lib.grpc.RpcError as error:
+            # Status needs no quorum. So a silent member has exited, is frozen, or is blocked by the token.
             if method.name == "Status" and error.code().name in NO_RESPONSE_CODES:
                 self._tokens.forget(link.endpoint)
             fault = translate_rpc_error(f"{method.name} at {link.endpoint}", error)
@@ -563,10 +566,6 @@ class EtcdClient:
 
         self._on_call(method.name, "ok", perf_counter() - started)
         return answer
-
-
-NO_RESPONSE_CODES = ("UNAVAILABLE", "DEADLINE_EXCEEDED")
-"""Codes of an unanswered Status. It needs no quorum: the member has exited, is frozen, or is blocked by the token."""
 
 
 @contextmanager
