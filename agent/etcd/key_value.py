@@ -6,9 +6,10 @@ from typing import Any, NamedTuple
 
 from agent.etcd.protobuf_fields import fields, varint
 
-# etcd writes the key, the create revision, the mod revision, the version, the value and the lease in this order, and
-# omits what is empty. These are their protobuf tags.
-USUAL_TAGS = (0x0A, 0x10, 0x18, 0x20, 0x2A)
+# A KeyValue has these fields, in this order. etcd omits an empty one.
+#   number   1     2                3             4        5      6
+#   field    key   create revision  mod revision  version  value  lease
+USUAL_TAGS = (0x0A, 0x10, 0x18, 0x20, 0x2A)  # of the fields 1 to 5
 LEASE_TAG = 0x30
 
 
@@ -48,6 +49,7 @@ def _decode_usual(message: bytes) -> KeyValue:
     version, at = varint(message, version_at + 1)
     tags = (message[0], message[create_at], message[mod_at], message[version_at], message[at])
 
+    # `at` is the offset of the value's tag, and then that of the value itself.
     length, at = varint(message, at + 1)
     end = at + length
     value = message[at:end]

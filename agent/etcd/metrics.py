@@ -103,8 +103,9 @@ def read_page(url: str, deadline: timedelta, tls: TlsFiles | None = None) -> tup
 
 
 def _translate_error(error: Exception, url: str) -> Unavailable:
-    refused = isinstance(error, urllib3.exceptions.NewConnectionError)  # urllib3 derives it from TimeoutError
-    if isinstance(error, urllib3.exceptions.TimeoutError) and not refused:
+    # urllib3 derives NewConnectionError from its TimeoutError, although a closed port is no timeout.
+    cannot_connect = isinstance(error, urllib3.exceptions.NewConnectionError)
+    if isinstance(error, urllib3.exceptions.TimeoutError) and not cannot_connect:
         return Unavailable(UnknownReason.TIMEOUT, f"{url}: no answer in time")
     if isinstance(error, urllib3.exceptions.SSLError):
         return Unavailable(UnknownReason.OURS, f"{url}: {error}")

@@ -2,6 +2,8 @@
 
 `give-back` uses this to search the log archive for writes to some keys. The log has requests, and not their results. A
 transaction yields the requests of both its branches, so only a replay shows what took effect.
+
+A search sees every entry of the archive, so the messages are decoded by hand. A *tag* is the byte that begins a field.
 """
 
 from __future__ import annotations
@@ -53,6 +55,7 @@ def key_requests(entry: bytes, words: Sequence[bytes]) -> list[KeyRequest]:
     For speed, a put or a transaction is parsed only if its bytes contain one of `words`, such as a wanted prefix. A
     plain deletion is always parsed, because a wider range need not contain the word. `[b""]` selects every entry.
     """
+    # Go on only with a plain deletion, or with a put or a transaction that has one of the words.
     tag, at = _request_tag(entry)
     if tag != DELETE and not (tag in (PUT, TRANSACTION) and any(word in entry for word in words)):
         return []
@@ -62,27 +65,34 @@ def key_requests(entry: bytes, words: Sequence[bytes]) -> list[KeyRequest]:
 
 def _request_tag(entry: bytes) -> tuple[bytes, int]:
     """Return the first tag of the entry's request, and its offset. The tag is empty if there is no request."""
-    # An entry of another type changes the members. An entry that ends after its header is empty.
+    # An entry whose type is not 0 changes the members, and one that ends after its header is empty. Neither has a
+    # request. Otherwise the request begins after the tag and the length of the entry's Data field.
     entry_type, _, _, at = entry_header(entry)
     begin = len(entry) if entry_type or at == len(entry) else varint(entry, at + 1)[1]
     return entry[begin : begin + 1], begin
 
 
-def _puts_and_deletions(tag: bytes, message: bytes, needed: Mapping[bytes, int] | None) -> Iterator[KeyRequest]:
+def _puts_and_deletions(tag: bytes, message: bytes, conditions: Mapping[bytes, int] | None) -> Iterator[KeyRequest]:
     """Yield the puts and deletions in a request of the kind `tag`, including those of nested transactions.
 
-    `needed` describes the conditions around the request. It has each key that must exist for the request to run, with
-    the revision of its last write, or 0 for any. Empty: the conditions require no key. None: there is no condition.
+    `conditions` says what the transactions around the request demand before it runs:
+
+    - None: the request is unconditional.
+    - {}: it is conditional, but no key is known to be required.
+    - {b"a": 7, b"b": 0}: both keys must exist, and `a` must have been last written at revision 7. 0 allows any.
     """
     if tag == TRANSACTION:
         parts = [(number, part) for number, part in fields(message) if isinstance(part, bytes)]
         comparisons = [part for number, part in parts if number == COMPARISON]
 
-        # Comparisons make both branches conditional. Only the success branch learns from them which keys exist.
-        on_failure = (needed or {}) if comparisons else needed
-        on_success = {**(needed or {}), **dict(filter(None, map(_needed_by, comparisons)))} if comparisons else needed
+        # A transaction without comparisons adds no condition. With comparisons both branches are conditional, so None
+        # becomes {}. Only the success branch learns from them which keys exist.
+        on_failure = (conditions or {}) if comparisons else conditions
+        on_success = (
+            {**(conditions or {}), **dict(filter(None, map(_needed_by, comparisons)))} if comparisons else conditions
+        )
 
-        # Each other part is one operation, and its field number names the branch.
+        # Each other part is a RequestOp, and its field number names the branch. The one field inside it is the request.
         for number, part in (field for field in parts if field[0] != COMPARISON):
             for kind, request in (field for field in bytes_fields(part).items() if field[0] in NESTED):
                 yield from _puts_and_deletions(NESTED[kind], request, on_success if number == SUCCESS else on_failure)
@@ -92,9 +102,9 @@ def _puts_and_deletions(tag: bytes, message: bytes, needed: Mapping[bytes, int] 
     strings = bytes_fields(message)
     key = strings.get(1, b"")
     value_or_end = strings.get(2, b"")
-    is_conditional = needed is not None
-    needs_key = key in (needed or {})
-    expects = (needed or {}).get(key, 0)
+    is_conditional = conditions is not None
+    needs_key = key in (conditions or {})
+    expects = (conditions or {}).get(key, 0)
 
     if tag == DELETE:
         # The revision of a range's first key says nothing about the other keys, so a range expects none.

@@ -40,7 +40,7 @@ def raise_index(restored: Path, index: int) -> None:
         _set_consistent_index(restored / "member" / "snap" / "db", log.last_index, index)
 
     # Append two records to the raft log: a walpb.Snapshot {index, term, conf_state}, and a HardState {term, vote,
-    # commit} that commits it.
+    # commit} that commits it. The log's checksum runs over all records, so the second continues that of the first.
     snapshot = encode_ints(start.index, start.term) + encode_bytes(3, conf_state)
     state = encode_ints(log.state.term, log.state.vote, start.index)
     with log.end.path.open("r+b") as file:

@@ -37,7 +37,7 @@ UNWRITTEN_SECTOR = bytes(SECTOR_BYTES)  # stands in for a record that the end of
 METADATA, ENTRY, STATE, CRC, SNAPSHOT = 1, 2, 3, 4, 5  # walpb.Record's types
 
 LOGIN = 1012  # the field `authenticate` of InternalRaftRequest
-LOGIN_TAG = encode_bytes(LOGIN, b"")[:-1]
+LOGIN_TAG = encode_bytes(LOGIN, b"")[:-1]  # an empty field without its length
 
 
 class ChangeKind(IntEnum):
@@ -195,6 +195,7 @@ def entry_header(entry: bytes) -> tuple[int, int, int, int]:
 
     etcd writes the fields in this order. 3.7 omits the type of a normal entry. Raft always sets term and index.
     """
+    # The type takes two bytes, its tag and its value. Then follow the term and the index, each after its tag.
     entry_type, at = (entry[1], 2) if entry[0] == 0x08 else (0, 0)
     if entry[at] != 0x10:
         raise ValueError("an entry has no term")
@@ -223,7 +224,7 @@ def _is_etcds_own(request: Mapping[int, bytes]) -> bool:
 
 
 def parse_segment(data: bytes, name: str, last: bool) -> Segment:
-    """Parse one segment. Only the last segment of a log may end in a torn record."""
+    """Parse one segment. `last` says that it is the log's last one: only that may end in a torn record."""
     builder = _Builder(name)
     at = 0
     size = len(data)
@@ -257,6 +258,7 @@ def records(data: bytes, at: int = 0) -> Iterator[tuple[int, bytes]]:
 
 def _frame(data: bytes, at: int) -> tuple[int, int]:
     """Return the end offsets of the record and of the padding, for the frame at this offset."""
+    # The low 56 bits are the record's length. If the top bit is set, the three bits above those give the padding.
     (frame,) = FRAME.unpack_from(data, at)
     end = at + FRAME.size + (frame & LENGTH_MASK)
     return end, end + ((frame >> 56) & 7 if frame < 0 else 0)
@@ -287,6 +289,7 @@ def parse_record(data: bytes, begin: int, end: int) -> tuple[int, int, bytes]:
     if data[begin] != 0x08 or data[begin + 2] != 0x10:
         raise ValueError("not a record")
 
+    # The type is the single byte at `begin + 1`. A record without data ends after its checksum.
     crc, at = varint(data, begin + 3)
     if at == end:
         return data[begin + 1], crc, b""
@@ -347,8 +350,8 @@ def without_login(entry: bytes) -> bytes:
 
 def encode_record(kind: int, data: bytes, crc: int) -> bytes:
     """Encode a record and its frame, continuing from the checksum `crc`."""
-    stated = encode_varint(google_crc32c.extend(crc, data))
-    record = b"\x08%c\x10%b\x1a%b%b" % (kind, stated, encode_varint(len(data)), data)
+    checksum = encode_varint(google_crc32c.extend(crc, data))
+    record = b"\x08%c\x10%b\x1a%b%b" % (kind, checksum, encode_varint(len(data)), data)  # type, crc and data, with tags
     # The frame's top byte is 0x80 plus the number of padding bytes, or 0 without padding.
     padding = -len(record) % 8
     frame = len(record) | ((0x80 | padding) << 56 if padding else 0)

@@ -49,7 +49,7 @@ class RefusedTransactions:
     def _note(self, entry: bytes) -> None:
         """Follow a compaction, and note a doubt at a transaction that reads an unavailable revision."""
         entry_type, _, index, at = entry_header(entry)
-        begin = varint(entry, at + 1)[1]
+        begin = varint(entry, at + 1)[1]  # the request follows the tag and the length of the Data field
         if entry_type or entry[begin] not in TAGS:
             return
 
@@ -72,8 +72,8 @@ def _read_beside_writes(transaction: bytes) -> Iterator[int]:
     operations = [(field, value) for field, value in fields(transaction) if isinstance(value, bytes)]
     for branch in BRANCHES:
         of_branch = [value for field, value in operations if field == branch]
-        if len(of_branch) > 1:
-            # `reads` has None in the place of each operation that is no read.
+        if len(of_branch) > 1:  # it takes two operations to both read and write
+            # `reads` has None in the place of each operation that is no read. So `None in reads` means "may write".
             reads = [bytes_fields(operation).get(READ) for operation in of_branch]
             revisions = (int_fields(read).get(REVISION, 0) for read in reads if read is not None)
             yield from (revision for revision in revisions if 0 < revision < NEGATIVE and None in reads)

@@ -62,6 +62,7 @@ class ReplayLog:
 
     def __init__(self, restored: Path, etcd_version: str) -> None:
         log = wal.read(restored, snap_files=False)
+        # The restore has logged the addition of both members. The one that is not etcd itself plays the leader.
         leader = next((change.member for change in log.earlier if change.member != log.member_id), None)
         if leader is None:
             raise Damage("log: the restore has not stored its members")
@@ -71,7 +72,8 @@ class ReplayLog:
         self._term = log.last_term
         self._version = etcd_version
         self._index = log.last_index  # of the last entry in a message
-        # The number of entries by which the database's index may stay behind a marker's end. It is 0 except on 3.4.
+        # The number of entries by which the database's index may stay behind a marker's end. It is 0 except on
+        # etcd 3.4, whose marker consists of that many empty entries (see `_marker`).
         self._lag = 0 if is_newer_minor(etcd_version, "3.4") else KEPT_ENTRIES
         self.headers = {  # etcd's peer port requires them (rafthttp/http.go)
             "X-Etcd-Cluster-ID": f"{int(log.cluster_id):x}",
@@ -158,7 +160,8 @@ def _is_replayed(entry: bytes, at: int, etcd_version: str) -> bool:
 
     Raise Refused if it sets a cluster version that this etcd cannot run.
     """
-    # The two common cases need no decoding: an empty entry is left out, and a request about keys is replayed.
+    # The two common cases need no decoding: an empty entry is left out, and a request about keys is replayed. The
+    # request has `length` bytes from `begin` on. An entry that ends at `at` has no Data field.
     length, begin = (0, at) if at == len(entry) else varint(entry, at + 1)
     if not length or entry[begin] in KEY_REQUESTS:
         return length > 0

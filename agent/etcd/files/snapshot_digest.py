@@ -21,12 +21,14 @@ class SnapshotDigest:
         self.size_bytes = 0  # trailer included
 
     def update(self, blob: bytes) -> None:
+        """Take in the next piece, and hash all but the stream's last 32 bytes."""
         self.size_bytes += len(blob)
         if len(blob) < TRAILER_BYTES:
             self._tail += blob
             self._digest.update(self._tail[:-TRAILER_BYTES])
             self._tail = self._tail[-TRAILER_BYTES:]
         else:
+            # The piece has a whole new tail. It is hashed through a view, so that a large piece is not copied.
             self._digest.update(self._tail)
             self._digest.update(memoryview(blob)[:-TRAILER_BYTES])
             self._tail = bytes(blob[-TRAILER_BYTES:])
