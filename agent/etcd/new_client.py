@@ -20,15 +20,19 @@ from agent.model.ids import ClientUrl
 from agent.model.known import UnknownReason
 from agent.model.settings.shared_settings import is_tls
 
-# HTTP/2: what a client sends first, the types of frames, and their flags.
+# HTTP/2: what a client sends first, and the size of a frame's header.
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+FRAME_HEADER_BYTES = 9  # the length (3 bytes), the type, the flags and the stream (4 bytes)
+
+# The types of frames.
 DATA = 0
 HEADERS = 1
 RESET = 3
 SETTINGS = 4
+
+# The flags of a frame.
 END_STREAM = 1
 END_HEADERS = 4
-FRAME_HEADER_BYTES = 9  # the length (3 bytes), the type, the flags and the stream (4 bytes)
 
 EMPTY_MESSAGE = bytes(5)
 """A gRPC message without content: one byte for "not compressed", and four for the length 0."""
@@ -44,7 +48,8 @@ class NewClient:
         self._address = host_and_port(endpoint)
         self._tls = tls if is_tls(endpoint) else None
         self._seconds = within.total_seconds()
-        self._context: tuple[object, ssl.SSLContext] | None = None  # with the stamp of the files that it was made from
+        self._context: ssl.SSLContext | None = None
+        self._context_stamp: object = None  # of the TLS files that the context was made from
 
     def request(self) -> Symptom | None:
         """Return None if etcd answers, or else how the request failed.
@@ -84,11 +89,12 @@ class NewClient:
             stamp = self._tls.stamp()
         except OSError as error:
             raise Unavailable(UnknownReason.OURS, f"TLS files: {error}") from error
-        if self._context is None or self._context[0] != stamp:
+        if stamp != self._context_stamp:
             context = self._tls.context()
             context.set_alpn_protocols(["h2"])
-            self._context = stamp, context
-        return self._context[1]
+            self._context = context
+            self._context_stamp = stamp
+        return self._context
 
 
 def _health_check(scheme: str) -> bytes:

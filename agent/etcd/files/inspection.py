@@ -29,7 +29,7 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from agent.etcd.files import bolt, rescuable, wal
 from agent.etcd.files.damage import Damage
@@ -71,28 +71,30 @@ class SegmentCache:
         return segment
 
 
-def inspect_files(data_dir: Path, keep: wal.SegmentLoader = lambda _, make: make()) -> DataInspection | Damaged:
+def inspect_files(data_dir: Path, cache: wal.SegmentLoader = wal.uncached) -> DataInspection | Damaged:
     """Inspect a data directory, read-only. Damage counts only if two reads find it with no write in between.
 
-    `keep` may be a `SegmentCache`. By default every segment is parsed.
     Raise Unavailable if a file cannot be read, or if etcd wrote during every attempt.
     """
     previous: tuple[object, Damaged] | None = None  # the last attempt's damage, with the files' stamps before it
     for _ in range(ATTEMPTS):
         before = _file_stamps(data_dir)
-        result = _inspect_once(data_dir, keep)
+        result = _inspect_once(data_dir, cache)
         if isinstance(result, DataInspection):
             return result
+
+        # A write of etcd can look like damage. So the same damage must be found twice, in files that have not changed.
+        # None means that etcd deleted a file meanwhile, and the count begins again.
         if result is not None and previous == (before, result) and before == _file_stamps(data_dir):
             return result
         previous = None if result is None else (before, result)
     raise Unavailable(UnknownReason.FAILED, f"{data_dir} changed during each of {ATTEMPTS} reads")
 
 
-def _inspect_once(data_dir: Path, keep: wal.SegmentLoader) -> DataInspection | Damaged | None:
+def _inspect_once(data_dir: Path, cache: wal.SegmentLoader) -> DataInspection | Damaged | None:
     """Inspect once. Return None if etcd deleted a file meanwhile."""
     try:
-        return inspection_of(rescuable.read(data_dir, keep))
+        return inspection_of(rescuable.read(data_dir, cache))
     except Damage as damage:
         return Damaged(str(damage))
     except FileNotFoundError as error:
@@ -107,20 +109,20 @@ def _inspect_once(data_dir: Path, keep: wal.SegmentLoader) -> DataInspection | D
 def inspection_of(files: rescuable.Rescuable) -> DataInspection | Damaged:
     """Describe the files for a report. Raise Unavailable if etcd could start with too many member lists."""
     try:
-        committed, members, restart_members = _commit_index_and_members(files)
+        lists = _member_lists(files)
     except Unavailable:
-        # A report holds two lists. A database that the leader has sent may add a third, but etcd does not start on
-        # that database. So report the two with which it may start.
-        committed, members, restart_members = _commit_index_and_members(replace(files, database=files.at_start))
+        # There are three different lists, and a report holds only two. The third may come from a database that the
+        # leader has sent, and on which etcd does not start. So try again with the database on which etcd starts.
+        lists = _member_lists(replace(files, database=files.at_start))
 
-    position = LogPosition(files.end.term, files.end.index, committed, ends=files.ends)
+    position = LogPosition(files.end.term, files.end.index, lists.commit_index, ends=files.ends)
     inspection = DataInspection(
         cluster_id=files.log.cluster_id,
         member_id=files.log.member_id,
-        members=members,
+        members=lists.members,
         position=position,
         revision=files.database.contents.revision,
-        restart_members=restart_members,
+        restart_members=lists.restart_members,
     )
     if not files.may_be_truncated:
         return inspection
@@ -129,10 +131,16 @@ def inspection_of(files: rescuable.Rescuable) -> DataInspection | Damaged:
     return Damaged(f"{why}; only `recover --from` uses such data", inspection)
 
 
-def _commit_index_and_members(
-    files: rescuable.Rescuable,
-) -> tuple[int, tuple[MemberEntry, ...], tuple[MemberEntry, ...]]:
-    """Return the commit index, the member list at that index, and another list that a restart may give, or ()."""
+class _MemberLists(NamedTuple):
+    """The member lists under which a member could be elected."""
+
+    commit_index: int  # the highest index that is known to be committed
+    members: tuple[MemberEntry, ...]  # at that index
+    restart_members: tuple[MemberEntry, ...]  # a list with other voters that a restart may give; (): there is none
+
+
+def _member_lists(files: rescuable.Rescuable) -> _MemberLists:
+    """Return the lists for a report. Raise Unavailable if the files give three different sets of voters."""
     log = files.log
     contents = files.at_start.contents
 
@@ -161,7 +169,11 @@ def _commit_index_and_members(
         at_restart += _with_further_learners(log, files.at_start.index, in_database)
 
     other = _alternative_membership(listed, at_restart)
-    return committed, _members(log, contents, listed), () if other is None else _members(log, contents, other)
+    return _MemberLists(
+        commit_index=committed,
+        members=_members(log, contents, listed),
+        restart_members=() if other is None else _members(log, contents, other),
+    )
 
 
 def _with_further_learners(log: wal.Log, database_index: int, in_database: list[MemberId]) -> Iterator[wal.Membership]:
@@ -212,11 +224,11 @@ def _is_applied(contents: bolt.Contents, change: Change) -> bool:
 def _members(log: wal.Log, contents: bolt.Contents, listed: wal.Membership) -> tuple[MemberEntry, ...]:
     """Return raft's members, with names and peer URLs from the database or from the change that added them."""
     known = {member.id: member for member in contents.members}
-    return tuple(
-        MemberEntry(entry.id, entry.name, entry.peer_urls, is_learner=member in listed.learners)
-        for member in sorted(listed.voters | listed.learners)
-        for entry in (known.get(member) or _as_added(log, member),)
-    )
+    members = []
+    for member in sorted(listed.voters | listed.learners):
+        entry = known.get(member) or _as_added(log, member)
+        members.append(MemberEntry(entry.id, entry.name, entry.peer_urls, is_learner=member in listed.learners))
+    return tuple(members)
 
 
 def _as_added(log: wal.Log, member: MemberId) -> MemberEntry:

@@ -71,7 +71,8 @@ class KeyVersions:
 
         with errors_as_damage():
             buckets = self._tree.buckets()
-            self._keys, self._leases = buckets.pop(KEYS, None), buckets.get(LEASES)
+            self._keys = buckets.pop(KEYS, None)  # so `buckets` keeps only the others
+            self._leases = buckets.get(LEASES)
 
             # The size of all that is not in the bucket of the keys.
             others = (page for bucket in (self._tree.root, *buckets.values()) for page in self._tree.pages(bucket))
@@ -100,7 +101,7 @@ class KeyVersions:
                     yield from _records_of(page)
 
     def read(self, offset: int, length: int) -> KeyValue:
-        """Return the content of a record, given its fields 5 and 6."""
+        """Return the content of a record, given the last two fields of its `Record`."""
         message = os.pread(self._file, length, offset) if self._inline is None else self._inline[offset:][:length]
         try:
             return KeyValue.decode(message)

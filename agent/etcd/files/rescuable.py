@@ -102,10 +102,11 @@ class Rescuable:
 
     def entries(self) -> Iterator[bytes]:
         """Yield the entries after the database, up to `end`. Raise Damage or OSError."""
-        return wal.entries(self.database.path.parent.parent / "wal", self.runs, after=self.database.index)
+        member_folder = self.database.path.parent.parent  # the database is in member/snap/
+        return wal.entries(member_folder / "wal", self.runs, after=self.database.index)
 
 
-def read(data_dir: Path, keep: wal.SegmentLoader = lambda _, make: make()) -> Rescuable:
+def read(data_dir: Path, cache: wal.SegmentLoader = wal.uncached) -> Rescuable:
     """Read a data directory, also while etcd runs. Raise like `wal.read`.
 
     The databases are read first, so that the log has had time to get what they have applied.
@@ -116,19 +117,20 @@ def read(data_dir: Path, keep: wal.SegmentLoader = lambda _, make: make()) -> Re
 
     # The newest database gives the version, because a joining member's own database has none.
     snap_files = newest.cluster_minor < STARTS_FROM_DATABASE
-    log = wal.read(data_dir, keep, snap_files=snap_files)
+    log = wal.read(data_dir, cache, snap_files=snap_files)
 
     # etcd starts on its own database, unless that ends before the log's start.
     at_start = own if own.index >= log.start.index else _received(own, log.start)
     if not at_start.index and log.is_restored:
         raise Damage("database: it is missing, and the log begins with a restored one")
 
-    # Take another database than `at_start` only if it is a received one, names its term, and is newer. Without a
-    # term, only the log's record could show that it belongs to this log.
-    if newest is own or not newest.term or newest.index <= at_start.index:
-        newest = at_start
+    # A rescue prefers a newer received database, but only if that names its term. Without a term, only the log's
+    # record could show that it belongs to this log.
+    prefers_received = newest is not own and newest.term > 0 and newest.index > at_start.index
 
-    return Rescuable(newest, log if snap_files else log.on_database(at_start.contents), at_start)
+    if not snap_files:
+        log = log.on_database(at_start.contents)
+    return Rescuable(database=newest if prefers_received else at_start, log=log, at_start=at_start)
 
 
 def _database(path: Path) -> Database:

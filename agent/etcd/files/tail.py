@@ -42,7 +42,7 @@ from agent.system import durable_files
 READ_BYTES = 256 << 10
 """The size of one read, unless a single record is larger."""
 MARK_BYTES = 24
-"""So many bytes at the start of a record have its length, type and checksum, and so identify it."""
+"""The length of a `_Landmark`. So many bytes at the start of a record have its length, type and checksum."""
 
 HEAD = struct.Struct("<I5xB")
 """The length in a frame, and the type in its record."""
@@ -57,13 +57,17 @@ def digest(entry: bytes) -> int:
 
 
 class LogTail:
-    """`agent.interfaces.RaftLog` on a data directory."""
+    """`agent.interfaces.RaftLog` on a data directory. That interface documents the methods.
+
+    It keeps its last `_Scan`, so that the next call reads only what etcd has appended since.
+    """
 
     def __init__(self, data_dir: Path) -> None:
         self._data_dir = data_dir
         self._scan: _Scan | None = None
         self._end: tuple[int, int] | None = None  # the index and digest of the scan's last entry, if known
-        self._version: tuple[object, str | None] = (None, None)  # the database's stamp, and its cluster version then
+        self._version: str | None = None  # the database's cluster version
+        self._version_stamp: object = None  # the database's inode and transaction when that version was read
 
     def cluster_version(self) -> str | None:
         """Return the database's cluster version.
@@ -74,9 +78,10 @@ class LogTail:
         with self._reading():
             with path.open("rb", buffering=0) as file:
                 stamp = os.fstat(file.fileno()).st_ino, Tree(file.fileno()).meta
-            if stamp != self._version[0]:
-                self._version = stamp, bolt.read(path).cluster_version
-            return self._version[1]
+            if stamp != self._version_stamp:
+                self._version = bolt.read(path).cluster_version
+                self._version_stamp = stamp
+            return self._version
 
     def applied(self) -> tuple[LogEnd, int]:
         with self._reading():
@@ -90,7 +95,8 @@ class LogTail:
     def ends_with(self, index: int, last_digest: int) -> bool:
         with self._reading():
             # An idle shipper asks the same every second. The last answer holds while nothing was appended to the log.
-            if self._end != (index, last_digest) or self._scan is None or not self._scan.is_current():
+            is_unchanged = self._end == (index, last_digest) and self._scan is not None and self._scan.is_current()
+            if not is_unchanged:
                 scan = self._scanned_from(index)
                 if scan is not None and scan.last == index:
                     self._end = (index, digest(scan.entries(1)[0]))
@@ -145,6 +151,16 @@ class LogTail:
         return None if scan.has_gap else scan
 
 
+class _Landmark(NamedTuple):
+    """The start of the last record that was read. A file that still has these bytes there is still the same file."""
+
+    offset: int = 0
+    content: bytes = b""
+
+    def is_in(self, file: int) -> bool:
+        return os.pread(file, len(self.content), self.offset) == self.content
+
+
 class _Scan:
     """The positions of the entries from `first` on, as far as the log has been read."""
 
@@ -162,7 +178,7 @@ class _Scan:
         self._path = path
         self._at = 0  # the offset of the next record
         self._crc = 0  # the running checksum up to there
-        self._mark = (0, b"")  # the offset and the first bytes of the last record, to recognise the file again
+        self._landmark = _Landmark()
 
     @property
     def last(self) -> int:
@@ -176,22 +192,20 @@ class _Scan:
             return False
 
         # A disk may be replaced under a running agent, by one whose files have the same names.
-        offset, mark = self._mark
         with self._path.open("rb", buffering=0) as file:
-            return os.pread(file.fileno(), len(mark), offset) == mark
+            return self._landmark.is_in(file.fileno())
 
     def is_current(self) -> bool:
         """Return whether nothing was written since the scan: unused space still follows its last record.
 
         That also rules out a new segment, because etcd cuts the unused space off before it begins one.
         """
-        offset, mark = self._mark
         try:
             file = os.open(self._path, os.O_RDONLY)
         except FileNotFoundError:
             return False
         try:
-            return os.pread(file, len(mark), offset) == mark and os.pread(file, FRAME.size, self._at) == UNUSED
+            return self._landmark.is_in(file) and os.pread(file, FRAME.size, self._at) == UNUSED
         finally:
             os.close(file)
 
@@ -216,7 +230,8 @@ class _Scan:
 
         # The positions are from an earlier read. They are void if the file has changed since.
         size = self.ends[count - 1] - self.begins[count - 1]
-        if entry_header(contents[-1])[2] != self.first + count - 1 or len(contents[-1]) != size:
+        _, _, last_index, _ = entry_header(contents[-1])
+        if last_index != self.first + count - 1 or len(contents[-1]) != size:
             raise Damage("it changed while it was read")
 
         return contents
@@ -225,7 +240,9 @@ class _Scan:
         """Read to the end of the log. etcd completes a segment before it creates the next."""
         for path in paths[paths.index(self._path) :]:
             if path != self._path:
-                self._path, self._at, self._mark = path, 0, (0, b"")
+                self._path = path
+                self._at = 0
+                self._landmark = _Landmark()
             with path.open("rb", buffering=0) as file:
                 is_whole = self._read_segment(file.fileno())
             if not is_whole and path != paths[-1]:
@@ -238,7 +255,7 @@ class _Scan:
             if not frame:
                 return True
 
-            # Read at least this whole record, with its frame and its padding.
+            # Read at least this whole record, with its frame and its padding, which is shorter than a frame.
             size = (frame & LENGTH_MASK) + 2 * FRAME.size
             start = self._at
             if size <= RAFT_FILE.most:
@@ -249,7 +266,8 @@ class _Scan:
     def _read_records(self, data: bytes) -> None:
         """Take in whole, intact records from the start of `data`: at least one, if there is any."""
         records = _whole_records(data, self._crc, len(data))
-        # Only the last record's checksum is tested. If it is wrong, try again with the first half, down to one record.
+        # Only the last record's checksum is tested. If it is wrong, try again with the records that begin in the first
+        # half. The limit 1 gives only the first record. If that fails alone (`last_at` is 0), the limit 0 gives None.
         while records is not None and not records.are_intact:
             records = _whole_records(data, self._crc, max(records.last_at // 2, 1) if records.last_at else 0)
         if records is None:
@@ -260,11 +278,10 @@ class _Scan:
             self.has_gap = True
             self._drop(slice(None))
 
-        self._mark = (
-            self._at + records.last_at,
-            data[records.last_at : min(records.end, records.last_at + MARK_BYTES)],
-        )
-        self._at, self._crc = self._at + records.end, records.crc
+        landmark_end = min(records.end, records.last_at + MARK_BYTES)
+        self._landmark = _Landmark(self._at + records.last_at, data[records.last_at : landmark_end])
+        self._at += records.end
+        self._crc = records.crc
 
     def _lacks(self, snapshot: LogEnd) -> bool:
         """Return whether the log lacks a snapshot's last entry. False for no snapshot (zeros) or one before `first`."""

@@ -22,20 +22,22 @@ from agent.etcd.protobuf_fields import bytes_fields
 from agent.model.etcd.v2_data import V2Data
 
 
-def v2_requests_to_replay(data_dir: Path, keep: wal.SegmentLoader = lambda _, make: make()) -> int:
+def v2_requests_to_replay(data_dir: Path, cache: wal.SegmentLoader = wal.uncached) -> int:
     """Count the v2 requests after the last disk snapshot, committed or not. Raise like `wal.read`.
 
     Safe to call while etcd runs.
     """
-    return len(wal.read(data_dir, keep, snap_files=False).v2_requests)
+    return len(wal.read(data_dir, cache, snap_files=False).v2_requests)
 
 
-def v2_data_to_load(data_dir: Path, keep: wal.SegmentLoader = lambda _, make: make()) -> V2Data:
+def v2_data_to_load(data_dir: Path, cache: wal.SegmentLoader = wal.uncached) -> V2Data:
     """Return the v2 data on which etcd 3.6 exits, as `etcdutl check v2store` finds it. Raise like `wal.read`."""
-    log = wal.read(data_dir, keep)
+    log = wal.read(data_dir, cache)
     if log.start.index == 0:  # there is no .snap file yet, which would hold the v2 store
         return V2Data(requests=len(log.v2_of_clients))
-    return V2Data(keys=any(map(_children, _folders_of_clients(data_dir, log))), requests=len(log.v2_of_clients))
+
+    has_keys = any(_children(folder) for folder in _folders_of_clients(data_dir, log))
+    return V2Data(keys=has_keys, requests=len(log.v2_of_clients))
 
 
 def has_any_v2_data(data_dir: Path, log: wal.Log) -> bool:

@@ -95,7 +95,7 @@ class Log:
     def ends(self) -> tuple[records.Mark, ...]:
         """The start, and the last entry of each term after it."""
         last_of = {run.term: run.last for run in self.runs}
-        return (self.start, *itertools.starmap(records.Mark, last_of.items()))
+        return (self.start, *(records.Mark(term, index) for term, index in last_of.items()))
 
     @property
     def last_term(self) -> int:
@@ -108,6 +108,7 @@ class Log:
     @property
     def changes(self) -> tuple[records.Change, ...]:
         """The membership changes after the start, committed or not."""
+        # A run that later entries have cut short still lists its overwritten changes, so `run.last` is a limit too.
         return tuple(
             change for run in self.runs for change in run.changes if self.start.index < change.index <= run.last
         )
@@ -151,20 +152,22 @@ class Log:
 
 
 SegmentLoader = Callable[[Path, Callable[[], records.Segment]], records.Segment]
-"""A cache of sealed segments, such as `inspection.SegmentCache`. It takes a path, and a function that parses it.
-
-Parameters of this type are named `keep`. Their default, `lambda _, make: make()`, caches nothing.
-"""
+"""A cache of sealed segments, such as `inspection.SegmentCache`. It takes a path, and a function that parses it."""
 
 
-def read(data_dir: Path, keep: SegmentLoader = lambda _, make: make(), *, snap_files: bool = True) -> Log:
+def uncached(_path: Path, parse: Callable[[], records.Segment]) -> records.Segment:
+    """The `SegmentLoader` that parses each segment every time."""
+    return parse()
+
+
+def read(data_dir: Path, cache: SegmentLoader = uncached, *, snap_files: bool = True) -> Log:
     """Read the raft log. Raise Damage or OSError; FileNotFoundError means that etcd purged a file meanwhile.
 
     Without `snap_files` the log starts where etcd 3.7 starts it, and has no membership until `Log.on_database`.
     """
     # Parse the segments, and check that they belong together.
     paths = segment_paths(data_dir)
-    segments = [_segment(path, path is paths[-1], keep) for path in paths]
+    segments = [_segment(path, path is paths[-1], cache) for path in paths]
     _check_crc_chain(paths, segments)
     member_id, cluster_id = _identity([data for segment in segments for data in segment.metadata])
 
@@ -242,15 +245,15 @@ def segment_paths(data_dir: Path) -> list[Path]:
 
 def begins_at(path: Path) -> int:
     """Return the first index that the segment may hold, from its name. 0 is the beginning of the log."""
-    return int(path.name[17:33], 16)
+    return int(path.name[17:33], 16)  # INDEX in `SEQUENCE-INDEX.wal`, where each has 16 digits
 
 
-def _segment(path: Path, last: bool, keep: SegmentLoader) -> records.Segment:
+def _segment(path: Path, last: bool, cache: SegmentLoader) -> records.Segment:
     """Parse a segment. Only a sealed one may come from the cache, because etcd still writes to the last."""
     bounded_reads.checked(path, RAFT_FILE)  # raises OSError, not Damage: etcd may still run on an oversized file
     if last:
         return _last_segment(path)
-    return keep(path, lambda: records.parse_segment(path.read_bytes(), path.name, last=False))
+    return cache(path, lambda: records.parse_segment(path.read_bytes(), path.name, last=False))
 
 
 def _last_segment(path: Path) -> records.Segment:
@@ -384,9 +387,11 @@ def _runs_after(start: records.Mark, written: Iterable[records.Run | records.Mar
 
     # Each run must begin no later than right after the one before it, and the first right after the start.
     kept = tuple(run for run in runs if run.last > start.index)
-    for last, run in zip((start.index, *(earlier.last for earlier in kept)), kept, strict=False):
+    last = start.index
+    for run in kept:
         if run.first > last + 1:
             raise LogDamage(f"log: entries {last + 1} to {run.first - 1} are missing")
+        last = run.last
 
     return kept
 
