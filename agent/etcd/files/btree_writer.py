@@ -105,6 +105,7 @@ class _Pages:
         headers, offset = [], len(pairs) * btree.LEAF.size  # from a header to its key
         for key, value in pairs:
             headers.append(btree.LEAF.pack(flags, offset, len(key), len(value)))
+            # The next key lies after this key and value, and the next header is one header closer to it.
             offset += len(key) + len(value) - btree.LEAF.size
         return self._append(btree.IS_LEAF, pairs, b"".join(chain(headers, *pairs)))
 
