@@ -33,6 +33,8 @@ def import_etcd3() -> None:
         raise ModuleNotFoundError("No module named 'etcd3'", name="etcd3")
 
     built = {name: _built_from(Path(spec.origin).with_name("etcdrpc") / f"{name}.py") for name in GENERATED}
+
+    # An import finds the new modules in `sys.modules`. But it then does not add them to their package as attributes.
     sys.modules.update({module.__name__: module for module in built.values()})
     vars(import_module(PACKAGE)).update(built)
 
@@ -48,6 +50,7 @@ def _built_from(source: Path) -> ModuleType:
 
     module = ModuleType(f"{PACKAGE}.{source.stem}")
     names = vars(module)
-    names["DESCRIPTOR"] = descriptor_pool.Default().AddSerializedFile(ast.literal_eval(f"b{compiled[1]}"))
+    serialized = ast.literal_eval(f"b{compiled[1]}")  # the source's string literal, read as a bytes literal
+    names["DESCRIPTOR"] = descriptor_pool.Default().AddSerializedFile(serialized)
     builder.BuildTopDescriptorsAndMessages(names["DESCRIPTOR"], module.__name__, names)
     return module

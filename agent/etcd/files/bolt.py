@@ -239,7 +239,9 @@ def accounts_in(tree: Tree) -> Accounts:
         for name, user in tree.pairs(buckets.get(b"authUsers"))
     }
     roles = {_name(name): frozenset(_repeated(role, 2)) for name, role in tree.pairs(buckets.get(b"authRoles"))}
-    return Accounts(dict(tree.pairs(buckets.get(b"auth"))).get(b"authEnabled") == b"\x01", users, roles)
+    auth_settings = dict(tree.pairs(buckets.get(b"auth")))
+    is_enabled = auth_settings.get(b"authEnabled") == b"\x01"
+    return Accounts(is_enabled, users, roles)
 
 
 def _advertised(tree: Tree) -> Iterator[Member]:
@@ -251,7 +253,7 @@ def _advertised(tree: Tree) -> Iterator[Member]:
 
 
 def _has_corrupt_alarm(tree: Tree) -> bool:
-    """Each key is an AlarmMember, whose field 2 is the type."""
+    # Each key of this bucket is an AlarmMember, whose field 2 is the alarm's type.
     return any(int_fields(alarm).get(2) == CORRUPT for alarm, _ in tree.pairs(tree.buckets().get(b"alarm")))
 
 

@@ -166,7 +166,8 @@ class Tree:
     def pages(self, bucket: bytes | None) -> Iterator[Page]:
         """Yield the branches and leaves of a bucket. The leaves come in the order of their keys."""
         # A depth-first walk. `path` has, for each level, the pages that are still to be visited. A branch adds its
-        # children as a new level, and a level that has no page left is removed. `len(path)` is the children's depth.
+        # children as a new level, and a level that has no page left is removed. `map` reads each child only when it is
+        # visited, by `self._page(child, depth)`. `len(path)` is the children's depth.
         path: list[Iterator[Page]] = [] if bucket is None else [iter([self._top(bucket)])]
         while path:
             for page in path[-1]:
@@ -182,7 +183,8 @@ class Tree:
         numbers = [BUCKET.unpack_from(bucket)[0]]  # the pages of one level, from the top down; 0: the bucket is inline
         depth = 0
         while numbers[0] and self._page(numbers[0], depth).is_branch:
-            numbers, depth = [child for number in numbers for _, child in self._page(number).children()], depth + 1
+            numbers = [child for number in numbers for _, child in self._page(number).children()]
+            depth += 1
         return len(numbers)
 
     def last_key(self, bucket: bytes | None) -> bytes:
@@ -261,6 +263,7 @@ def packed_bytes(elements: Iterable[int], key_bytes: int, page_size: int) -> int
     full = int(FILL * page_size)
     for size in elements:
         if count >= FEWEST_ELEMENTS and used + size > full:
+            # The current leaf is full: count it with its overflow, and begin the next.
             leaves, pages, count, used = leaves + 1, pages + ceil(used / page_size), 0, PAGE.size
         count, used = count + 1, used + size
 

@@ -29,9 +29,12 @@ UNFINISHED_LOG = "member/wal.tmp"
 FRESH_PAGES = 16
 """The most pages of a database that counts as new. That leaves a margin above the 4 to 5 that were measured."""
 
-# A meta page of bbolt, after its page header of 16 bytes (see `btree`).
+# The start of a bbolt file: two meta pages, each with a page header and then `META` (see `btree`).
+PAGE_HEADER_BYTES = 16
 META = struct.Struct("<IIIIQQQQQQ")  # magic, version, page size, flags, root, sequence, freelist, pages, txid, checksum
 BOLT_MAGIC = 0xED0CDAED
+SMALLEST_PAGE_BYTES = 512
+LARGEST_PAGE_BYTES = 65536
 
 
 def state_of(data: Path) -> Data:
@@ -44,7 +47,9 @@ def state_of(data: Path) -> Data:
         name = path.relative_to(data).as_posix()
         if name == UNFINISHED_LOG or name.startswith((UNFINISHED_LOG + "/", "member/snap/tmp")):
             continue
-        if name not in BEFORE_THE_LOG or path.is_symlink() or (name == "member/snap/db" and not _is_fresh(path)):
+        if name not in BEFORE_THE_LOG or path.is_symlink():
+            return Data.PRESENT
+        if name == "member/snap/db" and not _is_fresh(path):
             return Data.PRESENT
 
     return Data.EMPTY if all((data / folder).is_dir() for folder in PREPARED) else Data.ABSENT
@@ -69,7 +74,7 @@ def _walk(folder: Path) -> list[Path]:
 def _is_fresh(database: Path) -> bool:
     """Return whether the database uses only a few pages and lists no member."""
     with database.open("rb") as file:
-        head = file.read(2 * 65536)  # both meta pages, at the largest page size
+        head = file.read(2 * LARGEST_PAGE_BYTES)  # both meta pages
         if not head:
             return True
 
@@ -84,13 +89,13 @@ def _is_fresh(database: Path) -> bool:
 
 def _page_size(head: bytes) -> int:
     """Return the page size that the first meta page names, or the usual 4,096 bytes if that page is invalid."""
-    magic, _, size, *_ = META.unpack_from(head.ljust(16 + META.size, b"\0"), 16)
-    return int(size) if magic == BOLT_MAGIC and 512 <= size <= 65536 else 4096
+    magic, _, size, *_ = META.unpack_from(head.ljust(PAGE_HEADER_BYTES + META.size, b"\0"), PAGE_HEADER_BYTES)
+    return int(size) if magic == BOLT_MAGIC and SMALLEST_PAGE_BYTES <= size <= LARGEST_PAGE_BYTES else 4096
 
 
 def _used_bytes(head: bytes, offset: int) -> int:
     """Return the bytes in use according to the meta page at this offset, or 0 if there is none."""
-    if len(head) < offset + 16 + META.size:
+    if len(head) < offset + PAGE_HEADER_BYTES + META.size:
         return 0
-    magic, _, size, _, _, _, _, pages, _, _ = META.unpack_from(head, offset + 16)
+    magic, _, size, _, _, _, _, pages, _, _ = META.unpack_from(head, offset + PAGE_HEADER_BYTES)
     return int(size * pages) if magic == BOLT_MAGIC else 0
