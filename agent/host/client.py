@@ -61,9 +61,11 @@ class InstanceHost:
         self._memory_kills = MemoryKills()
         self._output_from: int | None = None  # where the last run's lines begin in `etcd_log`
 
-        # Cached results, each with the `file_stamp` of the file that it is about.
-        self._pages: tuple[object, Damaged | None] | None = None  # of `inspect_pages`
-        self._bumps: tuple[object, bool] | None = None  # of `can_bump_revisions`
+        # Cached results. Each holds while the `file_stamp` of the file that it is about stays the same.
+        self._damaged_page: Damaged | None = None  # of `inspect_pages`
+        self._database_stamp: object = None
+        self._can_bump = False  # of `can_bump_revisions`
+        self._tool_stamp: object = None
 
         self.etcd_version: Callable[[], str] = EtcdBinary(binary).version
 
@@ -99,10 +101,11 @@ class InstanceHost:
         path = self._disk.data / "member" / "snap" / "db"
         with durable_files.refusing(f"reading {path}"):
             stamp = file_stamp(path)
-            if self._pages is None or self._pages[0] != stamp:
+            if stamp != self._database_stamp:
                 damage = bolt.damage_in_pages(path, PAGES_SECONDS)
-                self._pages = (stamp, None if damage is None else Damaged(str(damage)))
-        return self._pages[1]
+                self._damaged_page = None if damage is None else Damaged(str(damage))
+                self._database_stamp = stamp
+        return self._damaged_page
 
     def data_version(self) -> str | None:
         path = self._disk.data / "member" / "snap" / "db"
@@ -145,7 +148,7 @@ class InstanceHost:
 
         # etcd's own ports would look taken, so test only the others. If its own are unknown, test none.
         held = _listen_ports(state) if isinstance(state, EtcdRunning) else set()
-        new_ports = [port for port in ports if held and port not in held]
+        new_ports = [port for port in ports if port not in held] if held else []
         failure = find_failure(self._disk.root, etcd.private_ip, new_ports, self.etcd_version)
         return failure or self._failure_by_flags(has_failed=False)
 
@@ -172,9 +175,10 @@ class InstanceHost:
         tool = restore_tool(self._binary)
         with durable_files.refusing(f"looking at {tool}"):
             stamp = file_stamp(tool)
-        if self._bumps is None or self._bumps[0] != stamp:
-            self._bumps = (stamp, can_bump_revisions(tool))
-        return self._bumps[1]
+        if stamp != self._tool_stamp:
+            self._can_bump = can_bump_revisions(tool)
+            self._tool_stamp = stamp
+        return self._can_bump
 
     def put_in_place(self, nonce: Nonce) -> None:
         self._require_stopped("putting restored data in place")
@@ -194,14 +198,17 @@ class InstanceHost:
         if isinstance(state, EtcdRunning):
             self._memory_kills.note_running()
             return with_environment(state, self._settings)
-        return self._memory_kills.explained(replace(state, message=self._last_words() if _has_failed(state) else ""))
+
+        message = self._last_words() if _has_failed(state) else ""
+        return self._memory_kills.explained(replace(state, message=message))
 
     def _last_words(self) -> str:
         """Return the fatal message of the last run, from the copy of etcd's log or else from its output, or ""."""
         root = self._disk.root
-        since = self._output_from
         copied = etcd_exit.fatal_message(root / etcd_exit.LOG_COPY)
-        return copied or ("" if since is None else etcd_exit.fatal_message(root / etcd_log.NAME, since))
+        if copied or self._output_from is None:
+            return copied
+        return etcd_exit.fatal_message(root / etcd_log.NAME, self._output_from)
 
     def start(self, launch: Launch) -> None:
         # `known_at` is the member's old peer URL, on which etcd would listen too. If that port is taken, do without
@@ -292,4 +299,5 @@ def _environment_of(process: EtcdRunning) -> dict[str, str]:
     variables: list[str] = []
     with suppress(OSError):
         variables = Path(f"/proc/{process.pid}/environ").read_bytes().decode(errors="replace").split("\0")
-    return dict(variable.partition("=")[::2] for variable in variables)
+    assignments = (variable.partition("=") for variable in variables)
+    return {name: value for name, _, value in assignments}

@@ -221,7 +221,8 @@ class DataRoot:
         """
         has_data = state_of(self.data) is Data.PRESENT
         for name in _names(self.scratch):
-            if has_data or not (self._of_this_boot(SOURCE_SNAPSHOT, [name]) or self._of_this_boot(RESTORED, [name])):
+            is_for_a_restore = self._of_this_boot(SOURCE_SNAPSHOT, [name]) or self._of_this_boot(RESTORED, [name])
+            if has_data or not is_for_a_restore:
                 remove_unless_in_use(self.scratch / name)
 
     def quarantine(self, why: str, note: QuarantinedCopy | None = None) -> None:
@@ -235,6 +236,7 @@ class DataRoot:
             try:
                 moved = _move(source, folder / source.name) or moved
             except OSError as error:
+                # An error is Refused only while nothing has moved.
                 if moved:
                     raise Unavailable(UnknownReason.FAILED, f"{doing}: {durable_files.explained(error)}") from error
                 raise durable_files.refused(doing, error) from error
@@ -244,7 +246,8 @@ class DataRoot:
 
     def _new_folder(self, doing: str, why: str) -> Path:
         """Create a new directory in the quarantine. An existing one is never reused."""
-        name = f"{self._clock.wall():%Y%m%dT%H%M%SZ}-{self._generation()}-{SLUG.sub('-', why.lower()).strip('-')[:60]}"
+        reason = SLUG.sub("-", why.lower()).strip("-")[:60]
+        name = f"{self._clock.wall():%Y%m%dT%H%M%SZ}-{self._generation()}-{reason}"
         with durable_files.refusing(doing):
             self._quarantine.mkdir(mode=0o700, exist_ok=True)
             for attempt in range(ATTEMPTS):

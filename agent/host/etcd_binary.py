@@ -25,7 +25,8 @@ class EtcdBinary:
 
     def __init__(self, binary: str) -> None:
         self._binary = binary
-        self._known: tuple[object, str] | None = None  # the binary's `file_stamp`, and its version
+        self._version = ""
+        self._stamp: object = None  # the binary's `file_stamp` when that version was read
 
     def version(self) -> str:
         """Return the version, such as `3.6.4`. Raise Refused if there is no binary, or Unavailable if it names none."""
@@ -36,16 +37,18 @@ class EtcdBinary:
 
         with durable_files.refusing(f"running {path} --version"):
             stamp = file_stamp(Path(path))
-            if self._known is None or self._known[0] != stamp:
-                self._known = (stamp, _version_of(path))
-        return self._known[1]
+            if stamp != self._stamp:
+                self._version = _version_of(path)
+                self._stamp = stamp
+        return self._version
 
 
 def tool_beside(binary: str | Path, tool: str) -> Path | None:
     """Return one of etcd's tools from beside the etcd binary, from beside its link target, or from PATH."""
     etcd = shutil.which(binary)
     folders = [] if etcd is None else [Path(etcd).parent, Path(etcd).resolve().parent]
-    for path in (*(shutil.which(folder / tool) for folder in folders), shutil.which(tool)):
+    candidates = [shutil.which(folder / tool) for folder in folders]
+    for path in (*candidates, shutil.which(tool)):
         if path is not None:
             return Path(path)
     return None

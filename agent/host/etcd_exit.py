@@ -28,9 +28,16 @@ FATAL = re.compile(r'^(panic|fatal error|Error): |"level":"(fatal|panic)"|\t(fat
 """Matches a line that ends a run: from Go or a tool, in etcd's JSON log, in the tools' log, or about a bad flag."""
 
 HOST_ERRORS = (
-    *("no space left on device", "disk quota exceeded", "read-only file system", "input/output error"),
-    *("address already in use", "permission denied", "too many open files"),
-    *("out of memory", "cannot allocate memory", "newosproc"),
+    "no space left on device",
+    "disk quota exceeded",
+    "read-only file system",
+    "input/output error",
+    "address already in use",
+    "permission denied",
+    "too many open files",
+    "out of memory",
+    "cannot allocate memory",
+    "newosproc",
 )
 """Errors with which etcd and its tools exit on valid data. The last is Go's, when it cannot create a thread."""
 
@@ -99,7 +106,9 @@ def _first_fatal(output: bytes) -> str:
 
 def message_of(line: str) -> str:
     """Return a log line's message and error, without its time and stack trace."""
-    # etcd's line is one JSON object. A tool's line has tabs, and ends with the message and such an object.
+    # A line has one of two forms. Any other line is used whole.
+    #   etcd:    {"msg": "MESSAGE", "error": "ERROR", …}
+    #   a tool:  TIME <tab> … <tab> MESSAGE <tab> {"error": "ERROR", …}
     before, _, fields = line.rpartition("\t")
     try:
         record = {"msg": before.rpartition("\t")[2], **json.loads(fields)}

@@ -79,7 +79,7 @@ def settings_environment(settings: EtcdSettings) -> dict[str, str]:
     client_urls = ",".join(url_of(scheme, settings.private_ip, settings.client_port) for scheme in schemes)
     return {
         "ETCD_LISTEN_CLIENT_URLS": client_urls,
-        # plain HTTP; it answers even when a member without a quorum serves no other port (docs/how-it-works/design.md)
+        # The metrics port uses plain HTTP. It answers even when a member without a quorum serves no other port.
         "ETCD_LISTEN_METRICS_URLS": url_of("http", settings.private_ip, settings.metrics_port),
         "ETCD_ADVERTISE_CLIENT_URLS": client_urls,
         "ETCD_QUOTA_BACKEND_BYTES": str(settings.quota_backend_bytes),
@@ -129,13 +129,15 @@ def _version_flags(version: str, *, compare: bool) -> dict[str, str]:
 
 
 def _feature_gates(version: str, extra: Mapping[str, str], *, compare: bool) -> dict[str, str]:
-    """Return the same corruption checks as feature gates, merged with the operator's. An untested line gets none."""
+    """Return the checks of `_version_flags` as feature gates, with the operator's. An untested line gets none."""
     minor = minor_of(version)
     if minor not in ((3, 6), (3, 7)):
         return {}
 
     # The agent leaves a gate out if the operator sets it, or on 3.6 its experimental flag: etcd refuses to get both.
-    overridden = gates_in(extra) | {gate for flag, gate in GATE_OF.items() if extra.get(flag) and minor == (3, 6)}
+    overridden = gates_in(extra)
+    if minor == (3, 6):
+        overridden = overridden | {gate for flag, gate in GATE_OF.items() if extra.get(flag)}
     defaults = {CHECK_AT_START: compare, CHECK_AT_COMPACTION: True}
     gates = [f"{gate}={str(on).lower()}" for gate, on in defaults.items() if gate not in overridden]
     return {variable(FEATURE_GATES): ",".join(filter(None, (*gates, extra.get(FEATURE_GATES))))}
