@@ -29,7 +29,8 @@ def compared(environment: Mapping[str, str], settings: EtcdSettings) -> RunningS
     if not quota.isdecimal():
         return None
 
-    # Compare the flags that the settings give now, and that start's extra flags, which may have been removed since.
+    # Compare the flags that the settings give now. Add the extra flags that etcd was started with, because the
+    # operator may have removed one since.
     running = _by_flag(environment)
     wanted = _by_flag(settings_environment(settings))
     flags = sorted({*wanted, *environment.get(EXTRA_FLAGS, "").split()})
