@@ -85,9 +85,10 @@ def _bad_flags(binary: str, version: str, extra: Mapping[str, str], tls: ServerT
     accepted: dict[str, str] = {}
     failures: dict[str, str] = {}
     while untried := [flag for flag in extra if flag not in accepted and flag not in failures]:
-        candidate = accepted | {untried[0]: extra[untried[0]]}
+        flag = untried[0]
+        candidate = accepted | {flag: extra[flag]}
         if failure := _run(binary, version, candidate, tls).failure:
-            failures[untried[0]] = failure
+            failures[flag] = failure
         else:
             accepted = candidate
             failures = {}
@@ -105,7 +106,8 @@ def _run(binary: str, version: str, extra: Mapping[str, str], tls: ServerTls | N
     """Start etcd once with these flags. Raise Unavailable or Refused if the trial itself fails."""
     with durable_files.refusing(f"a trial of {binary}"), TemporaryDirectory(prefix="etcd-trial-") as name:
         log = Path(name) / "output"
-        exit_code = _exit_code(binary, _environment(version, _without_side_effects(extra, log), tls, log.parent), log)
+        environment = _environment(version, _without_side_effects(extra, log), tls, log.parent)
+        exit_code = _exit_code(binary, environment, log)
         if exit_code is not None and exit_code < 0:
             raise Unavailable(UnknownReason.FAILED, f"a trial of {binary} was ended by signal {-exit_code}")
         output = log.read_text(errors="replace")
@@ -132,7 +134,8 @@ def _exit_code(binary: str, environment: Mapping[str, str], log: Path) -> int | 
         try:
             pause = timedelta(milliseconds=20)
             for _ in range(READY_WITHIN // pause):
-                if select.select([notified], [], [], pause.total_seconds())[0] or process.poll() is not None:
+                notifications, _, _ = select.select([notified], [], [], pause.total_seconds())
+                if notifications or process.poll() is not None:
                     return process.returncode  # None if etcd is ready, and so still runs
         finally:
             process.kill()
@@ -144,9 +147,14 @@ def _exit_code(binary: str, environment: Mapping[str, str], log: Path) -> int | 
 def _environment(version: str, extra: Mapping[str, str], tls: ServerTls | None, folder: Path) -> dict[str, str]:
     """Return a real member's environment with other listeners, so that conflicts with the agent's flags show."""
     # In a `unix://` URL, `127.0.0.1:1` is only the name of a socket file in the trial's folder. No port is opened.
-    peer, client = (f"{'unix' if tls is None else 'unixs'}://127.0.0.1:{number}" for number in (1, 2))
-    launch = Launch(InstanceId("trial"), PeerUrl(peer), "new", "", (("trial", PeerUrl(peer)),))
-    settings = EtcdSettings(folder / "data", "", heartbeat_ms=10, election_ms=100, tls=tls, extra=(*extra.items(),))
+    scheme = "unix" if tls is None else "unixs"
+    peer = PeerUrl(f"{scheme}://127.0.0.1:1")
+    client = f"{scheme}://127.0.0.1:2"
+
+    launch = Launch(name=InstanceId("trial"), peer_url=peer, state="new", token="", initial_cluster=(("trial", peer),))
+    settings = EtcdSettings(
+        data_dir=folder / "data", private_ip="", heartbeat_ms=10, election_ms=100, tls=tls, extra=tuple(extra.items())
+    )
     return etcd_environment(launch, settings, version) | {
         "PATH": os.environ.get("PATH", os.defpath),
         "ETCD_LISTEN_CLIENT_URLS": client,

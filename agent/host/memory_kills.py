@@ -20,8 +20,8 @@ class MemoryKills:
     def __init__(self, vmstat: Path = Path("/proc/vmstat")) -> None:
         self._vmstat = vmstat
 
-        # The count at the last two times when etcd was seen running. The older one is the baseline, because a killed
-        # process may seem to run while it frees its memory.
+        # The count at the last two times when etcd was seen running, oldest first. The older one is the baseline,
+        # because a killed process may seem to run while it frees its memory. Empty: the last exit has been judged.
         self._counts: list[int | None] = []
         self._has_risen: bool | None = None  # whether the count rose at the last exit; None: unknown
 
@@ -32,15 +32,17 @@ class MemoryKills:
         """Return the exit with `out_of_memory` set, by the supervisor's finding, etcd's message or the count."""
         # Only the first call after an exit compares the counts. Later ones repeat its result, so that the kill of
         # another process does not change it.
-        counts, self._counts = self._counts, []
-        if counts:
-            before = counts[0]
+        if self._counts:
+            before = self._counts[0]
+            self._counts = []
             now = self._count()
             self._has_risen = None if before is None or now is None else now > before
 
         if state.out_of_memory or re.search("out of memory|cannot allocate memory", state.message):
             return replace(state, out_of_memory=True)
-        return replace(state, out_of_memory=self._has_risen) if state.exit_code == -signal.SIGKILL else state
+        if state.exit_code == -signal.SIGKILL:
+            return replace(state, out_of_memory=self._has_risen)
+        return state
 
     def _count(self) -> int | None:
         with suppress(OSError):

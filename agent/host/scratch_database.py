@@ -96,24 +96,24 @@ class ScratchDatabase:
     doubt: str = ""  # why it may differ from the cluster's data (`refused_transactions`); "": there is no doubt
 
     @classmethod
-    def open(cls, etcd: ReplayEtcd, path: Path, labelled: str = "") -> ScratchDatabase:
+    def open(cls, etcd: ReplayEtcd, path: Path, manifest_version: str = "") -> ScratchDatabase:
         """Read the database. Raise Refused if the installed etcd is too old for it.
 
-        `labelled` is the etcd version that its manifest names. It counts only if the file itself has no version.
+        `manifest_version` is the etcd version that its manifest names. It counts only if the file has no version.
         """
         with translate_copy_errors("the database to replay on"):
             contents = bolt.read(path)
 
         installed = _installed(etcd.binary).version()
         stored = contents.format_version
-        require_version(stored or labelled, installed)
+        require_version(stored or manifest_version, installed)
         return cls(
             etcd=etcd,
             path=path,
             index=contents.consistent_index,
             term=contents.term,
             revision=contents.revision,
-            etcd_version=labelled if stored is None else version_needed(installed, stored),
+            etcd_version=manifest_version if stored is None else version_needed(installed, stored),
             compact_revision=contents.compact_revision,
         )
 
@@ -136,7 +136,8 @@ class ScratchDatabase:
         # `require_room` has set two headrooms aside. The entries may use one of them.
         memory = linux.memory_bytes()
         on_disk = (free_bytes + HEADROOM_BYTES) // DISK_SHARE
-        return self.etcd.stage_bytes or (min(memory // MEMORY_SHARE, on_disk, MAX_STAGE_BYTES) if short else on_disk)
+        most_bytes = min(memory // MEMORY_SHARE, on_disk, MAX_STAGE_BYTES) if short else on_disk
+        return self.etcd.stage_bytes or most_bytes
 
     def with_entries(
         self, entries: Iterable[bytes], more: Callable[[int], Iterable[bytes] | None] = lambda _: None
@@ -156,20 +157,23 @@ class ScratchDatabase:
             database = data / "member" / "snap" / "db"
 
             # 1. Restore the database as the first of the two members.
-            (member, peer_url), token = MEMBERS[0], secrets.token_hex(8)
+            member, peer_url = MEMBERS[0]
+            token = secrets.token_hex(8)
             tool = restore_tool(self.etcd.binary)
             prepare = restore_in_place if self.etcd.in_place else restore
             prepare(tool, self.path, data, name=member, peer_url=peer_url, token=token, initial_cluster=MEMBERS)
 
             # 2. Start etcd, and send it the entries step by step.
-            raft_log, timeout = ReplayLog(data, installed), timeout_for(data, MAX_STAGE_BYTES)
+            raft_log = ReplayLog(data, installed)
+            timeout = timeout_for(data, MAX_STAGE_BYTES)
             deadline = 10 * timeout  # applying many small entries takes longer than loading a database
             with follower(self.etcd.binary, data, member, flags, deadline) as etcd:
                 stage = _Stage(etcd, raft_log, database, timeout)
                 stage.apply(())  # waits until etcd has loaded the database
                 step: Iterable[bytes] | None = entries
                 while step is not None:
-                    step = more(stage.apply(watcher.watch(step) if needs_watcher else step))
+                    revision = stage.apply(watcher.watch(step) if needs_watcher else step)
+                    step = more(revision)
                 stage.wait_until_idle()
 
             # 3. Keep only the database. etcd ran without syncs, so it is synced here.
@@ -198,7 +202,8 @@ def _quick_compaction(installed: str) -> tuple[str, str]:
 
     It is experimental before etcd 3.6. It is passed as a variable, so an etcd that does not know it ignores it.
     """
-    return f"{'' if is_newer_minor(installed, '3.5.0') else 'experimental-'}compaction-sleep-interval", "1us"
+    prefix = "" if is_newer_minor(installed, "3.5.0") else "experimental-"
+    return f"{prefix}compaction-sleep-interval", "1us"
 
 
 @dataclass(slots=True)
