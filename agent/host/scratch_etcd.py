@@ -136,7 +136,7 @@ def follower(
 
     Its data directory must list a second voter that does not exist. Only that keeps it from becoming the leader.
     """
-    flags = (*extra, ("listen-client-urls", "unix://client:0"))
+    flags = (*extra, ("listen-client-urls", "unix://client:0"))  # a socket file in the private folder, and no port
     with _started(binary, data_dir, name, flags) as (process, _, peer_socket):
         try:
             yield Follower(process, data_dir, peer_socket, deadline)
@@ -150,12 +150,12 @@ def _started(
 ) -> Iterator[tuple[subprocess.Popen[bytes], int, Path]]:
     """Start etcd on free ports, and at once yield its process, client port and peer socket. Stop it afterwards."""
     program = find_on_path(binary)
-    ports = _free_ports(2)  # for clients and for the metrics
+    client_port, metrics_port = _free_ports(2)
 
     # etcd wants a host and a port even for a Unix socket, and makes them its file name. Any unique number will do.
-    peer_socket = data_dir.with_name(f"peer:{ports[0]}")
+    peer_socket = data_dir.with_name(f"peer:{client_port}")
     extra_variables = {variable(flag): value for flag, value in extra}
-    environment = _environment(data_dir, name, ports, peer_socket) | extra_variables
+    environment = _environment(data_dir, name, client_port, metrics_port, peer_socket) | extra_variables
     with durable_files.refusing(f"starting {program} on {data_dir}"), _log_of(data_dir).open("wb") as output:
         process = subprocess.Popen(
             attached([program]),
@@ -168,7 +168,7 @@ def _started(
         )
 
     try:
-        yield process, ports[0], peer_socket
+        yield process, client_port, peer_socket
     finally:
         _stop(process)
         with suppress(OSError):
@@ -209,9 +209,10 @@ def _free_ports(count: int) -> list[int]:
             probe.close()
 
 
-def _environment(data_dir: Path, name: str, ports: list[int], peer_socket: Path) -> dict[str, str]:
+def _environment(data_dir: Path, name: str, client_port: int, metrics_port: int, peer_socket: Path) -> dict[str, str]:
     """Return an environment with only loopback URLs, no automatic compaction, and no quota."""
-    client, metrics = (url_of("http", LOOPBACK, port) for port in ports)
+    client = url_of("http", LOOPBACK, client_port)
+    metrics = url_of("http", LOOPBACK, metrics_port)
     return {
         "ETCD_NAME": name,
         "ETCD_DATA_DIR": str(data_dir),

@@ -66,13 +66,15 @@ class FlagTrials:
     def __init__(self, binary: str, settings: EtcdSettings) -> None:
         self._binary = binary
         self._settings = settings
-        self._tried: tuple[str, bool, bool] | None = None  # the arguments of the last trial
-        self._found: StartFailure | Unknown | None = None  # its result; Unknown: the trial itself failed
-        self._at = 0.0  # its time, by `perf_counter`
+
+        # The last trial.
+        self._arguments: tuple[str, bool, bool] | None = None  # those of `failure`; None: a new trial is due
+        self._result: StartFailure | Unknown | None = None  # None: it passed; Unknown: the trial itself failed
+        self._tried_at = 0.0  # by `perf_counter`
 
     def forget(self) -> None:
         """Drop the cached result. Called at each start of etcd, because a file that a flag names may have changed."""
-        self._tried = None
+        self._arguments = None
 
     def failure(self, version: str, *, has_failed: bool, has_data: bool = True) -> StartFailure | None:
         """Return the failure that the flags cause, if any. Raise Unavailable if the trial could not tell.
@@ -80,14 +82,16 @@ class FlagTrials:
         `has_failed`: the real etcd has exited with an error. `has_data`: it did so on a member's data.
         """
         # A trial that passed holds until `forget`. Any other is repeated after a while.
-        stale = self._found is not None and perf_counter() - self._at >= TRIAL_RETRY_SECONDS
-        if stale or self._tried != (version, has_failed, has_data):
-            self._found = self._try(version, has_failed=has_failed, has_data=has_data)
-            self._tried, self._at = (version, has_failed, has_data), perf_counter()
+        arguments = (version, has_failed, has_data)
+        is_stale = self._result is not None and perf_counter() - self._tried_at >= TRIAL_RETRY_SECONDS
+        if is_stale or arguments != self._arguments:
+            self._result = self._try(version, has_failed=has_failed, has_data=has_data)
+            self._arguments = arguments
+            self._tried_at = perf_counter()
 
-        if isinstance(self._found, Unknown):
-            raise Unavailable(self._found.why, self._found.detail)
-        return self._found
+        if isinstance(self._result, Unknown):
+            raise Unavailable(self._result.why, self._result.detail)
+        return self._result
 
     def _try(self, version: str, *, has_failed: bool, has_data: bool) -> StartFailure | Unknown | None:
         """Run a trial, and return the failure that it shows, None, or why it could not run."""

@@ -55,7 +55,7 @@ class ProcessSupervisor:
         self._clock = clock
         self._child: subprocess.Popen[bytes] | None = None  # the last etcd that this agent started
         self._known_pid: int | None = None  # of the lock's holder, as last seen
-        self._inherited: linux.WatchedProcess | None = None  # the etcd that an earlier agent started
+        self._earlier_etcd: linux.WatchedProcess | None = None  # the etcd that an earlier agent started
 
     # ---- state -----------------------------------------------------------------------------------------------------
 
@@ -65,6 +65,7 @@ class ProcessSupervisor:
         with durable_files.refusing(f"looking for the process that holds {self._lock}"):
             for _ in range(HOLDER_TIMEOUT // pause):
                 held = self._is_held()
+                # A free lock means that etcd has exited, so its exit code is worth a short wait.
                 exit_code = self._reap(NO_WAIT if held else HOLDER_TIMEOUT)
                 if not held:
                     self._known_pid = None
@@ -96,13 +97,12 @@ class ProcessSupervisor:
         etcd also exits with 0 after its removal from the cluster, so 0 does not prove that it was asked to stop.
         Linux releases a process's lock slightly before it notifies the parent, hence the timeout.
         """
-        if self._child is None:
+        if self._child is not None:
+            with suppress(subprocess.TimeoutExpired):
+                return self._child.wait(timeout.total_seconds())
+        elif self._earlier_etcd is not None:
             with suppress(OSError):
-                return None if self._inherited is None else self._inherited.exit_code()
-            return None
-
-        with suppress(subprocess.TimeoutExpired):
-            return self._child.wait(timeout.total_seconds())
+                return self._earlier_etcd.exit_code()
         return None
 
     def _holder(self) -> int | None:
@@ -113,7 +113,7 @@ class ProcessSupervisor:
                 # This agent has not started that process, so it needs a pidfd to learn its exit code later.
                 if pid != self._known_pid:
                     with suppress(OSError):
-                        self._inherited = linux.WatchedProcess(pid)
+                        self._earlier_etcd = linux.WatchedProcess(pid)
                 self._known_pid = pid
                 return pid
         return None

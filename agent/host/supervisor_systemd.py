@@ -13,6 +13,7 @@ import subprocess
 from collections.abc import Callable, Mapping
 from datetime import datetime, timedelta
 from pathlib import Path
+from typing import NamedTuple
 
 from agent.interfaces import Clock
 from agent.model.faults import Refused, Unavailable
@@ -44,6 +45,14 @@ DENIALS = ("Access denied", "Permission denied", "Interactive authentication req
 NO_SYSTEMD = ("Failed to connect to bus", "System has not been booted with systemd")
 
 
+class _Sighting(NamedTuple):
+    """A running etcd that systemd has named."""
+
+    state: EtcdRunning
+    start_time: bytes  # of the process; it shows that the process ID still belongs to the same process
+    asked_at: datetime
+
+
 class SystemdSupervisor:
     """`agent.host.supervisor.Supervisor` on `systemctl`."""
 
@@ -61,22 +70,19 @@ class SystemdSupervisor:
         self._unit = unit
         self._systemctl = systemctl
 
-        # The running etcd that systemd last named, the start time of that process, and when systemd was asked.
-        self._known: tuple[EtcdRunning, bytes, datetime] | None = None
+        self._last_seen: _Sighting | None = None
 
     def state(self) -> EtcdProcess:
         """Return whether the unit runs etcd. Raise if the unit is missing, misconfigured or between two states."""
-        # The start time shows that the process ID still belongs to the same process.
         now = self._clock.now()
-        if (known := self._known) is not None:
-            running, started, asked = known
-            if now - asked < RECHECK and _start_time(running.pid) == started:
-                return running
+        seen = self._last_seen
+        if seen is not None and now - seen.asked_at < RECHECK and _start_time(seen.state.pid) == seen.start_time:
+            return seen.state
 
-        self._known = None
+        self._last_seen = None
         state = self._shown_state()
-        if isinstance(state, EtcdRunning) and (started := _start_time(state.pid)):
-            self._known = state, started, now
+        if isinstance(state, EtcdRunning) and (start_time := _start_time(state.pid)):
+            self._last_seen = _Sighting(state, start_time, asked_at=now)
         return state
 
     def _shown_state(self) -> EtcdProcess:
@@ -97,7 +103,8 @@ class SystemdSupervisor:
             raise Unavailable(UnknownReason.OURS, f"systemd restarts {self._unit} by itself: set Restart=no in it")
         if active in ("inactive", "failed"):
             # Another result does not rule out a lack of memory, so that is left unknown (see `memory_kills`).
-            return EtcdStopped(_exit_code(shown), out_of_memory=shown.get("Result") == "oom-kill" or None)
+            out_of_memory = True if shown.get("Result") == "oom-kill" else None
+            return EtcdStopped(_exit_code(shown), out_of_memory=out_of_memory)
 
         raise Unavailable(
             UnknownReason.FAILED, f"{self._unit} is {active} ({shown['SubState']}), and has no process now"
@@ -163,7 +170,8 @@ class SystemdSupervisor:
         output = self._run_systemctl("show", f"--property={','.join(PROPERTIES)}", self._unit)
         lines = [line.split("=", 1) for line in output.splitlines() if "=" in line]
         shown = dict(lines) | {FILES: "\n".join(value for name, value in lines if name == FILES)}
-        if not shown.keys() >= {"LoadState", "ActiveState", "SubState", "MainPID"} or not shown["MainPID"].isdecimal():
+        is_complete = shown.keys() >= {"LoadState", "ActiveState", "SubState", "MainPID"}
+        if not is_complete or not shown["MainPID"].isdecimal():
             raise Unavailable(UnknownReason.MALFORMED, f"systemctl show {self._unit} printed: {output.strip()[:200]!r}")
         return shown
 
@@ -194,7 +202,8 @@ def _translate_error(doing: str, stderr: str) -> Refused | Unavailable:
 
 def _start_time(pid: int) -> bytes:
     """Return when the process started, or no bytes if it has exited or is hidden from this user."""
-    # The start time is field 22 of proc_pid_stat(5). Field 3, the state, follows the program's name in parentheses.
+    # In proc_pid_stat(5), the state is field 3, after the program's name in parentheses. So `rest` begins with field 4,
+    # and `rest[18]` is field 22, the start time. The states Z and X are those of a process that has exited.
     try:
         state, *rest = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
     except (OSError, ValueError):
