@@ -17,7 +17,7 @@ def quoted(data: bytes) -> str:
     if text is not None and text.isprintable() and "'" not in text:
         return shlex.quote(text)
 
-    # In the shell's form $'…', any byte can be written as an escape.
+    # In the shell's form $'…', any byte can be written as an escape. Each match is one byte: `match[0][0]`.
     escaped = NOT_PLAIN.sub(lambda match: ESCAPES.get(match[0][0], rf"\x{match[0][0]:02x}").encode(), data)
     return f"$'{escaped.decode()}'"
 

@@ -44,6 +44,8 @@ class _Escaping:
         if text.isascii() and not text.encode().translate(None, PLAIN):  # much faster than `escaped`
             self.stream.write(text)
             return len(text)
+
+        # A character that the stream's encoding lacks becomes an escape too, so that the write does not fail.
         encoding = self.stream.encoding or "utf-8"
         self.stream.write(escaped(text).encode(encoding, "backslashreplace").decode(encoding))
         return len(text)
@@ -59,7 +61,8 @@ class _Escaping:
 @contextmanager
 def escaping() -> Iterator[None]:
     """Filter standard output and standard error, even if they are pipes: those often end at a terminal."""
-    out, err = (stream and cast("TextIO", _Escaping(stream)) for stream in (sys.stdout, sys.stderr))  # None: closed
+    # A stream is None if the process was started without it, and then stays None.
+    out, err = (stream and cast("TextIO", _Escaping(stream)) for stream in (sys.stdout, sys.stderr))
     with redirect_stdout(out), redirect_stderr(err):
         yield
 
