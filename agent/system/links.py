@@ -25,15 +25,18 @@ def follow_none_in(root: Path, trusted: Path) -> None:
     `trusted` is the one link there that must keep working, such as that to the current certificates. If it leads to a
     folder of the same owner, that folder is mounted in the link's place.
     """
-    # Only the superuser needs this, and only for another user's folder. The owner 0 is the superuser, and None unknown.
-    if sys.platform != "linux" or os.geteuid() != 0 or not (owner := _owner_of(root)):
+    # Only the superuser needs this, and only for another user's folder.
+    if sys.platform != "linux" or os.geteuid() != 0:
+        return
+    owner = _owner_of(root)
+    if owner is None or owner == 0:
         return
 
     linux.own_mount_namespace()
     target = _open_if_owned(trusted, owner)  # opened while the link can still be followed
     try:
-        # Links can be forbidden only on a mount point, so make the folder one if this first try fails. Do not do so
-        # always: a second mount on a volume's mount point would keep that volume from being unmounted.
+        # Links can be forbidden only on a mount point. If that fails, make the folder one by mounting it on itself. Do
+        # not do so always: a second mount on a volume's mount point would keep that volume from being unmounted.
         try:
             linux.forbid_links(root)
         except OSError:
@@ -87,7 +90,7 @@ def _mount_in_place_of_link(folder: int, at: Path) -> None:
         linux.cover(at.parent)
         for entry in others:
             place = at.with_name(entry.name)
-            (place.mkdir if entry.is_dir() else place.touch)()
+            (place.mkdir if entry.is_dir() else place.touch)()  # a mount point must be of the same kind as its source
             linux.bind(Path(f"/proc/self/fd/{parent}/{entry.name}"), place)
     finally:
         os.close(parent)

@@ -30,10 +30,12 @@ def is_on_root_volume(folder: Path, mounts: Path = MOUNTS, sys: Path = SYS) -> b
     """Return whether the directory is on the root volume, or None if that is unknown."""
     try:
         mounted = [parse_mount(line) for line in mounts.read_text().splitlines()]
-        root, here = mount_of(Path("/"), mounted), mount_of(folder.resolve(), mounted)
+        root = mount_of(Path("/"), mounted)
+        here = mount_of(folder.resolve(), mounted)
         if root.device == here.device:
             return True
-        root_disks, folder_disks = _disks(root, sys), _disks(here, sys)
+        root_disks = _disks(root, sys)
+        folder_disks = _disks(here, sys)
     except (OSError, ValueError, IndexError):
         return None
 
@@ -56,7 +58,7 @@ def parse_mount(line: str) -> Mount:
 def mount_of(folder: Path, mounts: list[Mount]) -> Mount:
     """Return the mount that contains the directory. Of several at the same mount point, the last one is visible."""
     above = [mount for mount in mounts if folder.is_relative_to(mount.point)]
-    return max(reversed(above), key=lambda mount: len(mount.point.parts))
+    return max(reversed(above), key=lambda mount: len(mount.point.parts))  # of equals, `max` returns the first
 
 
 def _disks(mount: Mount, sys: Path) -> frozenset[str]:
