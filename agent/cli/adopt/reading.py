@@ -46,7 +46,7 @@ def read_facts(
     """Return the facts. A failure of EC2 or etcd becomes an Unknown, and one of the bucket is raised.
 
     `endpoints` are asked besides the members that are known. `ending` are the URLs of members that were just removed.
-    They are not asked, because a request in the last second before a removed etcd exits makes it panic.
+    They are not asked, because a status request in the last second before a removed etcd exits can make it panic.
     """
     # 1. The bucket and the fleet. The entry is read before the member list. So a member of the entry that the list
     # lacks has been removed, and is not one that was added in between.

@@ -115,7 +115,7 @@ def _why_plain_text_blocks(credentials: Credentials, facts: AuthFacts) -> str:
     fact = f"it logs in by its certificate, but plain text is still served by {', '.join(facts.plain_members)}"
 
     # Only the reason differs. An agent without a password could not log in without TLS, and `clash` has the words for
-    # that. An agent with one could, but the switch would not test it, because etcd accepts the certificate first.
+    # that. An agent with one could, but the switch would not test it: the agent tries its certificate first.
     conflict = clash(those({Feature.AUTH_WITHOUT_PASSWORD: credentials.login_user is None}), {Feature.NO_TLS})
     why = "the certificate would hide a wrong password, which plain text needs" if conflict is None else conflict.why
     return f"{fact}: finish the change to TLS ({why})"

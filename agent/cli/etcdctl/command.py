@@ -99,7 +99,7 @@ def _etcdctl(parser: argparse.ArgumentParser, args: argparse.Namespace) -> NoRet
 
 
 def _with_own_certificate(settings: Settings, line: EtcdctlLine) -> Settings:
-    """Return the settings, with etcdctl's --cert and --key as this command's own certificate if it has no other.
+    """Return the settings, with etcdctl's --cert and --key as this command's own certificate where it needs them.
 
     That is so with `--cluster` and `tls.mode = "files"`. The published settings name no certificate on this machine,
     and no CA in Parameter Store can sign one. But this command needs one to read the members.

@@ -181,7 +181,7 @@ def _diff(args: argparse.Namespace) -> int:
     counts = Counter[Kind]()
     with states.keys(first_state, wanted) as first, states.keys(second_state, wanted) as second:
         # The second state may have compacted revisions that the first has not reached. If the first is at 100 and the
-        # second is compacted up to 150, a deletion can only be placed within `dropped`, which is (101, 150).
+        # second is compacted up to 150, a compacted deletion can only be placed within `dropped`, (101, 150).
         # Across generations, a recovery may also have lost the key.
         compacted = second.database.compact_revision
         dropped = (first.revision + 1, compacted) if first.revision < compacted else None

@@ -192,7 +192,6 @@ def read_cluster(clients: Wiring) -> plan.Running:
 
     # Only members with the formed cluster's ID count. Those of a replaced generation may still answer.
     membership = report.observed.membership
-    # Without `cluster.lines`, no member has reported its version.
     formed = report.memory.bucket.formed
     if report.head and formed and isinstance(membership, Membership) and membership.cluster_id == formed.cluster_id:
         statuses = {
@@ -200,7 +199,7 @@ def read_cluster(clients: Wiring) -> plan.Running:
         }
         members = {member.name or str(member): statuses.get(member.id) for member in membership.members}
         cluster = plan.Running(dict(sorted(members.items())), report.head, report.observed, report.policy)
-        if cluster.lines:
+        if cluster.lines:  # empty if no member has reported its version
             return cluster
 
     raise Unavailable(UnknownReason.UNREACHABLE, "no quorum answers, so the cluster's version is unknown: see `status`")

@@ -252,5 +252,5 @@ def downgrade_stage(cluster: Running, older: versions.Minor) -> Downgrade:
 def is_one_step_back(cluster: Running, older: versions.Minor) -> bool:
     """Return whether a downgrade to `older` can begin, be under way, or have just ended."""
     newer = versions.next_minor(older)
-    # If all members run `older`, a downgrade may have just ended, unless `older` is the newest line that is supported.
+    # If all members run `older`, a downgrade may have just ended, unless no newer line is known.
     return cluster.lines <= {older, newer} and (newer in cluster.lines or older < versions.LINES[-1].minor)

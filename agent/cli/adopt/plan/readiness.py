@@ -83,7 +83,7 @@ def why_clashing(cluster: Cluster, newcomer: UnmanagedMember) -> str | None:
         return f"{newcomer} has the name or address of an instance of the group: give it a machine without an agent"
 
     # A member clashes if it has just one of the two, the URL or the name. With both, it is this newcomer, which an
-    # earlier run has added. Until its first start that member has no name, so an unstarted one is no clash either.
+    # earlier run has added. Until its first start that member has no name, so it is no clash then either.
     for member in cluster.membership.members:
         same_url = url in member.peer_urls
         same_name = member.name == newcomer.name
@@ -103,7 +103,7 @@ def why_voters_are_missing(cluster: Cluster) -> str | None:
 
     # A cluster has at most 7 voters. With 5 unmanaged ones, only 2 of the fleet's 3 can vote before one of those
     # leaves. Fewer voters are then enough, if all are fit and a learner of the fleet is ready to be the next.
-    # During a release the fleet has no such learner, because etcd's only learner slot is kept for the new members.
+    # In a release's phase `shared` the fleet has no standby learner: etcd's only learner slot is for the new members.
     has_next_voter = any(cluster.works(learner) and not learner.is_unmanaged for learner in cluster.membership.learners)
     slot_is_reserved = cluster.facts.entry is not None and cluster.facts.entry.needs_learner_slot
     if has_no_room(cluster.membership) and (has_next_voter or slot_is_reserved) and len(fit) == len(voters):

@@ -221,7 +221,8 @@ def _new_learner_blocks_joins(cluster: readiness.Cluster, request: Request) -> b
 
     That is so if an unmanaged learner is listed, and all voters that the fleet has are fit. `_promote` may have removed
     one of the fleet's voters to make room for that learner, and no agent can join while the learner is listed.
-    Beginning is safe: `_take_over` removes the learner first, and then waits for the fleet's voters.
+    Beginning is safe: `_take_over` removes the learner first, and waits for the fleet's voters before it removes a
+    voter that works.
     """
     own_voters = cluster.membership.managed_voters
     has_unmanaged_learner = any(learner.is_unmanaged for learner in cluster.membership.learners)
