@@ -28,7 +28,7 @@ def continuation(store: ChunkStore, base: Manifest, end: ChunkHeader, last: Cont
 
     The series of `end` must continue the snapshot, and reach beyond it. `last` is the result of the previous check.
     """
-    # Find the chunk with the first entry that the snapshot lacks. A check of the same snapshot has found it already.
+    # Find the chunk with the first entry that the snapshot lacks. The previous check may have found it already.
     next_index = base.raft_index + 1
     if last is not None and last.is_whole and last.snapshot == base.name and last.first_chunk <= end.number:
         first = last.first_chunk

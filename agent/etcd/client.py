@@ -51,9 +51,9 @@ from agent.system.signals import interrupt_deferred
 BATCH_DEADLINES = 4
 """The number of Status deadlines after which no new batch starts. It bounds a round if many endpoints hang."""
 
-
 NO_RESPONSE_CODES = ("UNAVAILABLE", "DEADLINE_EXCEEDED")
-"""gRPC's codes for a call that got no answer."""
+"""gRPC's codes for a Status call that got no answer."""
+
 OnCall = Callable[[str, str, float], None]
 """A callback for every call: its method, its result (`ok`, `refused` or an `UnknownReason`) and its seconds."""
 

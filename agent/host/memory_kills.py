@@ -21,7 +21,7 @@ class MemoryKills:
         self._vmstat = vmstat
 
         # The count at the last two times when etcd was seen running, oldest first. The older one is the baseline,
-        # because a killed process may seem to run while it frees its memory. Empty: the last exit has been judged.
+        # because a killed process may seem to run while it frees its memory. Empty: no exit is left to judge.
         self._counts: list[int | None] = []
         self._has_risen: bool | None = None  # whether the count rose at the last exit; None: unknown
 

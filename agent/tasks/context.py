@@ -14,7 +14,7 @@ class TaskContext:
     """The cluster, the instance and the local etcd that tasks work on."""
 
     cluster: str  # the cluster's name
-    instance: InstanceId  # this machine; manifests and the results of restore tests record it
+    instance: InstanceId  # for manifests and restore tests' results: this machine, or a remote voter's
     agent: str  # the agent's version
     endpoint: ClientUrl  # the local etcd, or the member that a command has chosen
     binary: str  # the etcd program

@@ -152,7 +152,7 @@ class _Tools:
 
     @property
     def is_beside_member(self) -> bool:
-        """Whether a member runs on this machine, and shares its disk and memory with the test."""
+        """Whether the test has to share this machine's disk and memory with a member (see `paced_by`)."""
         return self.paced_by is not None
 
 

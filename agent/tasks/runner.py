@@ -62,7 +62,7 @@ class ThreadTaskRunner:
         A restore test does not start if an unseen one still runs or has failed, even one of another snapshot.
         """
         with self._lock:
-            # A restore test waits for any running task. Another kind of task may begin beside a restore test.
+            # Any task that the state shows as running blocks a restore test. A restore test blocks no other kind.
             is_test = isinstance(task, RestoreTest)
             in_the_way = self._state if is_test else blocking_task(self._state)
             if isinstance(in_the_way, TaskRunning):

@@ -73,7 +73,7 @@ class ReplayLog:
         self._version = etcd_version
         self._index = log.last_index  # of the last entry in a message
         # The number of entries by which the database's index may stay behind a marker's end. It is 0 except on
-        # etcd 3.4, whose marker consists of that many empty entries (see `_marker`).
+        # etcd 3.4, whose marker has that many empty entries before its last one (see `_marker`).
         self._lag = 0 if is_newer_minor(etcd_version, "3.4") else KEPT_ENTRIES
         self.headers = {  # etcd's peer port requires them (rafthttp/http.go)
             "X-Etcd-Cluster-ID": f"{int(log.cluster_id):x}",

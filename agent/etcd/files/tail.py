@@ -152,7 +152,7 @@ class LogTail:
 
 
 class _Landmark(NamedTuple):
-    """The start of the last record that was read. A file that still has these bytes there is still the same file."""
+    """The start of the last record that was read. A file that still has these bytes there counts as the same file."""
 
     offset: int = 0
     content: bytes = b""
