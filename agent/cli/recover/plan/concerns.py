@@ -17,13 +17,13 @@ from agent.cli.recover.plan.source import Source
 
 def concerns_of(plan: RecoveryPlan, facts: RecoveryReport, shown: RecoveryReport) -> Iterator[tuple[str, str]]:
     """Yield the key and the text of each concern. `shown` are the facts that the operator has seen."""
-    # Every plan has this key, but with other numbers once a record was written.
+    # Every plan has this concern. Its key changes, and so counts as new, if a record is written during the prompt.
     yield f"generation {plan.generation} after record {facts.newest_record}", "the bucket has a later generation"
     if plan.risk:
         yield "may be alive", plan.risk
     if plan.serves:
         yield "serves", "the cluster serves"
-    if plan.stops is None:  # new only if the shown plan has promised a stop
+    if plan.stops is None:  # this counts as new if the shown plan has promised a stop, and the fresh one has none
         yield "not stopped", "no quorum answers, so writes cannot be stopped"
     if plan.idle and plan.left_out:  # `_plan_exclusions` has spared a disk, and its first warning says why
         yield "nothing is excluded", plan.warnings[0]
@@ -67,8 +67,9 @@ def _better_data(source: Source, facts: RecoveryReport, shown: RecoveryReport) -
         new_member = given_up(replace(facts, answers=new_answers), source.manifest).get(Place.MEMBER)
         candidates = list(filter(None, (better_now.get(Place.DISK), new_member)))
 
-    # Data is no news if the operator has already declined as much: in the same kind of place, or in another one that
-    # had an option to restore it and a raft position to compare with.
+    # A candidate is new only if it has more than all that the operator has already declined. The operator has declined
+    # the shown data in the same kind of place. Data in another place counts as declined only if `recover` offered an
+    # option to restore it, and if it has a raft position to compare with.
     for candidate in candidates:
         declined = (old for old in better_before if old.place is candidate.place or (old.option and old.end))
         if all(old.is_behind(candidate) for old in declined):

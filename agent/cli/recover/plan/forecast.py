@@ -99,7 +99,7 @@ def _describe_obstacle(facts: RecoveryReport, blocked: Decision) -> str:
         case AlertOperator(hint):
             return f"the agents wait: {blocked.because}; {hint}"
         case MarkBad():
-            older = candidates(facts.head, facts.listed)[1:]
+            older = candidates(facts.head, facts.listed)[1:]  # the first one is the snapshot to mark
             then = f"the next snapshot is {older[0].name}" if older else "there is no other snapshot"
             return f"{blocked.because}; the agents mark it as bad, and choose again: {then}"
         case _:  # a read has failed here, which may work for the agents
@@ -107,9 +107,9 @@ def _describe_obstacle(facts: RecoveryReport, blocked: Decision) -> str:
 
 
 def _awaited(facts: RecoveryReport, choice: Choice) -> ListedSnapshot | None:
-    """Return the snapshot in an archive storage class that the agents wait for, or None.
+    """Return the snapshot that the agents wait for because it is in a storage class such as Glacier, or None.
 
-    They may need it to replay on it, to restore it, or only to read its manifest.
+    They may need it as the base of a replay, as the source itself, or only for its manifest.
     """
     if isinstance(choice.replay, Reach):
         return awaited_snapshot(choice.replay.base, facts.listed)
@@ -132,6 +132,7 @@ def _describe_wait(facts: RecoveryReport, archived: ListedSnapshot) -> Iterator[
 
 def _newer_etcd(facts: RecoveryReport, choice: Choice) -> Iterator[str]:
     """Warn if the agents need a snapshot that no instance is known to be able to read."""
+    # Only a stored snapshot's version is checked. "" is newer than no version, so it gives no warning.
     needed = choice.source.snapshot.etcd_version if isinstance(choice.source, Restore) else ""
     if facts.etcd_versions and all(is_newer_minor(needed, installed) for installed in facts.etcd_versions.values()):
         yield f"that may need etcd {needed} or later, which no instance has: the agents then alert"

@@ -108,6 +108,7 @@ def _warn_of_later_data(known: list[Holding], end: LogEnd, revision: int) -> Ite
         else:
             more = f"later raft entries, to term {ahead.end.term}, index {ahead.end.index}, whose writes are LOST"
 
+        # The option for this holding may itself lose writes, which a third place has.
         better = [] if ahead.takes_the_best else [other.what for other in known if ahead.is_behind(other)]
         but = f", but lose later ones that {better[0]} has" if better else ""
         way = "" if ahead.option is None else f": `recover {ahead.option}` would keep them{ahead.condition}{but}"
@@ -168,7 +169,10 @@ def _best_beyond(facts: RecoveryReport, imported: Imported, revision: int) -> Ho
     useless = (None, "--records", f"--from {imported.source}")
     usable = (holding for holding in holdings(facts) if holding.option not in useless)
     more = [holding for holding in usable if holding.has_more_than(imported.end, revision)]
-    return min(more, key=lambda holding: sum(map(holding.is_behind, more)), default=None)  # the fewest are ahead of it
+
+    # Some holdings compare by raft position and some by revision, so they have no common sort key. The best one is the
+    # one that the fewest others are ahead of.
+    return min(more, key=lambda holding: sum(map(holding.is_behind, more)), default=None)
 
 
 def exclusion_warnings(facts: RecoveryReport) -> Iterator[str]:

@@ -89,7 +89,10 @@ class LiveBucket:
 
 
 def why_refused(live: LiveBucket, in_backups: int, excluded: Collection[str]) -> str | None:
-    """Return why the live bucket forbids a new generation, or None. `in_backups` is the backups' newest record."""
+    """Return why the live bucket forbids a new generation, or None.
+
+    `in_backups` is the number of the backups' newest record, and `excluded` has the names from `--exclude`.
+    """
     if live.newest_record - in_backups > MOST_SKIPPED:
         return f"no generation can follow generations/{live.newest_record}.json, which is forged: {REMOVE_IT}"
     if live.other_handover is not None and live.handover_number >= MAX_UINT64:
@@ -116,6 +119,7 @@ def _why_unmanaged_may_serve(live: LiveBucket) -> str:
     if entry is not None and entry.is_open:  # also if a later record supersedes it, because that may be forged
         members = entry.members
     elif head is not None and head.is_adopted and applying_to(head, entry) is None:
+        # An adoption's record without a later entry about its handover: only the record names the members.
         members = named_members(head, None)
     else:
         return ""

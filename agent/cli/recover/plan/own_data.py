@@ -66,6 +66,7 @@ def _may_descend(facts: RecoveryReport, copy: Copy) -> bool:
 
 def _serving_members(facts: RecoveryReport, copy: Copy, source: Manifest) -> str:
     """Return the members here that serve the copy's cluster, or a descendant with later revisions, as one text."""
+    # One generation has one cluster ID. So if this site's has the source's number, another ID is not a descendant's.
     may_be_descendant = _may_descend(facts, copy) and (
         facts.head is None or facts.head.generation != _generation(source)
     )
@@ -79,15 +80,15 @@ def _serving_members(facts: RecoveryReport, copy: Copy, source: Manifest) -> str
 
 def _may_have_more(facts: RecoveryReport, copy: Copy, source: Manifest, disk: Report) -> bool:
     """Return whether this disk may have later writes than the state to restore."""
-    # Without a cluster ID, a disk of the same generation may be of the copy's cluster. With another ID it is not, so
-    # only a later generation counts.
+    # A disk that names no cluster ID may be of the source's generation, or of a later one. A disk with another ID is
+    # not of the source's generation, but may still be of a later one.
     if disk.cluster_id is None:
         return _may_descend(facts, copy) and (disk.generation or 0) >= _generation(source)
     if disk.cluster_id != source.cluster_id:
         return _may_descend(facts, copy) and (disk.generation or 0) > _generation(source)
 
-    # The disk is of the copy's cluster, so raft positions can be compared. A replay to the end has the whole log
-    # archive. A state that the operator has chosen may end earlier.
+    # The disk is of the copy's cluster, so raft positions can be compared. The state ends where the log archive does
+    # if it is a replay that neither an error nor the operator's choice has cut short.
     assert source.replayed is not None
     has_whole_archive = source.replayed.chunk and not source.replayed.stopped and not copy.is_chosen
     end = copy.log_end if has_whole_archive and copy.log_end is not None else source.end
@@ -104,7 +105,8 @@ def _way_to_keep(facts: RecoveryReport, disk: Report) -> str:
 def _unread(facts: RecoveryReport) -> set[str]:
     """Return the instances that are stopped, or whose etcd may serve although it has not answered.
 
-    A missing report proves nothing, because the agents of a serving cluster write none.
+    A missing report proves nothing, because the agents of a serving cluster write none. So a silent instance counts if
+    its client port is known to be open, or if this machine has no route to check that.
     """
     silent = set(without_fresh_report(facts)) - set(facts.answers)
     return {*suggestions.stopped_instances(facts), *(silent if facts.unreachable else silent & facts.listening)}

@@ -3,8 +3,8 @@
 If a quorum answers, `recover --at` first stops that cluster and archives its last write, so that a second `--at` can
 undo the first. It refuses if the log archive could not bring that write back.
 
-`stops` is the cluster to stop, or None if no quorum answers. Nothing is stopped then. The plan warns if the cluster may
-be alive, and is refused if only this machine's place keeps it from a stop (`why_not_from_here`).
+`stops` is the cluster to stop, or None if no quorum answers. Nothing is stopped then, and the plan warns if the cluster
+may be alive. But if the cluster may only be out of this machine's reach, the plan is refused (`why_not_from_here`).
 """
 
 from __future__ import annotations
@@ -65,6 +65,7 @@ def why_writes_go_on_unseen(facts: RecoveryReport) -> str | None:
     if not why and facts.elsewhere is not None and looks_healthy:
         why = f"no quorum of it answers on this machine. {facts.elsewhere.way}"
 
+    # There is nothing to fear if this machine reaches the members, if a quorum answers, or if the cluster is down.
     if not why or living_cluster(facts) or state not in (Liveness.SERVES, Liveness.UNKNOWN):
         return None
     return f"the cluster may be alive, and its writes may be lost for good unless it is stopped first, but {why}"
@@ -107,7 +108,9 @@ def describe_return(facts: RecoveryReport, reached: Reached) -> Iterator[str]:
     """Yield the lines that tell the operator what a return to this point in time brings back, and what it loses."""
     at = timestamp(reached.at)
     state = f"revision {reached.revision} of generation {reached.generation}"
-    asked_for_revision = reached.asked == f"revision {reached.revision}"  # it may be older than the end of its chunk
+
+    # `at` is the time of a chunk. A revision that was named may lie anywhere within that chunk, and so be older.
+    asked_for_revision = reached.asked == f"revision {reached.revision}"
     if asked_for_revision:
         yield f"COMES BACK: the data of {state}, which was archived by {at}"
     else:
@@ -117,7 +120,7 @@ def describe_return(facts: RecoveryReport, reached: Reached) -> Iterator[str]:
         keys_then, keys_now = reached.keys
         yield f"the cluster had {counted(keys_then, 'key')} then, and has {keys_now:,} now"
 
-    # For how long the lost writes went on.
+    # Say for how long the lost writes went on: until now if the cluster lives, or else until the log archive ends.
     count = revisions_after(facts, reached)
     last = facts.last_chunk
     until = ""

@@ -47,6 +47,7 @@ def seed_as_present(facts: RecoveryReport) -> SnapshotName | None:
 
 def generation_of_source(source: Source) -> GenerationNumber | None:
     """Return the generation that the source is a state of. None: it is of another cluster, or that is unknown."""
+    # A source with kept keys is an import, but has the locks of the generation that those keys were taken from.
     if source.manifest is not None and source.manifest.kept_from is not None:
         return source.manifest.kept_from
     if source.imported is not None:
@@ -88,8 +89,10 @@ def doubts(facts: RecoveryReport, present_revision: int) -> Iterator[str]:
     if facts.head is None or living_cluster(facts) is not None or has_archive:
         return
 
+    # Without a snapshot of its own, the generation's source stands in. That is not stale if the generation has never
+    # formed, because no client could change a lock then.
     own = newest_snapshot(facts.head, facts.listed)
-    seed = None if facts.observed.formed is None else seed_as_present(facts)  # no lock changes before it has formed
+    seed = None if facts.observed.formed is None else seed_as_present(facts)
     newest = seed if own is None else own.name
     if newest is not None:
         age = duration(facts.observed.wall - newest.taken_at)

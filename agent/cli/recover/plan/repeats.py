@@ -39,15 +39,17 @@ class Repeat:
 
     site: OldSite
     record: GenerationRecord | None  # the one that the first run wrote; None: it is lost
-    ends: Mapping[str, LastData | Unknown | None]  # how far the copy and the old site's own bucket reach, by name
+    ends: Mapping[str, LastData | Unknown | None]
+    """How far the copy and the old site's own bucket reach, by their names in messages. None: it shows no data."""
     command: str  # `recover --from-copy`, with the options that reach both sites
 
     @property
     def began_excluded(self) -> bool:
         """Whether the first run may have excluded the old site, as far as its record shows.
 
-        This matters if that run was killed before it wrote its `Settlement`. A record whose evidence was dropped for
-        its size (`left_out`) may have lost the exclusion.
+        A run notes at its end whether it has fenced or excluded the old site, in a `Settlement`. This stands in for
+        that note if the run was killed before. A record whose evidence was dropped for its size (`left_out`) may have
+        lost the exclusion, so it counts too.
         """
         return self.record is not None and (OLD_SITE in self.record.excluded or bool(self.record.provenance.left_out))
 

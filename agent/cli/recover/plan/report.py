@@ -97,7 +97,7 @@ class RecoveryReport:
 
     # What the bucket has, but cannot be parsed.
     invalid: Mapping[GenerationNumber, Unknown] = field(default_factory=dict)
-    """The newest records, if they are invalid. `head` is then presumed (`records.invalid_records`)."""
+    """The newest records, if they are invalid. `head` then comes from `invalid_records.presumed_record`."""
     invalid_documents: tuple[Unknown, ...] = ()  # among the ledger, and `head`'s formed.json, exclusions and reports
 
     # The machine that runs the command.
@@ -183,7 +183,11 @@ class RecoveryReport:
 
     @property
     def own_fleet(self) -> Fleet:
-        """The fleet without the live instances that were only found by a member's name, and have never reported."""
+        """The fleet without the instances that may belong to members without an agent.
+
+        `fleet` also has instances that lack the fleet's tags, and were found only by the ID in a document (`outsider`).
+        Such an instance is left out, unless it has ended or an agent has reported from it.
+        """
         reported = {filed.report.instance for filed in self.filed}
         own = (
             instance
@@ -341,11 +345,12 @@ def _state_without_record(facts: RecoveryReport) -> tuple[Liveness, str]:
 
 
 def silent(facts: RecoveryReport) -> set[InstanceId]:
-    """Return the instances that may be up, without a fresh report of "no leader" and without an etcd that answers."""
+    """Return the instances that may be up, unless their etcd answers or their report shows that they see no leader."""
+    # A report of a whole `timing.leaderless_grace` without a leader always counts.
     known = {report.instance for report in facts.fresh if report.sight is LeaderView.LONG_LEADERLESS}
 
-    # Agents also report "no leader" while a cluster starts, and such a report stays fresh after the election. So it
-    # counts only if this machine can ask the members, which would show that leader.
+    # Agents also report a shorter time without a leader while a cluster starts, and such a report stays fresh after
+    # the election. So it counts only if this machine can ask the members, which would show that leader.
     if not facts.unreachable:
         known |= {
             report.instance for report in facts.fresh if report.sight is LeaderView.LEADERLESS or report.is_crashing

@@ -129,7 +129,8 @@ def _member_obstacles(
     """Yield why this one successor could not start from the source."""
     installation = facts.installations.get(name)
 
-    # A planned move stops a working site, so each new agent must be known to run, and be free to start.
+    # A planned move stops a working site, so each new agent must be known to run, and be free to start. A report shows
+    # that it runs. But if a cluster serves at this site, its agents write no reports, so none is required.
     if plan.terms.is_move_ahead:
         if not plan.serves and all(report.instance != name for report in facts.fresh):
             yield "the agent does not report: see `status`"
@@ -143,6 +144,7 @@ def _member_obstacles(
     yield from _too_old(name, facts, source, backup)
     if installation is not None:
         yield from _installation_obstacles(installation, plan, source, backup)
+    # If the agent cannot read its own password or certificate, say that. Otherwise check its user against the backup.
     if installation is not None and installation.users.problem and isinstance(backup.users, tuple):
         yield from source_checks.unreadable_login(backup, installation.users)
     else:
@@ -158,6 +160,7 @@ def _too_old(name: InstanceId, facts: RecoveryReport, source: Source, backup: Ba
     if not is_newer_minor(needed, version):
         return
 
+    # For a snapshot that an agent took, the manifest may name a newer version than the data needs.
     way = ""
     if source.manifest is not None and source.manifest == source.stored and not source.imported:
         way = (

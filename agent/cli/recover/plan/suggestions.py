@@ -75,7 +75,10 @@ def stopped_instances(facts: RecoveryReport) -> list[InstanceId]:
 
 
 def volumes_without_instance(facts: RecoveryReport) -> list[VolumeEntry]:
-    """Return the kept volumes that a recovery waits for, unless their silent instance may still have them."""
+    """Return the kept volumes that a recovery waits for, and that need a new instance.
+
+    A volume is left out if its last instance is stopped or has not reported: that instance may still have it.
+    """
     silent = set(without_fresh_report(facts)) | set(stopped_instances(facts))
     return [
         entry for entry in missing_volumes(facts.observed, facts.head, facts.policy) if entry.instance not in silent
@@ -107,6 +110,7 @@ def how_to_keep(facts: RecoveryReport, survivor: Report) -> tuple[str, str]:
     """Return the option that keeps this surviving member's data, and a suffix with what that option needs first."""
     if facts.invalid_documents:
         return replacing(facts, "--from PATH"), f", with the data directory on {survivor.instance}"
+    # The agents choose a surviving member only for a generation with a valid record. So that must come back first.
     if facts.head is None or facts.invalid or facts.has_unrecorded_generation:
         return "--records", ", if it is of the newest generation"
     is_proven = not isinstance(facts.verdict, NotProven)

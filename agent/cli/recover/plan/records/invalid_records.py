@@ -8,8 +8,9 @@ documents beside it decide. The new record is filed under the next free number, 
     no claim, snapshot or kept volume       the newest with a valid record  is a copy
     anything else                           unknown                         none: the operator names a source
 
-A generation that is skipped must never start. So the command first spends every instance's claim to it. A claim is
-written only once: if an agent can read the record after all, then either it starts or the command goes on, never both.
+A generation is *skipped* if its record is invalid, and an earlier generation goes on. It must never start, so the
+command first spends every instance's claim to it. A claim is written only once. So if an agent can read the invalid
+record after all, then either that agent starts its member or the command goes on, but never both.
 
 Agents up to release 0.2.0 reject a record that stands in, because its generation is not the number in its key. They go
 on alerting.
@@ -48,6 +49,7 @@ def presumed_record(
     """
     if formed is None:
         return valid
+    # `record_of` takes over what each record inherits from the one before it, which is `valid` here.
     return record_of(replace(observed, head=valid), policy, formed, members={}, cause=Cause(REWRITTEN, {}), source=None)
 
 
@@ -132,7 +134,8 @@ def _doubts(
         if isinstance(formed, Formed) and status.cluster_id != formed.cluster_id:
             yield f"cluster {status.cluster_id}, which is not generation {head.generation}, answers on {name}"
 
-    # `adopt` writes formed.json without instances for its voters.
+    # An adoption's invalid record cannot be made up again: without an entry about the handover, only that record named
+    # the members without an agent. `adopt` writes formed.json without instances for its voters, which reveals the case.
     is_adoption = isinstance(formed, Formed) and not any(formed.voters.values())
     if is_adoption and head.generation in facts.invalid and remains.handover is None:
         yield "it was that of an adoption, whose members nothing else names"
