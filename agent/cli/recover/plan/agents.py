@@ -29,7 +29,7 @@ def has_a_leader(facts: RecoveryReport) -> bool:
     """Return whether a member of the newest generation sees a leader. If its cluster ID is unknown, any one counts."""
     formed = facts.observed.formed
     clusters_with_leader = {status.cluster_id for status in facts.answers.values() if status.sees_a_leader}
-    # If a later generation has run and lost its record, its cluster ID is the one that is unknown.
+    # `formed` has the cluster ID of `head`. That is not the newest generation's if a later one has lost its record.
     if isinstance(formed, Formed) and not facts.has_unrecorded_generation:
         return formed.cluster_id in clusters_with_leader
     return bool(clusters_with_leader)
@@ -41,11 +41,12 @@ def why_agents_would_not_follow(facts: RecoveryReport, members: Collection[Insta
         return None
 
     blocked = obstacles(facts, members)
-    voters = [name for name, status in facts.answers.items() if not status.is_learner]
-    all_voters = voters if isinstance(facts.observed.membership, Unknown) else facts.observed.membership.voters
+    answering_voters = [name for name, status in facts.answers.items() if not status.is_learner]
+    membership = facts.observed.membership
+    all_voters = answering_voters if isinstance(membership, Unknown) else membership.voters
 
     # The old cluster goes on if a quorum of its voters is never fenced. The new one needs a quorum that starts.
-    unfenced = [name for name in voters if name in blocked and not blocked[name].fences]
+    unfenced = [name for name in answering_voters if name in blocked and not blocked[name].fences]
     if len(unfenced) >= quorum_of(len(all_voters)):
         harm = "the agents would not stop the old cluster"
     elif len(set(members) - set(blocked)) < quorum_of(len(members)):
@@ -62,14 +63,16 @@ def following_warnings(facts: RecoveryReport, members: Collection[InstanceId]) -
     unasked = ", ".join(sorted(name for name in members if isinstance(facts.agents.get(name), Unknown)))
     if unasked:
         yield f"the agents of {unasked} cannot be asked from here: check in `status` that they run and do not alert"
+    # A fresh report shows that its agent runs and can use the bucket, even if this machine cannot ask that agent.
     if facts.unreachable and set(members) - {report.instance for report in facts.fresh}:
         yield "no agent can be asked from here, so it is unchecked whether they stop the old cluster and start the new"
 
     yield from _two_quorums(living_voters(facts), members)
-    of_members = in_force(
-        *(instance.hold for instance in facts.fleet.up if instance.id in members), has_generation=True
-    )
-    for hold in (*cluster_holds(facts.fleet, has_generation=True), *of_members):
+
+    # A tag can hold the whole cluster, or only one instance.
+    member_tags = (instance.hold for instance in facts.fleet.up if instance.id in members)
+    member_holds = in_force(*member_tags, has_generation=True)
+    for hold in (*cluster_holds(facts.fleet, has_generation=True), *member_holds):
         yield f"initial members start only once this tag is removed: {hold}"
     if _is_corrupt(facts):
         yield "a CORRUPT alarm can come late: choose a source from before the members' data diverged"

@@ -73,6 +73,7 @@ def holdings(facts: RecoveryReport) -> Iterator[Holding]:
     if facts.head is None:
         return
 
+    # Only members of the newest generation count. Without its cluster ID, none does.
     cluster = facts.observed.formed.cluster_id if isinstance(facts.observed.formed, Formed) else None
     if revisions := {name: status.revision for name, status in facts.answers.items() if status.cluster_id == cluster}:
         name = max(sorted(revisions), key=revisions.__getitem__)
@@ -114,13 +115,19 @@ def _adds_to(facts: RecoveryReport, source: Manifest, holding: Holding) -> bool:
     if holding.place is Place.DISK and (survivor := suggestions.usable_survivor(facts)) is not None:
         return not holds_all_of(source, survivor)
     if holding.place is Place.ARCHIVE:
-        # The archive continues only a snapshot of its own generation. For an older source, the newest stands in.
-        newest = known_or(facts.observed.manifest, None) or source
-        base = newest if source.name.generation < newest.name.generation else source
-        return isinstance(archive_beyond(facts.observed, base, ()), ChunkHeader)
+        return _archive_end_beyond(facts, source) is not None
 
     # A running member, or the newest snapshot.
     return not is_own or holding.revision > source.name.revision
+
+
+def _archive_end_beyond(facts: RecoveryReport, source: Manifest) -> ChunkHeader | None:
+    """Return the log archive's last chunk if it is known to have more than the source, or None."""
+    # The archive continues only a snapshot of its own generation. For an older source, the newest stands in.
+    newest = facts.observed.manifest
+    base = newest if isinstance(newest, Manifest) and source.name.generation < newest.name.generation else source
+    end = archive_beyond(facts.observed, base, ())
+    return end if isinstance(end, ChunkHeader) else None
 
 
 # ---- in words --------------------------------------------------------------------------------------------------------
@@ -144,18 +151,14 @@ def also_lost(facts: RecoveryReport) -> str:
 
 def archive_warning(facts: RecoveryReport, source: Manifest) -> Iterator[str]:
     """Warn if the log archive has more than the source, and name the option that keeps it."""
-    # The archive continues only a snapshot of its own generation. For an older source, the newest stands in.
-    newest = facts.observed.manifest
-    base = newest if isinstance(newest, Manifest) and source.name.generation < newest.name.generation else source
-    end = archive_beyond(facts.observed, base, ())
-    if isinstance(end, ChunkHeader):
+    if (end := _archive_end_beyond(facts, source)) is not None:
         option = suggestions.option_to_reach(facts, end)
         way = "" if option is None else f": `recover {option}` would keep it"
         yield f"the log archive has more than this snapshot, {reach_of(end)}{way}"
 
 
 def unread_sources(facts: RecoveryReport) -> Iterator[str]:
-    """Warn of each disk and backup of the group that could not be compared with a member's snapshot."""
+    """Warn of each disk and backup of the fleet that cannot be read, and so may have more than a member's snapshot."""
     yield from suggestions.unseen_data_warnings(facts)
 
     may_be_up = {*(instance.id for instance in facts.own_fleet.up), *facts.unlisted}

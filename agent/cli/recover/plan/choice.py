@@ -56,7 +56,7 @@ class RecoveryPlan:
 
         kind          has                 writes
         replacement   `initial_members`   the next generation's record
-        exclusion     `exclusions`        those; the agents then recover by themselves
+        exclusion     `exclusions`        the exclusions; the agents then recover by themselves
         saving        `stop_first`        only a snapshot of a member without an agent
         idle          none of these       nothing
     """
@@ -67,7 +67,7 @@ class RecoveryPlan:
     exclusions: tuple[Exclusion, ...] = ()
     bump_revision: int = 0  # what the restore adds to the source's revision
 
-    # What the operator is told. `consequences` joins the first four.
+    # What the operator is told. `consequences` joins `outcome`, `outage`, `undo` and `details`.
     outcome: tuple[str, ...] = ()  # what comes back, and what is lost
     outage: tuple[str, ...] = ()  # when the old members stop serving; not shown if `stops` is set
     undo: Undo | None = None  # None: nothing is replaced
@@ -79,10 +79,10 @@ class RecoveryPlan:
     serves: bool = False  # the cluster is known to be alive: a quorum answers, or a member sees a leader
     source: Source | None = None  # None: the agents choose the data
     stops: Membership | None = None  # the cluster whose writes are stopped before the record is written
-    archives: bool = False  # that stop waits until the log archive has the last write
+    archives: bool = False  # the stop of `stops` also waits until the log archive has the last write
 
     # For an exclusion.
-    left_out: frozenset[InstanceId] = frozenset()  # the instances to exclude that report data
+    left_out: frozenset[InstanceId] = frozenset()  # the instances in `--exclude` that report data, also in an idle plan
     awaits_more: bool = False  # after the exclusions, the loss is still not proven
 
     # For a saving: what the operator must do before a record can be written.
@@ -90,7 +90,7 @@ class RecoveryPlan:
 
     # What depends on the source.
     locks: Mapping[str, object] | None = None  # the locks that differ, for `--json`; None: they were not compared
-    is_lossless: bool = False  # it is a planned move, and replaces no live cluster at this site
+    is_lossless: bool = False  # it is a planned move to a site without a live cluster, so no write is lost
     terms: Terms = field(default_factory=Terms)
 
     @property
@@ -211,9 +211,9 @@ def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> R
     if UNMANAGED in (exclusion.instance for exclusion in new) and (unseen := _unmanaged_unseen(facts, None)):
         return Refusal(unseen)
 
-    # 2. Once the loss is proven, the agents recover without an exclusion, and the plan is idle. There are two
-    # exceptions: to give up a disk whose rescue fails, and to end the wait of older agents, whose proof needs more.
-    # A disk that may still be rescued is never given up here.
+    # 2. Once the loss is proven, the agents recover without an exclusion, so the plan is idle. An exclusion is then
+    # written only to give up a disk whose rescue fails, or for older agents, whose proof waits for more instances.
+    # If any of the named disks may still be rescued, none is excluded.
     with_data = frozenset(report.instance for report in facts.with_data)
     excluded_with_data = with_data & {exclusion.instance for exclusion in new}
     if state is Liveness.LOST:
@@ -235,7 +235,8 @@ def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> R
             f"members without an agent answer at {answering}: stop them for good, and then exclude them{save_first}"
         )
 
-    # 4. An exclusion lapses once a longer raft log is reported. Write none that has lapsed already, or is about to.
+    # 4. An exclusion lapses once a raft log is reported that is longer than its `known_to`. Write none that has lapsed
+    # already, or that will lapse with the next report of a member that answers.
     after = facts.with_exclusions(new)
     if not after.excluded_ids.issuperset(exclusion.instance for exclusion in new):
         return Refusal("a longer raft log has been reported since: run this command again and check its output")
@@ -319,7 +320,10 @@ def _exclusion_warnings(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -
 
 
 def _why_excluded_may_serve(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> str:
-    """Return the plan's `risk`, or "": instances to exclude that are silent but may be up can still serve clients."""
+    """Return the plan's `risk`, or "": an instance to exclude that is silent but may be up can still serve clients.
+
+    The members without an agent write no reports, so their exclusion is always such a risk.
+    """
     up = sorted((silent(facts) | {UNMANAGED}) & {exclusion.instance for exclusion in exclude})
     if not up:
         return ""
@@ -363,8 +367,8 @@ def _plan_replacement(
     replaces = terms.has_old_members and number > 1
     way_back = undo.of_a_replacement(facts, source.place, exclude) if replaces else None
 
-    # 4. Raise the revisions above all that a client may have seen. `revision_bump` knows only this site's, so those
-    # of the site that a bucket copy comes from are added.
+    # 4. Raise the revisions above all that a client may have seen. `revision_bump` knows only this site's revisions.
+    # With a bucket copy, the old site may have got further than the source, so that distance is added.
     step = 0 if terms.is_first else _revision_step(facts, source, tool_bumps, members)
     if bump := revision_bump(facts.observed, number, source.revision, step, facts.answers.values()):
         bump += max(0, terms.revision_elsewhere - source.revision)
@@ -461,9 +465,10 @@ def _why_unmanaged_members_forbid_it(
         return None
 
     answering = _answering_unmanaged(facts, source)
-    if UNMANAGED in exclude | facts.excluded_ids and (unseen := _unmanaged_unseen(facts, source)):
+    are_excluded = UNMANAGED in exclude | facts.excluded_ids
+    if are_excluded and (unseen := _unmanaged_unseen(facts, source)):
         return unseen
-    if answering or UNMANAGED not in exclude | facts.excluded_ids:
+    if answering or not are_excluded:
         state = f"answer at {answering}" if answering else "may still serve"
         fix = f"{'finish the handover, or ' if in_handover else ''}stop them for good and add --exclude {UNMANAGED}"
         if imported is None:
@@ -523,14 +528,15 @@ def _initial_members(facts: RecoveryReport, without: frozenset[InstanceId]) -> d
     if not urls:
         return Refusal("no instance is up that could form the next generation: start one that is not excluded")
 
-    # 2. Without those whose reports show that they cannot start etcd.
+    # 2. Drop the instances whose reports show that they cannot start etcd.
     candidates = {instance.id for instance in urls}
     unable = left_out([report for report in facts.fresh if report.instance in candidates], facts.head)
     urls = {instance: url for instance, url in urls.items() if instance.id not in unable}
     if not urls:
         return Refusal(f"no instance can start etcd: {'; '.join(f'{name}: {why}' for name, why in unable.items())}")
 
-    # 3. If enough of them have a fresh report, use only those: their agents are known to run.
+    # 3. Prefer the instances with a fresh report, whose agents are known to run. Only those are used if they make up
+    # the desired capacity, and are at least one.
     reporting = {instance: url for instance, url in urls.items() if instance.id in reported}
     enough = len(reporting) >= max(1, min(len(urls), facts.fleet.desired_capacity))
 
@@ -581,7 +587,7 @@ def _replacement_warnings(
         yield from imports.import_warnings(facts, imported, source.revision)
     elif facts.has_unmanaged_members:
         yield from imports.exclusion_warnings(facts)
-    if imported is None or facts.head is None:
+    if imported is None or facts.head is None:  # otherwise `import_warnings` has compared the import with the disks
         yield from better_data.survivor_warning(facts, source.manifest)
 
     yield from suggestions.unseen_data_warnings(facts)
@@ -634,11 +640,11 @@ def unknown_revisions(observed: Observation, *, newest_answers: bool) -> Iterato
     }
     for record in known_records(observed):
         if record.seed is None:
-            is_unrecorded = record.cause.kind in (ADOPTED, REWRITTEN) and not record.known_revision
+            lacks_revision = record.cause.kind in (ADOPTED, REWRITTEN) and not record.known_revision
         else:
-            is_unrecorded = not record.seed.revision and record.provenance.source != "empty"
+            lacks_revision = not record.seed.revision and record.provenance.source != "empty"
         if (
-            is_unrecorded
+            lacks_revision
             and record.generation not in known_generations
             and not (record == observed.head and newest_answers)
         ):

@@ -82,7 +82,7 @@ class Copy:
     way: OldSiteIs  # what the command does about the old site
 
     # What the backups have.
-    head: GenerationRecord | None  # the newest record that began a generation, and so is no fence
+    head: GenerationRecord | None  # the newest record, not counting one that only fences the old site
     listed: tuple[ListedSnapshot, ...]
 
     # Whether the old site's clients can connect here.
@@ -92,7 +92,8 @@ class Copy:
     # Where later writes may be.
     move: Move | None = None  # set if the old site's fence is already written, or decided in its hold
     old_reaches: LastData | Unknown | None = None  # how far the old site's own bucket reaches; None: it shows nothing
-    unfenced: OldSite | None = None  # the site that the old site was restored from, unless that is known to be settled
+    unfenced: OldSite | None = None
+    """The site that the old site was itself restored from, unless that one is known to be fenced or excluded."""
 
     is_past: bool = False  # the copy is read with `--as-of`
     doubts: tuple[str, ...] = ()  # why the backups may be incomplete
@@ -147,7 +148,8 @@ def why_refused(copy: Copy, source: Manifest, own: Sequence[ListedSnapshot]) -> 
             f"{copy.name} shows generation {copy.highest_generation}, which is forged: add --as-of, with a time before"
         )
 
-    # With a wrong --region, a healthy cluster would be replaced by its own lagging copy.
+    # With a wrong --region, a healthy cluster would be replaced by its own lagging copy. So refuse if the cluster's
+    # own bucket still has the copy's snapshot, or a later one. Snapshot names sort in the order of history.
     assert source.replayed is not None
     newer = next((snapshot.name for snapshot in newest_first(own) if snapshot.name >= source.replayed.base), None)
     if copy.way is OldSiteIs.THIS_ONE and newer is not None and not copy.is_past:
@@ -254,9 +256,11 @@ def _record_warnings(copy: Copy) -> Iterator[str]:
         why = "it is late, or older than the replication (docs/tasks/second-site.md#older-objects)"
         yield f"the copy lacks the record of generation {generation}: {why}"
 
-    # A record of the restored generation may be filed under a later number. That number is no later generation.
-    is_restored_or_older = head is not None and head.generation <= generation
-    accounted_for = max(generation, head.number) if head is not None and is_restored_or_older else generation
+    # Warn if the copy shows a higher number than the restored generation's. But a record may stand in for an earlier
+    # generation, as record 5 may for generation 3 (`records.invalid_records`). Its number is no generation's then.
+    accounted_for = generation
+    if head is not None and head.generation <= generation:
+        accounted_for = max(generation, head.number)
     if copy.highest_generation > accounted_for:
         why = "all that it wrote is lost, and what it undid comes back"
         yield f"generation {copy.highest_generation} has begun, but none of its snapshots has arrived: {why}"

@@ -9,8 +9,9 @@ is not enough, because the former holder could take a free lock again. So the sa
     every key of a Patroni cluster       `sync`, `failover`, `history` and `status` decide who may take `leader`
     a Lease object of Kubernetes         its controllers elect their leaders with these, and they have no etcd lease
 
-Patroni's `config` names no holder, so a deleted one returns with the other data. A deleted `initialize` does not:
-without it, Patroni lets no replica take the lead before the primary has written its keys again.
+There is one exception: Patroni's `config` names no holder, so if it was deleted, it returns with the other data.
+A deleted `initialize` stays deleted, like any lock. Without that key, Patroni lets no replica take the lead before the
+primary has written its keys again.
 
 In this module, "then" is the state in the source, and "now" is the cluster's present state.
 """
@@ -33,7 +34,7 @@ SYSTEM_IDENTIFIER = re.compile(rb"\d{15,20}")
 
 KUBERNETES = b"/registry/"
 API_SERVER = re.compile(rb"(.*/)masterleases/[^/]+", re.DOTALL)
-"""The leased key of each API server. Its first group is the `--etcd-prefix`, which may not be `KUBERNETES`."""
+"""The leased key of each API server. The group matches its `--etcd-prefix`, which can differ from `KUBERNETES`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,7 +152,11 @@ class Comparison:
         effects = list(Effect)
         both = (Change(key, self.then.get(key), self.now.get(key)) for key in keys)
         differing = (change for change in both if _content(change.then) != _content(change.now))
-        return sorted(differing, key=lambda c: (c.key not in leaders, not c.is_leased, effects.index(c.effect), c.key))
+
+        def order(change: Change) -> tuple[bool, bool, int, bytes]:
+            return change.key not in leaders, not change.is_leased, effects.index(change.effect), change.key
+
+        return sorted(differing, key=order)
 
 
 def _content(state: KeyState | None) -> KeyState | None:

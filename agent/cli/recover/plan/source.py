@@ -78,14 +78,16 @@ class Source:
     `stored` once it is uploaded. A point in time has no `manifest`.
     """
 
-    terms: Callable[[RecoveryReport, GenerationNumber], Terms]  # a function, because each plan has fresh facts
+    terms: Callable[[RecoveryReport, GenerationNumber], Terms]
+    """Returns its `Terms` for the next generation's number. It is a function because each plan has fresh facts."""
     option: str  # the option of `recover` that names it, such as "--at 812"
     manifest: Manifest | None = None  # as the source was opened
     stored: Manifest | None = None  # that of its snapshot in the live bucket; None: there is none yet
     place: SnapshotName | None = None
-    """Its generation and revision, or None if unknown.
+    """Where it lies in the cluster's history: its generation and revision. None: that is unknown.
 
-    A replay is stored under an import's name. Here it has the generation of the snapshot that it was replayed on.
+    This need not be the name of a stored snapshot. A replay is stored as an import, of generation 0, but its place has
+    the generation of the snapshot that it was replayed on.
     """
     etcd_version: str = ""  # the version that can read it; "": unknown
     needs_archive: bool = False  # a live cluster's last writes must be archived before it is replaced, as for `--at`
@@ -200,8 +202,12 @@ def terms_of(facts: RecoveryReport, source: Source, number: GenerationNumber, ex
     """
     if facts.live is not None:
         return _as_of_terms(facts.live, facts, source, number, exclude)
-    own = source.terms(facts, number) if facts.copy is None else _copy_terms(facts.copy, facts, source, number, exclude)
-    return replace(own, bucket_obstacle=_why_gone(source, (snapshot.name for snapshot in facts.listed)))
+
+    if facts.copy is None:
+        terms = source.terms(facts, number)
+    else:
+        terms = _copy_terms(facts.copy, facts, source, number, exclude)
+    return replace(terms, bucket_obstacle=_why_gone(source, (snapshot.name for snapshot in facts.listed)))
 
 
 def _as_of_terms(
@@ -237,7 +243,8 @@ def _copy_terms(
     if facts.head is not None and is_new_site:
         losses += (f"this site's generation {facts.head.generation} is REPLACED: all that was written here is lost",)
 
-    # The warnings also name disks that this command excludes. Only the refusal below leaves those out.
+    # No disk is passed as excluded here, so the warnings also name those that this command gives up. If none may have
+    # more than the copy, a disk is still named that has this site's own data.
     warnings = [*moved_warning(facts.head, copy.old_site), *copies.warnings(copy, state)]
     better = tuple(own_data.better_than_copy(facts, copy, state, frozenset()))
     return Terms(

@@ -49,7 +49,7 @@ def failures(backup: BackupInspection, quota_bytes: int) -> Iterator[str]:
 def unreadable_login(backup: BackupInspection, credentials: Credentials) -> Iterator[str]:
     """Yield why an agent cannot read its password or its certificate.
 
-    Yield nothing if the one of the two that it can read is that of a user with the role root in the backup.
+    Yield nothing if it can read the other of the two, and that one belongs to a user with the role root in the backup.
     """
     if not _has_root(credentials, backup.accounts):
         yield f"the backup has authentication on, and the agent cannot log in: {credentials.problem}"
@@ -106,11 +106,9 @@ def warnings(plan: RecoveryPlan, backup: BackupInspection, access: Access) -> It
     if access.replaced is not None and not isinstance(backup.users, Unknown):
         yield from access_changes(access.replaced, backup.accounts, may_be_alive=bool(plan.risk))
 
-    # The second warning is left out only if a live member has exactly the backup's accounts. Those of a snapshot may
-    # be outdated, and a `Replaced` that names one is never equal here.
     if isinstance(backup.users, Unknown):
         yield f"the backup was not inspected in TMPDIR, so authentication may go off or on: {backup.users.detail}"
-    elif backup.users is not None and access.logs_in and access.replaced != Replaced(backup.accounts):
+    elif backup.users is not None and access.logs_in and not _has_the_live_accounts(backup, access):
         has_users = _authentication(backup.users)
         yield f"{has_users}: its passwords and roles apply, and the agents' user needs the role root"
 
@@ -126,6 +124,11 @@ def warnings(plan: RecoveryPlan, backup: BackupInspection, access: Access) -> It
             f"the backup is encrypted with {backup.kms_key}, which storage.kms_key_id does not name by ID: no member "
             "starts unless the instance role may use it. `snapshot verify` on an instance shows whether it may"
         )
+
+
+def _has_the_live_accounts(backup: BackupInspection, access: Access) -> bool:
+    """Return whether a member has exactly the backup's accounts. A snapshot's do not count: they may be outdated."""
+    return access.replaced == Replaced(backup.accounts, snapshot=None)
 
 
 def _authentication(users: tuple[str, ...]) -> str:

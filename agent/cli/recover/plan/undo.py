@@ -37,11 +37,15 @@ class Undo:
     The log archive works from any machine, so it is offered first, unless a disk may have more.
     """
 
+    # The way through the log archive.
     archived_at: datetime | None = None  # when the log archive ends; None: it is no way back
-    way: str = ""  # the other way, through quarantine/ or a snapshot; "": none is known
-    why_not: str = ""  # why there is no way back, for the case that there is none
+
+    # The other way, through quarantine/ or a snapshot.
+    way: str = ""  # what to run, in words; "": none is known
+    why_not: str = ""  # the reason to print if neither way exists
     also_lost: str = ""  # a suffix with what `way` lacks of the replaced data
     way_has_more: bool = False  # `way` may have later writes than the log archive, unless a stop archives them all
+
     unread: str = ""  # the failed read that hides whether the log archive is a way back; "": none has failed
 
     def without_archive(self) -> Undo:
@@ -96,7 +100,7 @@ def of_a_replacement(facts: RecoveryReport, source: SnapshotName | None, exclude
     # Beside the log archive, the way back is a snapshot if no disk has more, and otherwise that disk's quarantine.
     if disk is None or Place.SNAPSHOT in backups_ahead:
         why_not = "no usable disk or backup is known to have more of the data that this replaces"
-        return Undo(archived_at, _from_a_snapshot(facts, source), why_not, unread=_unread(facts))
+        return Undo(archived_at, way=_from_a_snapshot(facts, source), why_not=why_not, unread=_unread(facts))
 
     way = f"on {disk.what}, {FROM_QUARANTINE}"
     unread = "" if _serves(facts) else _unread(facts)  # no archive is ahead of a serving member
@@ -139,6 +143,7 @@ def _unread(facts: RecoveryReport) -> str:
     """Return the failed read that may hide a way back, or "". An invalid document hides none."""
     if facts.live is not None or facts.invalid:
         return ""
+    # The newest manifest matters only if there is a chunk: it shows whether the log archive continues that snapshot.
     needed = (facts.observed.log_archive, None if facts.last_chunk is None else facts.observed.manifest)
     unknown = (fact for fact in needed if isinstance(fact, Unknown))
     return next((fact.cause for fact in unknown if fact.why is not UnknownReason.MALFORMED), "")
@@ -155,7 +160,7 @@ def _best_disk(facts: RecoveryReport) -> Holding | None:
     if survivor is not None or not of_fleet:
         return survivor
     best = max(sorted(of_fleet), key=lambda name: (of_fleet[name].leads, of_fleet[name].committed_index))
-    return Holding(Place.MEMBER, best, None, of_fleet[best].revision)
+    return Holding(Place.MEMBER, what=best, option=None, revision=of_fleet[best].revision)
 
 
 def _from_a_snapshot(facts: RecoveryReport, source: SnapshotName | None) -> str:

@@ -127,8 +127,9 @@ def plan_records(
     assert isinstance(membership, Membership)
 
     # Another cluster ID under the same number suggests that this is another cluster's bucket.
-    rivals = {report.cluster_id for report in facts.with_data if report.generation == generation}
-    rivals = (rivals | {None if remains.formed is None else remains.formed.cluster_id}) - {None, membership.cluster_id}
+    cluster_ids = {report.cluster_id for report in facts.with_data if report.generation == generation}
+    cluster_ids.add(None if remains.formed is None else remains.formed.cluster_id)
+    rivals = cluster_ids - {None, membership.cluster_id}
     if rivals:
         return Refusal(
             f"the bucket knows cluster {min(map(str, rivals))} as generation {generation}, but cluster "
@@ -183,12 +184,13 @@ def _handover(
     if last is not None and last.generation == generation:
         return last
 
+    # First find the members that certainly have no agent: they answer, although the fleet lacks their instances.
     members, _ = refreshed(known=(), newcomers=(), membership=membership, fleet=facts.own_fleet, urls=remains.urls)
     if not members or (existing is not None and existing.is_adopted):  # `adopt` writes its own first entry
         return None
 
-    # So there is a handover. A member that EC2 does not list may then have no agent either, even if it is silent.
-    # The entry names it too, so that no agent takes it for a terminated instance's member and removes it.
+    # So there is a handover. Then a silent member outside the fleet may have no agent either. The entry names it too,
+    # so that no agent takes it for a terminated instance's member and removes it.
     outside = (member for member in membership.members if member.started and not facts.own_fleet.mentions(member.name))
     unlisted = [UnmanagedMember(member.name, member.peer_urls, member.id) for member in outside]
     members, _ = refreshed(members, unlisted, membership, facts.own_fleet, remains.urls)
@@ -205,7 +207,10 @@ def _record(
     handover: Handover | None,
     operator: Mapping[str, str],
 ) -> GenerationRecord:
-    """Return a new record. During a handover it is that of an adoption, which release 0.1.0 cannot read."""
+    """Return a new record, whose initial members are the `started` voters.
+
+    During an open handover it is an adoption's record instead, which has none. Release 0.1.0 cannot read that.
+    """
     cause = Cause(REWRITTEN, {})
     initial = {InstanceId(member.name): member.peer_urls[0] for member in started}
     if handover is not None and handover.is_open:

@@ -67,6 +67,7 @@ def plan_from_disks(
     operator: Mapping[str, str],
 ) -> Records | Refusal:
     """Return the documents of this generation, which is from `unrecorded_generation`, or a refusal."""
+    # `disks` leaves out what `--exclude` names.
     all_disks = [report for report in facts.with_data if report.generation == generation]
     disks = [report for report in all_disks if not {report.instance, report.volume} & {*exclude}]
 
@@ -182,15 +183,19 @@ def _unaccounted(
 
     `outside` are the listed members outside the fleet, and `doubtful` those of them that no handover names.
     """
-    names = {member.name for member in outside}
-    refusal = _unknown_name(facts, remains, [name for name in exclude if name not in names])
-    silent = ", ".join(member.name for member in doubtful if member.name not in exclude)
-    if refusal is None and silent:
+    # A listed member outside the fleet is a valid name for `--exclude`, although EC2 and the reports do not know it.
+    outside_names = {member.name for member in outside}
+    if refusal := _unknown_name(facts, remains, [name for name in exclude if name not in outside_names]):
+        return refusal
+
+    if silent := ", ".join(member.name for member in doubtful if member.name not in exclude):
         return Refusal(
             f"{silent} may be a member without an agent: it is outside the fleet, does not answer, and is not proven "
             "terminated. Start it, and run this again where it can be reached; if it is gone, add --exclude INSTANCE"
         )
-    return refusal or _unseen(facts, remains, {*exclude, *names})
+
+    # Each member outside the fleet is excluded or in a handover by now, so it needs no report.
+    return _unseen(facts, remains, {*exclude, *outside_names})
 
 
 def _unknown_name(facts: RecoveryReport, remains: Remains, exclude: Collection[str]) -> Refusal | None:
@@ -295,7 +300,7 @@ def _no_usable_disk(generation: GenerationNumber, own: Sequence[Report], disks: 
 
 
 def _unread_disk(disks: Sequence[Report], remains: Remains) -> Refusal | None:
-    """Return a refusal for a raft log of unknown length, unless the other disks have every write."""
+    """Return a refusal for a damaged disk whose raft log has an unknown length, unless the others have every write."""
     retired = {volume.id for volume in remains.volumes if volume.shown_retired}
     retired.update(entry.volume for entry in remains.ledger if entry.retired)
     current = [report for report in disks if report.volume not in retired]  # a retired disk's member list is outdated
