@@ -52,6 +52,7 @@ class AsOf(Site):
         """Return the report as of the backups. Its field `live` says what the live bucket has instead."""
         report = read_recovery_report(self.trusted, with_reports=False)
 
+        # The live bucket is not trusted. It is read for what could block the record or pause the agents, and to warn.
         bucket = self.live.bucket
         record_numbers, folder_numbers = bucket.used_numbers()
         ledger = try_read(bucket.volumes)
@@ -80,7 +81,7 @@ class AsOf(Site):
         return BackupStates(self.backups, report.observed, self.live, self.here.cleanup).open(self.wanted)
 
     def lasting_hold(self) -> None:
-        """Return None: no hold outlasts this command, because `write` releases it."""
+        """Return None, for no hold: `write` releases the present one, so it cannot delay the new generation."""
 
     # ---- writing -----------------------------------------------------------------------------------------------------
 
@@ -114,7 +115,9 @@ class AsOf(Site):
         return Written(notes)
 
     def _release(self, expected: str, stamp: Hold) -> tuple[str, ...]:
-        """Release the hold whose text is `expected`, as the last report has it. If another is set, return a note on it.
+        """Release the hold that the last report has, whose text is `expected`. `stamp` says who releases it, and why.
+
+        A hold that was set after that report stays. The result is then a note on it, and is otherwise empty.
 
         Unlike `hold off`, this does not write a record that the hold carries (`StoredHold.decided`): it may be forged.
         """
@@ -123,6 +126,7 @@ class AsOf(Site):
         if discard_unreadable_hold(bucket, release):
             return ()
 
+        # `change_hold` returns the hold that it has found. One that is not the expected one is still in force.
         hold = change_hold(bucket, lambda stored: release if str(stored.hold) == expected else None).hold
         return () if hold is None or str(hold) == expected else (f"{STARTS_LATER}: the cluster is {hold}",)
 

@@ -51,9 +51,10 @@ LOCKS_WARNING = (
 def chosen_in(backups: Backups, wanted: Selector | None, *, is_exact: bool) -> Selector | None:
     """Return the snapshot or the point to restore, or None for the newest state.
 
-    `is_exact` is for `--at`. With `--from`, a snapshot stands in for a time that the log archive does not reach.
+    With `is_exact`, as for `--at`, a point stays a point. Without it, as for `--from`, the newest snapshot before a
+    time stands in if the log archive does not reach that time.
     """
-    # A restore needs a whole database. So a revision inside a later snapshot's history is of no use here.
+    # A restore takes a database at its newest revision. So it cannot use an older one from a snapshot's history.
     return wanted if wanted is None or is_exact else choose(backups.clients, wanted, in_history=False)
 
 
@@ -95,7 +96,8 @@ class BackupStates:
         try:
             return self._newest_after(name)
         except (Unusable, Unavailable) as trouble:
-            # Only proven damage, or a bad manifest, justifies older data. Any other failure may be temporary.
+            # Older data is used only if the snapshot is proven damaged (Unusable), or has no valid manifest. Any other
+            # failure may be temporary.
             if not isinstance(trouble, Unusable) and any(valid_manifests(self.backups.clients.bucket.manifest, [name])):
                 raise
             skipped = f"{name} is skipped: {trouble}"
@@ -151,7 +153,7 @@ class BackupStates:
             return self._fetched(newest, (_ends_early(str(trouble)),))
 
         warnings = (_ends_early(replay.stopped),) if replay is not None and replay.stopped else ()
-        if replay is None or replay.header is None:
+        if replay is None or replay.header is None:  # the replay has added nothing to the snapshot
             return self._fetched(newest, warnings)
         return self._replayed(tasks, replay, (*warnings, LOCKS_WARNING))
 

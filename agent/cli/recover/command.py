@@ -137,7 +137,8 @@ def _recover(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     clients = Wiring(settings).require_discovery()
     past = None if args.from_copy else backups_as_of(clients, args.as_of, wanted)
 
-    # `--from` also takes a time or a revision. That becomes `--at` here, before `request_of` reads both.
+    # `--from` also takes a time or a revision, which becomes `--at` here. With `--as-of` or `--from-copy`, `wanted`
+    # has that choice already.
     try:
         if not (past or args.from_copy) and args.source:
             args.source, args.at = source_or_point(clients, args.source)

@@ -22,6 +22,8 @@ def confirm(plan: RecoveryPlan | Records, operator: Operator, here: ThisMachine)
     # `--yes` alone never replaces a cluster that may be alive.
     if operator.yes and (operator.replace_living or not plan.risk):
         return
+
+    # The flags do not suffice, so the operator must be asked. That is impossible with `--yes`, or without a terminal.
     if operator.yes or operator.prompt is None:
         way = "pass --yes and --replace-living-cluster to do it anyway"
         raise Refused(f"this may replace a live cluster ({plan.risk}): {way}" if plan.risk else NO_TERMINAL)

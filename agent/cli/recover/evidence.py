@@ -52,7 +52,10 @@ def evidence_lines(report: RecoveryReport) -> Iterator[str]:
 
 
 def _report_lines(report: RecoveryReport, *, serves: bool) -> Iterator[str]:
-    """Yield a line for each instance and exclusion. While the cluster serves, a missing or old report is normal."""
+    """Yield a line for each instance and exclusion.
+
+    While the cluster serves, the agents write no reports. So missing and outdated ones are listed only if it does not.
+    """
     states = {instance.id: f"; EC2 says {instance.state}" for instance in report.fleet.instances}
     missing = () if serves else without_fresh_report(report)
     lines = {name: f"{name} has not reported{states.get(name, '')}" for name in missing}
@@ -61,7 +64,7 @@ def _report_lines(report: RecoveryReport, *, serves: bool) -> Iterator[str]:
         line = report_line(filed, report.policy)
         if not is_outdated(filed, report.policy):
             lines[name] = line
-        elif not serves:
+        elif not serves:  # an outdated report says more than "has not reported"
             lines[name] = f"{line}{states.get(name, '')}"
 
     yield ""
@@ -82,6 +85,7 @@ def _blocker_lines(report: RecoveryReport) -> Iterator[str]:
     yield ""
     yield "not proven lost, because of:"
     yield from (f"  {blocked}" for blocked in one_for_each(verdict))
+    # A listing that lacks this machine may be of another account or region. So it proves no other instance gone.
     if report.fleet.find(report.observed.me.instance) is None:
         yield "  (this machine is not in the cluster, so an instance unknown to EC2 may still exist)"
 

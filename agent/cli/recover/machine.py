@@ -83,6 +83,7 @@ class ThisMachine:
     # ---- logins and credentials --------------------------------------------------------------------------------------
 
     def access(self) -> Access:
+        # `OPERATOR` is the identity of a machine on which IMDS does not answer.
         return access_of_the_agents(self.args, self.clients.settings, on_an_instance=self.clients.me is not OPERATOR)
 
     def read_replaced(self, report: RecoveryReport, trusted: Wiring) -> Replaced | None:
@@ -132,7 +133,8 @@ class ThisMachine:
         urls = filter(None, unmanaged_to_check(report, source).values())
         refusing = frozenset(url for url in urls if reachability.listens(url, clients.settings) is False)
 
-        # With `--cluster`, `settings.named` is set, and the flag alone does not accept that writes go on unseen.
+        # `--replace-living-cluster` accepts the loss of writes that this machine cannot stop, but not together with
+        # `--cluster`, which sets `settings.named`.
         accepts_loss = self.args.replace_living_cluster and clients.settings.named is None
         return Elsewhere(reachability.run_it_there(clients), refusing, accepts_loss)
 

@@ -75,8 +75,9 @@ def find_path(text: str, data_root: Path | None) -> Path | None:
     with suppress(RuntimeError):  # no such user
         typed = typed.expanduser()
 
-    entries = [data_root / quarantine.NAME / text.removeprefix(f"{quarantine.NAME}/")] if data_root else []
-    for path in (typed, *entries) if text else ():
+    # An empty text is not looked up: as a path, it would mean the working directory.
+    in_quarantine = [data_root / quarantine.NAME / text.removeprefix(f"{quarantine.NAME}/")] if data_root else []
+    for path in (typed, *in_quarantine) if text else ():
         with refusing(f"looking for {path}"):
             if _exists(path):
                 return path.absolute()
@@ -254,9 +255,12 @@ def copy_member(member: Path, folder: Path, etcd: ReplayEtcd) -> Copy:
 
 @contextmanager
 def _as_data_directory(member: Path, folder: Path) -> Iterator[Path]:
-    """Provide a folder in which a link named `member` leads to the member's folder, which may have been renamed."""
-    # Test whether links work in the working folder. Below the data root, a command of root follows no link
-    # (`agent.system.links`). The test's link is deleted with the working folder.
+    """Provide a data directory for the readers of etcd's files: a folder with a link named `member` to this member.
+
+    The readers expect that name, but the operator's folder may have another.
+    """
+    # The link goes into the working folder, unless links do not work there: a command of root follows none below the
+    # data root (`agent.system.links`). The link `itself` tests that, and is deleted with the working folder.
     (folder / "itself").symlink_to(".")
     place = folder if (folder / "itself").exists() else "/tmp"  # noqa: S108 - for a private folder
     with tempfile.TemporaryDirectory(prefix="etcd-asg-agent-", dir=place) as name:
@@ -267,7 +271,7 @@ def _as_data_directory(member: Path, folder: Path) -> Iterator[Path]:
 def _identity_beside(member: Path, log: wal.Log) -> Identity | None:
     """Return the agent's identity file of this data, if there is a readable one."""
     with suppress(OSError, Unavailable):
-        identity = identity_file.read(member.parent.parent / "identity.json")
+        identity = identity_file.read(member.parent.parent / "identity.json")  # ROOT/data/member, ROOT/identity.json
         return identity if identity is not None and identity.cluster_id == log.cluster_id else None
     return None
 

@@ -42,6 +42,6 @@ def refuse_other_format(source: str, beginning: bytes) -> None:
         if re.match(pattern, beginning, re.DOTALL):
             file = shlex.quote(source)
             fetch = ""
-            if source.startswith("s3://") and "FILE" in todo:
+            if source.startswith("s3://") and "FILE" in todo:  # the advised tools cannot read from S3
                 file, fetch = "backup", f"download it with `aws s3 cp {file} backup`, "
             raise Refused(f"{source} is {what}: {fetch}{todo.replace('FILE', file)}", UnknownReason.MALFORMED)

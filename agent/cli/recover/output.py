@@ -37,7 +37,7 @@ def holds_in_force(report: RecoveryReport, hold: Hold | None, *, tags_too: bool)
 
 
 def show(request: Request, lines: Iterable[str]) -> None:
-    """Print the report or the plan. With `--json`, only an operator at a terminal needs them as text."""
+    """Print lines of the report or the plan. With `--json`, do so only at a terminal, where a prompt may follow."""
     if not request.as_json or request.operator.prompt:
         console.say(*lines)
 

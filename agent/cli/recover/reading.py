@@ -60,8 +60,10 @@ def read_recovery_report(clients: Wiring, *, with_reports: bool = True) -> Recov
     exclusions = unless_invalid(partial(bucket.exclusions, generation)) if head else ()
     ledger = unless_invalid(bucket.volumes)
 
-    # 2. Three manifests, for their member lists: that of the best snapshot, that of a later generation whose record is
-    # lost, and that of the newest snapshot of a serving member, which shows who the former members are.
+    # 2. The snapshots, and three manifests for their member lists:
+    #    - `manifest`, of the best snapshot to restore
+    #    - `unrecorded_manifest`, of a later generation whose record is lost
+    #    - `served`, of the newest snapshot that a serving member took, which shows who the former members are
     listed = bucket.snapshots()
     manifest = _newest_manifest(bucket, head, listed)
     unrecorded = newest_unrecorded(head, listed)
@@ -103,10 +105,11 @@ def read_recovery_report(clients: Wiring, *, with_reports: bool = True) -> Recov
         membership=_membership(clients, answers),
     )
 
-    # 5. What only rare cases need. The documents' ages show how old an instance is that EC2 does not know. The claims
-    # show whether a generation without a source never started, unless a lifecycle rule may have expired them.
+    # 5. What only rare cases need. If EC2 does not know an instance, the age of a document that names it shows its age.
     if head is not None and fleet.unheard_of:
         observed = replace(observed, record_ages=try_read(partial(bucket.record_ages, head)))
+
+    # The claims show whether a generation without a source never started, unless a lifecycle rule may expire claims.
     if head is not None and may_begin_empty(observed, head):
         claims = (bucket.claim(generation, instance_id) for instance_id in sorted(head.founders))
         observed = replace(
@@ -188,7 +191,8 @@ def _statuses(clients: Wiring, fleet: Fleet, unmanaged: Iterable[ClientUrl]) -> 
     """Return each member's answer, with the URL that gave it. The key is its instance, or an unmanaged member's URL."""
     urls = [*_client_urls(clients, fleet), *((InstanceId(url), url) for url in unmanaged)]
     statuses = clients.etcd.statuses(sorted(url for _, url in urls))
-    # During a change of the TLS mode, an instance has two URLs. In reverse, the preferred one comes last, and wins.
+    # During a change of the TLS mode, an instance has two URLs, the preferred one first. If both answer, the last one
+    # stays in the dictionary, so the order is reversed.
     answered = ((name, url, statuses.get(url)) for name, url in reversed(urls))
     return {name: (url, status) for name, url, status in answered if isinstance(status, MemberStatus)}
 

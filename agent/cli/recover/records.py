@@ -54,10 +54,10 @@ def recover_records(here: ThisMachine, request: Request, more_json: Mapping[str,
     `more_json` has further keys for the output of `--json`.
     """
     plan = read_plan(here, request)
-    as_json = more_json if request.as_json else None  # None: print text
+    json_keys = more_json if request.as_json else None  # None: print text
     console.say(*plan.summary, "", "what this writes, unless the bucket has it:", *_effects(plan))
     if request.dry_run:
-        _print_result(plan, "nothing was done", as_json)
+        _print_result(plan, "nothing was done", json_keys)
         return 0
 
     # The one concern is the whole list that was shown. So any change of that list refuses the command.
@@ -69,13 +69,13 @@ def recover_records(here: ThisMachine, request: Request, more_json: Mapping[str,
             concerns=lambda records: [Concern(tuple(_effects(records)), "the records to write are different")],
         )
     except Declined as declined:
-        _print_result(plan, str(declined), as_json)
+        _print_result(plan, str(declined), json_keys)
         return EXIT_FAILED
 
     _write(here.clients.bucket, plan)
     why = request.why or "no reason given"
     changed("recover", f"`recover` wrote the records of generation {plan.record.generation} again: {why}")
-    _print_result(plan, DONE, as_json, written=True)
+    _print_result(plan, DONE, json_keys, written=True)
     return 0
 
 
@@ -101,7 +101,8 @@ def _plan(
     voters = (name for name, status in facts.answers.items() if not status.is_learner)
     serves = isinstance(facts.observed.membership, Membership) and any(map(facts.own_fleet.mentions, voters))
 
-    # Without a quorum, the newest generation counts that a snapshot or a disk shows. For the same one, the disks win.
+    # Without a quorum, record the newest generation that a snapshot or a disk shows. If both show the same one, plan
+    # from the disks.
     if not facts.invalid and not serves:
         on_disks = without_quorum.unrecorded_generation(facts)
         name = facts.unrecorded_snapshot
@@ -140,7 +141,7 @@ def _remains(
     bucket = clients.bucket
     membership = facts.observed.membership
     ledger = bucket.volumes()
-    may_keep = clients.settings.volumes.kept or bool(ledger) or any(filed.report.volume for filed in facts.filed)
+    has_volumes = clients.settings.volumes.kept or bool(ledger) or any(filed.report.volume for filed in facts.filed)
 
     if isinstance(membership, Membership):
         asked = map(facts.policy.client_url_of, membership.members)
@@ -148,7 +149,7 @@ def _remains(
     else:
         outside = {member.id: member.client_url for member in outside_members(facts, listed, ledger)}
         urls = _answering(clients, outside.values(), lambda status: status.member_id in outside)
-    return Remains(urls, bucket.formed(generation), ledger, bucket.handover(), _volumes(clients, needed=may_keep))
+    return Remains(urls, bucket.formed(generation), ledger, bucket.handover(), _volumes(clients, needed=has_volumes))
 
 
 def _answering(
@@ -225,12 +226,15 @@ def _effects(plan: Records) -> Iterator[str]:
         yield f"  ! the cluster may be alive: {plan.risk}"
 
 
-def _print_result(plan: Records, message: str, as_json: Mapping[str, object] | None, *, written: bool = False) -> None:
-    if as_json is None:
+def _print_result(
+    plan: Records, message: str, json_keys: Mapping[str, object] | None, *, written: bool = False
+) -> None:
+    """Print the message as text if `json_keys` is None, and otherwise the plan as JSON, together with those keys."""
+    if json_keys is None:
         console.say("", f"{message[0].upper()}{message[1:]}.")
         return
     values = {
-        **as_json,
+        **json_keys,
         "cluster": plan.record.cluster,
         "generation": plan.record.generation,
         "cluster_id": plan.formed and str(plan.formed.cluster_id),

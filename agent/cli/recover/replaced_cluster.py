@@ -34,9 +34,10 @@ from agent.summary.views import AgentAnswer, AgentView
 PREVENT_FENCING = frozenset(
     {Reason.UNSOUND_BUCKET, Reason.DATA_WITHOUT_IDENTITY, Reason.FOREIGN_CLUSTER, Reason.DISK_FAILS, Reason.DISK_FULL}
 )
-"""The alerts that precede fencing in the table of rules, and that a new record does not end.
+"""The alerts with which an agent does not even fence its old member.
 
-Only agents after 0.5.0 fence beside an unsound bucket, and none starts the next generation there.
+Their rules come before fencing in the table of rules, and a new record does not end them. `UNSOUND_BUCKET` is listed
+although agents after 0.5.0 do fence under it, because none starts the next generation then.
 """
 
 PREVENT_STARTING = frozenset({Reason.PORT_TAKEN, Reason.UNFIT_FLAG, Reason.NO_AUTHORITY})
@@ -127,7 +128,8 @@ def _obstacles(view: AgentView) -> Iterator[Obstacle]:
     if alert.hint is not None and alert.entry in PREVENT_FENCING | PREVENT_STARTING:
         yield Obstacle(f"the agent alerts with {alert.entry}", alert.hint, fences=alert.entry in PREVENT_STARTING)
 
-    # A peer fault that only comes from outdated CAs in the running etcd is no obstacle: the new member reads the files.
+    # A TLS fault is no obstacle if the running etcd only has outdated CAs (`rejects_valid`, `reload_due`): the new
+    # member reads the files again.
     if tls is not None and (tls.unusable or (tls.peer_fault and not tls.rejects_valid and not tls.reload_due)):
         yield Obstacle(f"TLS fails: {tls.unusable or tls.peer_fault}", "replace those files", fences=True)
 
@@ -150,6 +152,7 @@ class AccountReader:
         """Return the accounts of a member, or else of the newest snapshot. None: there is no cluster to replace."""
         live_accounts = self._of_a_member(report)
         newest = report.observed.manifest
+        # The snapshot is read only if no member has given its accounts, and if it is small.
         if isinstance(live_accounts, Accounts) or not isinstance(newest, Manifest) or newest.size_bytes > CHEAP_BYTES:
             return Replaced(live_accounts) if report.head or report.answers else None
 

@@ -63,7 +63,7 @@ def source_or_point(clients: Wiring, text: str) -> tuple[str | None, Point | Non
         console.note(f"{text!r} is the path {path}: for a time or a revision, use --at")
         return text, None
 
-    # A restore needs a whole database. So a revision inside a later snapshot's history is of no use here.
+    # A restore takes a database at its newest revision. So it cannot use an older one from a snapshot's history.
     chosen = choose(clients, point_argument(text), in_history=False)
     return (chosen.name, None) if isinstance(chosen, download.Source) else (None, chosen)
 
@@ -77,6 +77,7 @@ def open_source(here: ThisMachine, request: Request, report: RecoveryReport) -> 
         return _open_point(request.at, here, report, request.operator.name)
     if request.source is not None:
         return None if request.source == "survivor" else kind_of(request.source).open(request.source, here, report)
+    # The other three cases need no source even without data: their plan writes the exclusions, or says why it refuses.
     if report.with_data or report.invalid_documents or request.exclude or liveness_of(report)[0] is Liveness.SERVES:
         return None
     raise Refused(choice.why_a_source_is_needed(report))

@@ -84,7 +84,7 @@ class Sources:
         """
         up = sorted(self.etcd.listening(imported.unmanaged))
         statuses = self.etcd.statuses(up).items()
-        cluster = imported.cluster_id
+        cluster = imported.cluster_id  # None for a bare database: no etcd can be ruled out then
         of_other_clusters = {
             url for url, status in statuses if isinstance(status, MemberStatus) and status.cluster_id != cluster
         }
@@ -98,6 +98,7 @@ class Sources:
         ids = {member.id for member in copy.members}
         addresses = {instance.private_ip for instance in report.fleet.up}
         outside = (member for member in copy.members if not report.fleet.mentions(member.name))
+        # If an instance of the fleet has the address by now, it no longer leads to the listed member.
         urls = sorted({url for url in _own_urls(outside) if urlsplit(url).hostname not in addresses})
 
         # Another etcd may have such an address by now, so one that answers counts only if it is of the same cluster.
@@ -173,7 +174,11 @@ class Sources:
     def _opened(
         self, source: str, copy: Copy, report: RecoveryReport, unmanaged: tuple[ClientUrl, ...] = ()
     ) -> OpenedSource:
-        """Return the copy as a source, with a manifest that says where it is from. `source` is its path or URL."""
+        """Return the copy as a source, with a manifest that says where it is from. `source` is its path or URL.
+
+        `unmanaged` are the members that must stop first, as a running member lists them. If there are none, they are
+        looked for in the copy's own member list.
+        """
         with translate_copy_errors(source):
             size_bytes, contents, version = self._measure(copy.path)
 

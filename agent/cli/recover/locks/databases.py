@@ -1,8 +1,8 @@
 """The databases that `recover` compares and merges to keep locks: its source, and the cluster's present state.
 
 The present state comes from the log archive if possible, which needs neither a quorum nor a login. A member's snapshot
-is the fallback. etcd accepts no password without a quorum, so a stopped cluster's member gives a snapshot only if this
-command needs no new login there.
+is the fallback. That can fail once the cluster is stopped: without a quorum, etcd accepts no password, so this command
+cannot log in at a member again.
 """
 
 from __future__ import annotations
@@ -120,7 +120,8 @@ class Databases:
     def _write(self, source: Path, present: Path, into: Path, compared: Comparison, keep: Keep) -> int:
         """Write a copy of the source with the kept keys of the present, and return its revision."""
         revision = kept_keys.write_copy(source, present, into, compared.kept(keep), compared.then, compared.now)
-        # A source that is over the quota by itself is not the kept keys' fault. `plan.source_checks` judges that case.
+        # Refuse only if the kept keys have taken the database over the quota. `plan.source_checks` judges a source
+        # that is over it by itself.
         if bolt.size_bytes(into) >= self.tasks.policy.quota_bytes > bolt.used_bytes(source):
             why = "with the kept keys the database reaches etcd.quota_backend_bytes: raise that, or keep less"
             raise Refused(why, UnknownReason.OURS)
@@ -164,6 +165,7 @@ def _compare(source: Path, present: Path, keep: Keep) -> tuple[Comparison, Calla
     with translate_copy_errors(WHAT), ExitStack() as progress_bar:
         sizes = {path: bolt.size_bytes(path) for path in (source, present)}
         scanned_sizes = list[int]()
+        # The progress bar covers two passes over both databases.
         on_bytes = progress_bar.enter_context(progress("comparing the locks", 2 * sum(sizes.values())))
 
         def scan(database: Path, selects: Callable[[bytes], bool]) -> KeyStates:
@@ -178,7 +180,8 @@ def _compare(source: Path, present: Path, keep: Keep) -> tuple[Comparison, Calla
         is_compared = partial(_is_wanted, leased, (*layout.whole, *keep.prefixes))
         del first_pass  # frees its memory
 
-        # The second pass reads those keys in both, also where a key has a lease in only one of them.
+        # The second pass reads in both databases: the keys that have a lease in either, all keys below the prefixes of
+        # locks (`Layout.whole`), and those of `--keep`.
         return Comparison(scan(source, is_compared), scan(present, is_compared), layout), is_compared
 
 

@@ -45,6 +45,7 @@ def scope(compared: Comparison) -> str:
     prefixes = [prefix for prefix in layout.whole if prefix in layout.patroni or compared.below((prefix,))]
     and_prefixes = f", and all keys below {_some(prefixes)}" if prefixes else ""
 
+    # Each key below a Patroni prefix is a lock, except a deleted `config`.
     deleted_configs = sorted(compared.below(layout.patroni) - compared.locks())
     but_configs = f" (but the deleted {_some(deleted_configs)}, which go back)" if deleted_configs else ""
     return f"all keys with a lease{but_events}{and_prefixes}{but_configs}"
@@ -55,6 +56,7 @@ def lock_warnings(compared: Comparison, keep: Keep, advice: str, source: str) ->
 
     `advice` says how to keep the locks. `source` is the option that names the source, such as "--at 812".
     """
+    # A kept prefix takes all of its keys from the present. If that has none, the source's keys below it are dropped.
     if unused_prefixes := [
         prefix for prefix in keep.prefixes if not any(key.startswith(prefix) for key in compared.now)
     ]:
@@ -69,7 +71,7 @@ def lock_warnings(compared: Comparison, keep: Keep, advice: str, source: str) ->
         yield f"LOCKS GO BACK, in {len(changes):,} of their keys: {DANGER}"
         yield from _listed(compared, changes)
         yield advice
-    elif compared.locks() and not keep.locks:
+    elif compared.locks() and not keep.locks:  # locks may still change before the cluster is replaced
         yield "no lock differs so far, but a lock that changes from now on goes back to its present state"
         yield advice
 

@@ -47,6 +47,9 @@ class TwoSites:
             the same                        none, or old-site          a repeat
             the same                        as in the run that made N  a repeat
 
+        The last row makes a command safe to repeat: if `--give-up generation-2` has made generation 3, then the same
+        command does not restore again.
+
         Raise Refused for any other `--give-up`, and for a repeat after the cluster has moved away from here.
         """
         head, move = serving_record(self.clients.bucket)
@@ -101,7 +104,7 @@ class TwoSites:
         old = self.old_bucket()
         who = request.operator.name
 
-        # 1. What happens to the old site, unless this is a planned move.
+        # 1. What happens to the old site, unless this is a planned move. From here on, `old` is a bucket to fence.
         way = OldSiteIs.EXCLUDED if old is None else OldSiteIs.FENCED
         if old is not None and old.objects.url == clients.objects.url:
             way = OldSiteIs.THIS_ONE

@@ -77,7 +77,8 @@ class PlannedMove:
     old_site: Callable[[], Wiring]  # builds the old site's clients, which are not needed once the fence is decided
     cleanup: ExitStack
     who: str  # the operator
-    unfinished: str = ""  # what to say if the command fails now
+    unfinished: str = ""
+    """What to say if the command fails from here on. As the move proceeds, it becomes `IF_DECIDED` or `IF_FENCED`."""
 
     def open(self) -> OpenedSource:
         """Return the old site's present state, or its last one if its fence is decided."""
@@ -86,6 +87,8 @@ class PlannedMove:
         if self.decided_fence is None:
             _, last = self._movable(self._clients, generation)
             return self._state(last)
+
+        # An earlier run has decided on a fence. The move can go on only if the log archive has the last write.
         last = self._fenced_end(generation, self.decided_fence)
         self.unfinished = IF_DECIDED
         return self._state(last)
@@ -129,6 +132,7 @@ class PlannedMove:
         """The fence that an earlier run has written, or has only put into the hold. None: there is none."""
         decided = self.old.bucket.stored_hold().decided
         newest, _ = self.old.bucket.newest_records()
+        # The higher number counts: a record in the bucket may have superseded the one in the hold.
         last = max(filter(None, (newest, decided)), key=lambda record: record.number, default=None)
         return last if last is not None and last.move is not None else None
 
@@ -214,7 +218,7 @@ class PlannedMove:
             hold_off=self._hold_off,
         )
         try:
-            # `is_point`: like `--at`, a move cannot do without the log archive.
+            # `is_point` selects the messages of a command that cannot do without the log archive, as a move cannot.
             _, imported = stopper.stop_and_write(
                 generation, members, import_state, fence_record, archives=True, is_point=True
             )

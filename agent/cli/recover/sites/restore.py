@@ -69,7 +69,7 @@ class CopySite(Site):
     wanted: Selector | None  # the snapshot or point to restore; None: the newest state, with the log archive
     way: OldSiteIs  # what the command does about the old site
     old: OldBucket | None  # None: the old site is excluded, or is this one
-    move: PlannedMove | None  # set for `--planned`
+    move: PlannedMove | None  # the steps of `--planned`; None: the restore is unplanned
     is_past: bool  # the copy is read with `--as-of`
     gives_up: str = ""  # the value of `--give-up`
 
@@ -87,9 +87,11 @@ class CopySite(Site):
         # The old site's region may not answer, so its bucket is asked on a thread, while the copy is read. A planned
         # move need not ask: that bucket is its source.
         old_reach = on_a_thread(partial(try_read, old.last_data)) if old is not None and self.move is None else None
-        head, move = serving_record(clients.bucket)
+
+        # If the old site is fenced already, `fenced_by` is the evidence in that fence.
+        head, fenced_by = serving_record(clients.bucket)
         if self.move is not None and (fence := self.move.decided_fence) is not None:
-            move = fence.move  # it may be only in the hold so far, and cannot be undone either
+            fenced_by = fence.move  # it may be only in the hold so far, and cannot be undone either
 
         # The old site may itself come from a copy, of a third site that was never fenced.
         site_before = None if head is None else head.old_site
@@ -97,6 +99,7 @@ class CopySite(Site):
             try_read(partial(clients.bucket.settlement, site_before.generation)), Settlement
         )
 
+        # Only this site's CAs come from its publication. Its TLS mode is taken from the settings below.
         new_tls = _tls_of(try_read(self.live.publications.newest)) or ClientTls("")
         listed = clients.bucket.snapshots()
         newest = copies.newest_snapshot(head, listed)
@@ -109,7 +112,7 @@ class CopySite(Site):
             listed=listed,
             new_tls=replace(new_tls, mode=self.live.settings.tls.mode),
             old_tls=_tls_of(try_read(clients.publications.newest)),
-            move=move,
+            move=fenced_by,
             old_reaches=None if old_reach is None else old_reach.result(),
             unfenced=None if is_settled else site_before,
             is_past=self.is_past,
@@ -137,7 +140,8 @@ class CopySite(Site):
             console.note(f"warning: only the copy is used, because the state in the old site's own bucket is {in_old}")
             return self
 
-        # At equal revisions the time decides, because a new user or lease has no new revision.
+        # This compares the generation, the revision, and then the time. The time matters because a new user or lease
+        # has no new revision.
         is_later = in_copy is None or astuple(in_old) > astuple(in_copy)
         return from_old if is_later else self
 
@@ -147,8 +151,8 @@ class CopySite(Site):
         assert old is not None
         head, move = serving_record(old.bucket)
 
-        # A fence that names this site already shows that it is the right bucket. The check reads only the old
-        # generation and its marks, so `FIRST` is a placeholder.
+        # Check that this is the restored cluster's bucket, unless it has a fence that names this site already.
+        # `require_marks` reads only the old generation and its marks, so `FIRST` is a placeholder.
         if move is None or move.to != self.live.objects.url:
             old.require_marks(OldSite(self.url, FIRST, *self._marks))
 
