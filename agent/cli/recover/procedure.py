@@ -92,7 +92,7 @@ class _Draft:
     def keeping(self, locks: Locks) -> _Draft:
         """Return the draft with these locks, and with the stop that they or the undo need.
 
-        This adds lines to the plan, so do not call it on its own result.
+        Call this only on a draft whose plan has no lines on locks yet. Otherwise they would appear twice.
         """
         no_archive = locks.no_archive or self.no_archive
         plan = stop.with_stop(self.plan, self.report, no_archive, keeps_keys=bool(locks.keep))
@@ -172,7 +172,8 @@ class _Run:
     def plan_again(self, shown: _Draft) -> _Draft:
         """Return the plan on fresh facts, with the same source and the same kept keys. Raise Refused."""
         source = shown.plan.source
-        # Only a restore raises revisions. An empty source is not restored if its snapshot was not needed, or refused.
+        # Only a restore raises revisions, and that needs a stored snapshot. An empty source has none if the first plan
+        # needed none, or if S3 has refused it.
         bumps = False if source is None or source.stored is None else self.bumps
         fresh = self._plan(_read_report(self.site), source, bumps, "things changed meanwhile: ")
         fresh = replace(fresh, no_archive=shown.no_archive).keeping(shown.locks)
@@ -255,7 +256,8 @@ class _Run:
         keys = write_exclusions(self.site.live, draft.plan)
         waits = ("the agents still wait: `recover --dry-run` says for what",) if draft.plan.awaits_more else ()
         next_steps = "; ".join((*waits, *self._holds(draft))) or "the agents take it from here"
-        return self.end(draft, ". Now ".join((next_steps, *self._advice_on_excluded(draft))), keys)
+        message = ". Now ".join((next_steps, *self._advice_on_excluded(draft)))  # there is at most one piece of advice
+        return self.end(draft, message, keys)
 
     def write_generation(self, draft: _Draft, source: Source) -> int:
         """Write the record, stopping the cluster first if the plan says so. Return the exit code."""

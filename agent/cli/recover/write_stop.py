@@ -13,7 +13,7 @@ the old site's fence.
     6. prepare the record                  keys that are kept (see `locks/`) are read as of that entry
     7. put the record into the hold        the point of decision (`shared.hold_changes`)
     8. write the record                    the agents fence the old members
-    9. release the hold                    only without a quorum: the old leader's agent would disarm the alarm
+    9. release the hold                    only once the old quorum is gone: otherwise an agent disarms the alarm
 
 A NOSPACE alarm refuses puts, but not deletes. A CORRUPT alarm would refuse both, but older agents fence no member that
 has it. So deletes end only with the quorum, in step 4. A single voter has no follower, and older agents ignore step 4.
@@ -21,8 +21,8 @@ Such a cluster takes deletes until it is fenced, so steps 5 and 6 are repeated i
 
 A cluster that has a CORRUPT alarm takes no deletes, and skips step 4: no agent would restart its followers.
 
-`recover --from` also tries step 1 for its plan. If that fails, it stops the cluster only to keep keys (`plan.stop`),
-and waits for a member to apply the last entry instead.
+`recover --from` can do without the log archive. It tries step 1 already for its plan. If that fails, it stops the
+cluster only if keys are kept (`plan.stop`), and steps 1 and 5 then wait until a member has applied the last entry.
 
 A failure or Ctrl-C before step 8 is undone here. If the command is killed before step 7, `hold off` does the same: the
 agents restart etcd and disarm the alarm. After step 7, `hold off` carries out steps 8 and 9.
@@ -58,7 +58,7 @@ if TYPE_CHECKING:
     from agent.bucket.client import S3Bucket
     from agent.etcd.client import EtcdClient
 
-# Every stop's hold begins with `STOP_REASON`, which names `recover --at`. These two correct that for other commands.
+# Every stop's hold begins with `STOP_REASON`, which names `recover --at`. Other commands append one of these to it.
 BY_FROM = " (this time the command is `recover --from`)"
 BY_MOVE = " (this time the command is `recover --planned`, which moves it to another site)"
 
@@ -174,9 +174,11 @@ class WriteStopper:
     ) -> tuple[Stopped, T]:
         """Carry out all steps, and return the stopped cluster and the result of step 6. Raise CallError.
 
-        `prepare` is step 6, and `record_of` makes the record of its result. Without `archives`, the stop waits for a
-        member instead of the log archive. `is_point` says that the command cannot do without the archive, as `--at` and
-        a planned move. It only changes the messages.
+        `prepare` is step 6. `record_of` makes the record from the stopped cluster and the result of `prepare`.
+
+        - `archives`: the stop waits for the log archive. Without it, the stop waits for a member.
+        - `is_point`: the command cannot do without the log archive, like `--at` and a planned move. It only changes the
+          messages, which otherwise offer to go on without a stop.
         """
         cluster = _Cluster(self, generation, members, archives, is_point)
 
@@ -192,9 +194,10 @@ class WriteStopper:
         hold = _OwnHold(self, self.clock.nonce(), self.operators_hold())
         record = None
         try:
-            hold.take(STOP_REASON + (BY_MOVE if self.moves else "" if is_point else BY_FROM))
+            if_not_a_move = "" if is_point else BY_FROM
+            hold.take(STOP_REASON + (BY_MOVE if self.moves else if_not_a_move))
             stopped = cluster.stop(hold, series)
-            stopped, prepared = cluster.prepared(stopped, prepare)
+            stopped, prepared = cluster.prepare_record(stopped, prepare)
             hold.require()  # comes first for its message: a released hold is the likeliest cause of a broken stop
             cluster.require_stopped(stopped)
             record = record_of(stopped, prepared)
@@ -214,8 +217,8 @@ class WriteStopper:
             self._say_still_stopped(record)
             raise
 
-        # Check that the cluster has taken no write up to the record. One that still has a quorum must be fenced before
-        # the hold ends, or its leader's agent would disarm the alarm.
+        # The stop has *lasted* if the cluster has taken no write up to the record. A cluster that still has a quorum
+        # must also be fenced before the hold ends, or its leader's agent would disarm the alarm.
         try:
             has_lasted = is_written and self._has_lasted(cluster, stopped, record)
             if stopped.has_quorum:
@@ -287,9 +290,13 @@ def written_first(record: GenerationRecord) -> Unavailable:
 
 @dataclass(frozen=True, slots=True)
 class _OwnHold:
-    """The hold of one run. A step raises Refused if another command has changed it."""
+    """The hold of one run. A step raises Refused if another command has changed it.
 
-    on: WriteStopper  # has the clients
+    Each step is a compare-and-swap. Its inner function `to` gets the stored hold, and returns the new one, or None to
+    change nothing. `change_hold` calls it again after a lost race.
+    """
+
+    on: WriteStopper  # the stopper that it works for, which has the clients
     writer: str  # a nonce in the stored hold, by which this run recognises it
     before: Hold | None  # an operator's own hold, which is put back at the end
 
@@ -367,9 +374,9 @@ class _OwnHold:
 
 @dataclass(frozen=True, slots=True)
 class _Cluster:
-    """The steps on one living generation."""
+    """The steps that ask the members of one living generation, raise its alarm, and wait for it."""
 
-    on: WriteStopper  # has the clients
+    on: WriteStopper  # the stopper that it works for, which has the clients
     generation: GenerationNumber
     members: Membership
     archives: bool  # False: the last entry is awaited in a member, and not in the log archive
@@ -387,12 +394,13 @@ class _Cluster:
         begins a series soon takes a snapshot.
         """
         bucket = self.on.holds
-        read = cache(self.on.holds.manifest)
+        read_manifest = cache(bucket.manifest)
         for _ in self._polls():
-            series = _series_of(self.await_archive())
-            if series is None or any(
-                map(series.continues, newest_manifests(read, bucket.snapshots(), self.generation))
-            ):
+            series = _series_of(self.await_last_entry())
+            if series is None:
+                return None
+            manifests = newest_manifests(read_manifest, bucket.snapshots(), self.generation)
+            if any(map(series.continues, manifests)):
                 return series
 
         why = "the log archive continues no snapshot, so it cannot restore the cluster's last writes"
@@ -407,10 +415,10 @@ class _Cluster:
         on.say(
             f"generation {self.generation} is on hold and refuses puts; waiting for its last entry to be {self._saved}"
         )
-        self.await_archive()
+        self.await_last_entry()
 
-        # Steps 4 and 5. `final` stays None if the cluster keeps its quorum: if it is corrupt, if it has a single voter,
-        # or if too few followers stop.
+        # Steps 4 and 5. `final` has the last entry that can ever be committed. It stays None if the cluster keeps its
+        # quorum: if it is corrupt, if it has a single voter, or if too few followers stop.
         voters = self._voters()
         final = None
         corrupt_at = max((voter.revision for voter in voters if voter.is_corrupt), default=None)
@@ -420,7 +428,7 @@ class _Cluster:
                 final = self._await_end_of_quorum(_leader_of(voters))
 
         hold.require()
-        stopped = Stopped(last=final or self.await_archive(), has_quorum=final is None, corrupt_at=corrupt_at)
+        stopped = Stopped(last=final or self.await_last_entry(), has_quorum=final is None, corrupt_at=corrupt_at)
         _require_series(stopped.last, series)
         if on.moves and stopped.takes_deletes:
             why = "the cluster keeps its quorum, so it would take deletes that the move loses"
@@ -428,18 +436,18 @@ class _Cluster:
 
         return stopped
 
-    def prepared(self, stopped: Stopped, prepare: Callable[[End], T]) -> tuple[Stopped, T]:
+    def prepare_record(self, stopped: Stopped, prepare: Callable[[End], T]) -> tuple[Stopped, T]:
         """Carry out step 6, until no delete has outdated its result. Return the stop as of then, and that result."""
         for _ in range(MOST_PREPARATIONS):
-            used = stopped.last
+            prepared_at = stopped.last
             prepared = prepare(stopped.last)
             if not (stopped.takes_deletes and prepared.keep):
                 return stopped, prepared
 
             # A client may have released a kept lock meanwhile. The record would give it back to its former holder.
-            stopped = replace(stopped, last=self.await_archive())
-            _require_series(stopped.last, _series_of(used))
-            if _index_of(stopped.last) == _index_of(used) or not prepared.is_outdated(stopped.last):
+            stopped = replace(stopped, last=self.await_last_entry())
+            _require_series(stopped.last, _series_of(prepared_at))
+            if _index_of(stopped.last) == _index_of(prepared_at) or not prepared.is_outdated(stopped.last):
                 return stopped, prepared
             self.on.say("a key to keep was deleted meanwhile")
 
@@ -471,7 +479,7 @@ class _Cluster:
                 with suppress(CallError):
                     self.on.etcd.raise_alarm(url, STOP_ALARM)
 
-    def await_archive(self) -> End:
+    def await_last_entry(self) -> End:
         """Wait for a chunk, or without `archives` for a member, that has every entry committed so far. Return it."""
         voters = self._voters()
         if not any(voter.leads for voter in voters):

@@ -38,11 +38,13 @@ def write_record(
     record: GenerationRecord,
 ) -> tuple[str, ...]:
     """Write the record, after stopping the cluster if the plan says so. Return notes, such as how to undo it."""
+    bucket = stopper.holds
     if plan.stops is None:
-        record = _with_stored_source(stopper.holds, locks.in_record(record))
-        if not stopper.holds.create_generation(record):
+        record = locks.in_record(record)
+        _require_stored_source(bucket, record)
+        if not bucket.create_generation(record):
             raise written_first(record)
-        _require_source_in_time(stopper.holds, record)
+        _require_source_in_time(bucket, record)
         return () if plan.undo is None else plan.undo.notes(record.created_at)
 
     assert report.head is not None
@@ -50,34 +52,32 @@ def write_record(
 
     # With a stop, the record is completed only once the cluster's last state is known.
     def with_kept(stopped: Stopped, kept: Locks) -> GenerationRecord:
-        checked = _with_stored_source(stopper.holds, kept.in_record(record))
-        return replace(checked, created_at=stopped.earliest_record(stopper.clock.wall()))
+        completed = kept.in_record(record)
+        _require_stored_source(bucket, completed)
+        return replace(completed, created_at=stopped.earliest_record(stopper.clock.wall()))
 
     prepare = partial(locks.stored, source)
     stopped, kept = stopper.stop_and_write(
         report.head.generation, plan.stops, prepare, with_kept, archives=plan.archives, is_point=source.needs_archive
     )
 
-    _require_source_in_time(stopper.holds, kept.in_record(record))
+    _require_source_in_time(bucket, kept.in_record(record))
     notes = (by_archive(stopped.end_option),) if plan.archives else plan.undo.notes(record.created_at)
     return (*notes, f"it kept its quorum, and such a cluster {DELETES_GO_ON}") if stopped.takes_deletes else notes
 
 
-def _with_stored_source(bucket: S3Bucket, record: GenerationRecord) -> GenerationRecord:
-    """Return the record unchanged, or raise Refused if its snapshot is gone.
-
-    Until a record names that snapshot, retention may delete it.
-    """
+def _require_stored_source(bucket: S3Bucket, record: GenerationRecord) -> None:
+    """Raise Refused if the source snapshot is gone. Until a written record names it, retention may delete it."""
     name = source_snapshot_of(record)
     if name is not None and bucket.manifest(name) is None:
         raise Refused(f"things changed meanwhile ({name} is not in the bucket any more): run this command again")
-    return record
 
 
 def _require_source_in_time(bucket: S3Bucket, record: GenerationRecord) -> None:
     """Raise Refused if the source snapshot has expired between the last check and the record's write.
 
-    An imported snapshot is not checked, because with `--from-copy` that read would delay the old site's fence.
+    A read that fails proves no expiry, and is ignored. An imported snapshot is not checked, because with `--from-copy`
+    that read would delay the old site's fence.
     """
     name = source_snapshot_of(record)
     if name is not None and name.generation != IMPORTED_GENERATION and try_read(partial(bucket.manifest, name)) is None:

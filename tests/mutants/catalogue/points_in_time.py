@@ -14,7 +14,7 @@ MUTANTS = (
         "a-record-names-an-expired-source",
         "A serving cluster is replaced by a generation that cannot start.",
         "test_no_record_names_a_source_that_has_expired_since_its_verification",
-        returns("_with_stored_source", "record"),
+        returns("_require_stored_source", "None"),
     ),
     Mutant(
         "the-leader-stops-too",
@@ -60,7 +60,7 @@ MUTANTS = (
         "an-undone-archive-has-the-last-entry",
         "After a rollback of the disks, chunks with higher indexes are taken for the cluster's last writes.",
         COMMAND,
-        replaces("_Cluster.await_archive", "_committed(self._voters())", "_index_of(last)"),
+        replaces("_Cluster.await_last_entry", "_committed(self._voters())", "_index_of(last)"),
     ),
     Mutant(
         "a-series-needs-no-snapshot",
@@ -72,7 +72,7 @@ MUTANTS = (
         "the-cluster-is-not-stopped",
         "The plan promises a stop, and the replaced cluster takes writes that no `--at` can return to.",
         "tests/simulation/test_commands.py",
-        returns("_Cluster.stop", "Stopped(self.await_archive(), has_quorum=False)"),
+        returns("_Cluster.stop", "Stopped(self.await_last_entry(), has_quorum=False)"),
     ),
     Mutant(
         "a-stalled-archive-blocks-every-restore",

@@ -101,14 +101,18 @@ class Merger:
 
 @dataclass(frozen=True, slots=True)
 class Locks:
-    """What is known of the locks, and what is kept. The module's steps return changed copies of it."""
+    """What is known of the locks, and which keys are kept.
+
+    `LockReader.read` creates it. It is immutable: `by_default` returns a copy with another `keep`, and `stored` one
+    with `merged`. A plain `Locks()` compares nothing and keeps nothing, so all of its steps do nothing.
+    """
 
     keep: Keep = Keep()  # noqa: RUF009 - it is frozen
 
     # The result of step 1.
     compared: Comparison | None = None  # None: unknown, or the source is not older than the present
     notes: tuple[str, ...] = ()  # warnings about what is unknown
-    failed_replay: Unknown | None = None  # why the log archive could not give the present, so that a member did
+    failed_replay: Unknown | None = None  # why the replay of the present has failed; a member's snapshot was used then
     is_own_past: bool = False  # the source is known to be an earlier state of this cluster
     is_in_doubt: bool = False  # the cluster may have later locks than those that were read
     source: str = ""  # the option that names the source, such as "--at 812", for advice
@@ -132,16 +136,18 @@ class Locks:
     def no_archive(self) -> str | None:
         """Why a stop of the cluster cannot use the log archive, or None if nothing here rules that out."""
         failed = self.failed_replay
-        # A fault of this machine, such as a missing etcd, is no fault of the archive. It matters only if keys are kept,
-        # because their merge runs here. An undo can run on another machine.
+        # A transient failure, such as a missing etcd on this machine, shows no fault of the archive: an undo can replay
+        # it later or elsewhere. But to keep keys, the replay must work here, while the cluster is stopped.
         if failed is None or (failed.why in TRANSIENT_REASONS and not self.keep):
             return None
         return f"its replay failed: {failed.detail}"
 
     def _consequences(self) -> Iterator[str]:
-        if self.compared is not None:
-            yield from wording.kept_lines(self.compared, self.keep) if self.keep else ()
-            yield from wording.event_lines(self.compared, self.keep)
+        if self.compared is None:
+            return
+        if self.keep:
+            yield from wording.kept_lines(self.compared, self.keep)
+        yield from wording.event_lines(self.compared, self.keep)
 
     def _warnings(self) -> Iterator[str]:
         if self.compared is not None:
@@ -168,17 +174,18 @@ class Locks:
             return self
         return replace(self, keep=replace(self.keep, locks=True))
 
-    def chosen(self, asked: Locks, prompt: Callable[[str], str], write: Callable[[Iterable[str]], None]) -> Locks:
-        """Ask whether to accept this default. Return it, or else `asked`, which keeps only what the flags ask for.
+    def chosen(self, by_flags: Locks, prompt: Callable[[str], str], write: Callable[[Iterable[str]], None]) -> Locks:
+        """Ask whether to keep the locks. Return this value, the result of `by_default`, unless the operator says no.
 
-        There is no question if both keep the same keys. After a "no", `write` prints which locks go back.
+        After a "no", `write` prints which locks go back, and the result is `by_flags`, which keeps only what the flags
+        ask for. There is no question if both keep the same keys.
         """
-        if self.compared is None or self.compared.kept(self.keep) == self.compared.kept(asked.keep):
+        if self.compared is None or self.compared.kept(self.keep) == self.compared.kept(by_flags.keep):
             return self
         if prompt(f"\n{QUESTION_IN_DOUBT if self.is_in_doubt else QUESTION}").lower() not in ("n", "no"):
             return self
-        write(f"  ! {line}" for line in asked._warnings())
-        return asked
+        write(f"  ! {line}" for line in by_flags._warnings())
+        return by_flags
 
     def stored(self, source: Source, last: End | None) -> Locks:
         """Upload the source with the kept keys as of `last`, and return this value with `merged`. Raise CallError.
@@ -204,12 +211,16 @@ class Locks:
         assert self.merged is not None
         assert record.seed is not None
 
-        stored = self.merged.manifest
-        seed = replace(record.seed, manifest=stored.name.manifest_key, revision=stored.name.revision)
-        locks = self.keep.locks
-        prefixes = list(map(abridged, self.keep.prefixes))
-        cause = record.cause.noting(Provenance(kept_locks=locks, kept_prefixes=prefixes, kept_in=record.seed.manifest))
-        return replace(record, seed=replace(seed, sha256=stored.sha256), cause=cause)
+        merged = self.merged.manifest
+        seed = replace(
+            record.seed, manifest=merged.name.manifest_key, revision=merged.name.revision, sha256=merged.sha256
+        )
+        kept = Provenance(
+            kept_locks=self.keep.locks,
+            kept_prefixes=list(map(abridged, self.keep.prefixes)),
+            kept_in=record.seed.manifest,  # the source as it was before the merge
+        )
+        return replace(record, seed=seed, cause=record.cause.noting(kept))
 
 
 @dataclass(frozen=True, slots=True)
@@ -291,6 +302,7 @@ class LockReader:
         This finds the failure while the cluster still runs, and not after its stop.
         """
         try:
+            # Without the flags, try the merge that a prompt would propose.
             if self.keep or compared.locks():
                 files.check_merge(source, present, compared, self.keep or Keep(locks=True))
         except CallError as trouble:
@@ -332,7 +344,8 @@ def _present(
     # Try the log archive even though a member answers. Step 3 will need it while the cluster is stopped, so a failure
     # should show before the stop.
     failed_replay = None
-    if why_the_end_is_not_kept(report, revision=0) is None:  # the revision only fills in a message
+    archive_is_usable = why_the_end_is_not_kept(report, revision=0) is None  # only its unused message needs a revision
+    if archive_is_usable:
         try:
             archived = reading.enter_context(_last_state(files, report, report.last_chunk))
             if not present_state.is_behind(report, files.revision(archived)):
@@ -341,6 +354,6 @@ def _present(
             if source.needs_archive:  # the stop for `--at` cannot do without the archive
                 raise Refused(f"{trouble}. Fix that, or use `snapshot take --at` and --from") from trouble
             failed_replay = trouble.unknown
-        reading.close()  # deletes the replay's files
+        reading.close()  # the replay has failed, or lacks known writes: delete its files
 
     return reading.enter_context(files.of_member(members.via, present_state.present_bytes(report))), failed_replay

@@ -132,15 +132,18 @@ class OldBucket:
             if head is not None and head.move is not None and head.move.to != here:
                 raise Refused(f"it has already moved to {head.move.to}, which may serve", UnknownReason.OURS)
 
-            # A fence counts if it is the newest record. A formed.json under its number shows that a generation with a
-            # lost record has that number too, and its members stop only for a higher one.
+            # The work is done once a fence is the newest record. But if its number has a formed.json, a generation has
+            # run with that number and has lost its record. Its members stop only for a higher number.
             if head is not None and head.move is not None and not invalid and bucket.formed(head.number) is None:
                 bucket.guard_move(head.number)  # keeps agents of release 0.1.0 from recovering past the fence
                 return f"{self.objects.url}/{record_key(head.number)}"
 
             number = GenerationNumber(max((generation, *invalid, 0 if head is None else head.number)) + 1)
-            # The last record that began a generation: the newest or, if that is a fence, the one that it names.
-            after = GenerationNumber(0) if head is None else head.number if head.move is None else head.move.after
+
+            # A fence names the last record that began a generation, or 0 if none is left.
+            after = GenerationNumber(0)
+            if head is not None:
+                after = head.number if head.move is None else head.move.after
             record = self._record(number, sites.Move(here, after=after), who)
             self.writing_like(head).create_generation(record)
 

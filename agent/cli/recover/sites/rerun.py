@@ -36,7 +36,7 @@ class _Step:
     report: RecoveryReport
     plan: RecoveryPlan  # only to show and confirm; it has no initial members
     ok: bool  # False: the command exits with a failure, even if it writes
-    why_none: str = ""  # why nothing is written; "": the old site is to be settled
+    why_none: str = ""  # the message if the command ends without a write; "": it fences or excludes the old site
     old: OldBucket | None = None  # the bucket to fence; None: the old site is to be excluded
     was_excluded: bool = False  # an earlier run has excluded the old site
     concerns: tuple[Concern, ...] = ()
@@ -50,6 +50,7 @@ def settle_again(sites: TwoSites, site: OldSite, here: ThisMachine, request: Req
             raise Refused("things changed meanwhile (this site was restored again): run this command again")
         return _read_step(sites, site)
 
+    # A dry run and a declined prompt end like a plan that has nothing to write: with a `why_none`.
     step = _read_step(sites, site)
     show(request, plan_lines(step.plan))
     if request.dry_run and not step.why_none:
@@ -72,16 +73,17 @@ def settle_again(sites: TwoSites, site: OldSite, here: ThisMachine, request: Req
 def _read_step(sites: TwoSites, site: OldSite) -> _Step:
     """Read both sites, and return what this repeat does. The first row that applies decides.
 
-        the old site is                         this run                    result
-        not moved here, or has later writes     --planned                   Refused
-        noted as excluded, but fenced since     plain                       nothing to do
-        excluded                                plain                       fails: choose with --give-up
-        noted as excluded, and may have more    --exclude old-site          fails: choose with --give-up
-        noted as fenced                         any                         nothing to do
-        noted as excluded                       excludes, or names a state  nothing to do
-        anything else                           any                         fences it, or notes its exclusion
+           the old site is                         this run                    result
+        1  not moved here, or has later writes     --planned                   Refused
+        2  noted as excluded, but fenced since     plain                       nothing to do
+        3  excluded                                plain                       fails: choose with --give-up
+        4  noted as excluded, and may have more    --exclude old-site          fails: choose with --give-up
+        5  noted as fenced                         any                         nothing to do
+        6  noted as excluded                       excludes, or names a state  nothing to do
+        7  anything else                           any                         fences it, or notes its exclusion
 
-    A plain run has neither `--exclude old-site` nor `--give-up old-site`. "Noted" means that it has a `Settlement`.
+    A plain run has neither `--exclude old-site` nor `--give-up old-site`. "Noted" means that an earlier run got as far
+    as its last write, the `Settlement` in this site's bucket.
     """
     clients = sites.clients
     args = sites.args
@@ -91,7 +93,8 @@ def _read_step(sites: TwoSites, site: OldSite) -> _Step:
     restored = f"generation {site.generation} was restored from this copy"
     losses = tuple(repeat.losses(report))
 
-    # `--planned` promises that no write is lost. That holds only if the first run was that move, and has them all.
+    # Row 1. `--planned` promises that no write is lost. That holds only if the first run was a planned move too, and
+    # the old site has no later write.
     if args.planned and (repeat.later or not _was_planned(sites)):
         way = f"To move the old site here, and lose all that this site has written, add --give-up {this_site(site)}"
         raise Refused(
@@ -105,7 +108,7 @@ def _read_step(sites: TwoSites, site: OldSite) -> _Step:
     warnings += (f"to restore the chosen state, add --give-up {this_site(site)}",) if names_a_state else ()
     plan = RecoveryPlan(site.generation, outcome=(f"{restored}: nothing is restored again",), warnings=warnings)
 
-    # An excluded site may be production, after a rehearsal here. So only `--give-up old-site` may fence it.
+    # Rows 2 to 4. After a rehearsal here, the excluded site may be production. So only `--give-up old-site` fences it.
     was_excluded = repeat.began_excluded if settlement is None else settlement.is_exclusion
     exclusion_loses_writes = was_excluded and excludes and repeat.may_lack_writes
     would_fence_unasked = was_excluded and not excludes and args.give_up != OLD_SITE
@@ -116,11 +119,13 @@ def _read_step(sites: TwoSites, site: OldSite) -> _Step:
         message = "nothing was restored or fenced: the old site was excluded, and may have served since"
         plan = replace(plan, warnings=(*losses, repeat.how_to_fence))
         return _Step(report, plan, ok=False, why_none=f"{message}. Choose with --give-up whose writes are lost")
+
+    # Rows 5 and 6.
     if settlement is not None and (names_a_state or not settlement.is_exclusion or excludes):
         message = f"nothing to do: {restored}, and the old site is {settlement.how}"
         return _Step(report, plan, ok=not names_a_state, why_none=message)
 
-    # The old site is still to be settled.
+    # Row 7.
     old = sites.old_bucket()
     if old is None:
         outcome = "the old site counts as gone for good: if it returns, nothing stops it"
@@ -132,7 +137,9 @@ def _read_step(sites: TwoSites, site: OldSite) -> _Step:
 
     plan = replace(plan, outcome=(*plan.outcome, outcome), undo=None if old is None else FENCED, risk=risk)
     later = [Concern("later writes", "the old site has writes that this site lacks")] if repeat.later else []
-    concerns = (Concern(risk, risk), *later)
+    concerns = (Concern(key=risk, text=risk), *later)
+
+    # The first run's exclusion is noted even if the old site may have later writes, but the command then fails.
     return _Step(report, plan, ok=not exclusion_loses_writes, old=old, was_excluded=was_excluded, concerns=concerns)
 
 

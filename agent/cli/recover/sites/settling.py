@@ -34,8 +34,8 @@ def settle(
     This site's record is written already, so a failure does not raise: the result says what is left to do.
     `was_excluded`: an earlier run has excluded the old site. `is_fenced`: a planned move has fenced it.
     """
-    wrote: tuple[str, ...] = ()
-    how = f"excluded: {why or 'no reason given'}"
+    wrote: tuple[str, ...] = ()  # the objects that are written so far, which a failure reports too
+    how = f"excluded: {why or 'no reason given'}"  # for the settlement; a fence replaces this and `done`
     done = "the old site is excluded"
     try:
         if old is not None:
@@ -44,7 +44,8 @@ def settle(
             changed("recover", f"`recover` fenced the old site {old.objects.url}")
             # The fence is written. But it stops no member without an agent, so with those the site is not settled.
             old.require_only_agents()
-            how, is_fenced = f"fenced by {wrote[0]}", True
+            is_fenced = True  # if only the settlement fails from here on, the message must not say that both may serve
+            how = f"fenced by {wrote[0]}"
             done = (
                 "the old site is fenced: each member stops when its agent reads that record. "
                 "Keep its instances and its bucket until `status` shows that this site serves"
