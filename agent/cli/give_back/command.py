@@ -214,7 +214,8 @@ def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int
         deletions = stack.enter_context(closing(Deletions(members, selection.prefixes, revision)))
         deletions.follow()
 
-        # 4. The objects of a namespace are written in an order that Kubernetes accepts, and some are left out.
+        # 4. The objects of a namespace are written in an order that Kubernetes accepts, and some are left out. For
+        # plain prefixes these three stay None: all keys are then compared, and no key depends on another.
         plan = entries = family = None
         if selection.namespace is not None:
             plan = Plan(selection.namespace, index, members.get, members.below, args.overwrite, with_leases)

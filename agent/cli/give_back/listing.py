@@ -80,8 +80,9 @@ def list_deletions(past: Past, prefixes: Sequence[bytes], command: Callable[[str
     listed: list[dict[str, object]] = []
     console.record(deletions=listed, written=0)
 
-    # By generation: the newest revision that no opened state has covered yet, or 0 if none is left. It falls with each
-    # state, and `places` reads it as it goes, so that no deletion is listed twice.
+    # For each generation, the revisions up to `unread_to` are still to be searched; 0 means that none is. A state shows
+    # the deletions back to its last compaction, so it lowers that limit to there. `places` reads the limit as it goes,
+    # so no deletion is listed twice.
     unread_to = defaultdict(lambda: sys.maxsize, past.ends())
     opened = 0
     failure = None
@@ -130,7 +131,8 @@ def _show(deletion: Deletion, deleted_by: datetime, command: str) -> dict[str, o
 
 def _may_delete(prefixes: tuple[bytes, ...], entry: bytes) -> bool:
     """Return whether this raft entry asks to delete a key below one of the prefixes."""
-    # The empty word selects every entry. A transaction that deletes a wider range need not contain the prefix.
+    # `[b""]` has every entry parsed. To parse only those that contain a prefix would miss a transaction that deletes a
+    # wider range.
     deletions = (request for request in key_requests(entry, [b""]) if request.value is None)
     return any(deletion.key.startswith(prefixes) or any(map(deletion.covers, prefixes)) for deletion in deletions)
 
@@ -142,6 +144,7 @@ def _archived_at(chunks: ChunkStore, copy: Copy, revision: int) -> datetime | No
     """
     with suppress(CallError):
         end = archive_end(chunks, copy.generation)
+        # This is a header only if the archive has a readable end, and a chunk with an earlier revision.
         before = end and end.header and last_or_oldest(chunks, end.header, lambda chunk: chunk.revision < revision)
         first = chunks.header(copy.generation, before.number + 1) if isinstance(before, ChunkHeader) else None
         if isinstance(first, ChunkHeader):

@@ -21,9 +21,11 @@ class Moment:
     """A revision at which the Namespace was active."""
 
     revision: int
-    is_exact: bool  # the deletion began with the next revision; False: these versions show no deletion
+    is_exact: bool  # True: the deletion began with the next revision. False: it is still active in the last version
     deleted_at: datetime | None = None  # the deletionTimestamp, if a version shows it
-    before: int = 0  # the revision before this Namespace was created; an earlier one of its name is found from there
+
+    # An operator may want an earlier Namespace of the same name. A search for that one would begin at `before`.
+    before: int = 0  # the last revision before this Namespace was created
     has_before: bool = False  # this database's history reaches back to `before`
 
 
@@ -63,6 +65,7 @@ def moment_in(versions: Iterable[tuple[int, KeyValue | None]], first: int, last:
             deleted_at = None if version is None else version.deleted_at
             found = replace(found, revision=revision - 1, is_exact=True, deleted_at=deleted_at)
 
-    # A compaction may have dropped the revision that was found.
+    # A compaction keeps each key's last version, however old. So the revision that was found may precede `first`, and
+    # can then no longer be read.
     needed = found.revision if isinstance(found, Moment) else last
     return found if needed >= first else None

@@ -43,7 +43,11 @@ def current_namespace(namespace: Namespace, get: Get) -> KeyValue | None:
 
 @dataclass(slots=True)
 class Plan:
-    """Compares a namespace's objects with the cluster. Methods raise a CallError if etcd or a file fails."""
+    """Compares a namespace's objects with the cluster. Methods raise a CallError if etcd or a file fails.
+
+    Call `order` once. It reads each object, and fills `notes`, `_counts` and `_taken` on the way. Call `check_again`
+    after the prompt.
+    """
 
     namespace: Namespace
     index: KeyIndex  # the namespace's keys in the source
@@ -53,7 +57,7 @@ class Plan:
     with_leases: bool  # False: keys with a lease are left out, so the operator is not asked about them
     notes: list[str] = field(default_factory=list)  # for the operator; `order` fills them
     _counts: Counter[str] = field(default_factory=Counter)  # of the objects that are "leased", "replaced", "encrypted"
-    _taken: dict[bytes, str] = field(default_factory=dict)  # why each of these Services cannot return
+    _taken: dict[bytes, str] = field(default_factory=dict)  # by key: why a Service's address is no longer free
 
     def order(self) -> Order:
         """Return the objects to compare and write, and fill `notes`."""
@@ -115,7 +119,10 @@ class Plan:
                 yield Item(entry.key, name, content, self._is_refused(entry.key, content, current))
 
     def _is_refused(self, key: bytes, old: Object | None, current: KeyValue | None) -> bool:
-        """Return whether the `old` object must not be written, and add the note or the count that says why."""
+        """Return whether the source's object `old` must not be written. `current` is what the cluster has at its key.
+
+        This also adds the note or the count that says why.
+        """
         new = decode(current.value) if current else None
         is_replaced = old is not None and new is not None and old.uid != new.uid
 

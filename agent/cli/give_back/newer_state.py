@@ -35,8 +35,9 @@ CREATE TABLE state (key PRIMARY KEY, counts, ended)"""
 - `source`: the keys of the source.
 - `state`: the keys that may exist after the requests so far, and whether each counts.
 
-A conditional deletion may have failed, so it keeps its key's row. `ended` is the revision at which it expected the key.
-That version is gone either way: it was deleted, or the deletion failed because it had been replaced.
+A conditional deletion may have failed, so its key keeps its row. `ended` is the `mod_revision` that the condition
+expected, or 0. That version of the key is gone either way: it was deleted, or it had been replaced before. So a later
+put that expects the same version, or an older one, must have failed.
 """
 IN_RANGE = "WHERE key >= :key AND key < :end"
 NO_END = b"\xff" * 64  # stands for the end of all keys. To miss one beyond it can only affect a warning
@@ -127,6 +128,7 @@ class Newer:
         # In etcd, an empty end means only this key, and a zero byte means all keys from this one on.
         end = {b"": key + b"\0", b"\0": NO_END}.get(request.end, request.end)
         span = {"key": key, "end": end}
+        # `ended` is None if no key in the span has a row, which means that none exists.
         ended, counted = execute(f"SELECT max(ended), total(counts) FROM state {IN_RANGE}", span).fetchone()  # noqa: S608
         counted_before = int(counted)
 

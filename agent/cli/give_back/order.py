@@ -25,7 +25,7 @@ from agent.cli.shared import scratch
 
 
 class Rank(IntEnum):
-    """The order of the kinds of object."""
+    """The order of the kinds of object. For encrypted objects it must also stand in for their unknown owners."""
 
     NAMESPACE = auto()
     AUTOMATIC = auto()  # what controllers put into each new namespace
@@ -180,6 +180,7 @@ class Order:
         content = item.content
         family = number if rank > Rank.AUTOMATIC else 0
         stage = 1 if content is None and family > 0 else 0
+        # The columns are those of `TABLES`. `depth` and `is_lost` begin at 0, and `INHERITED` raises them.
         row = (number, item.key, content and content.uid, rank, stage, family, item.is_refused)
         self._tables.execute("INSERT INTO objects VALUES (?, ?, ?, ?, ?, ?, 0, ?, 0)", row)
 

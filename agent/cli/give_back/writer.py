@@ -68,7 +68,8 @@ class Writer:
         if (family := self.family) is None:
             return batches(keys, _own_weight, most)
 
-        # A low rate must not split a family. Only etcd's limit for one transaction does.
+        # Keys are grouped into families, and a batch takes whole families: a low rate must not split one. Only a family
+        # that exceeds etcd's limit for one transaction is split, into parts.
         families = (members for _, members in groupby(keys, lambda key: family(key.entry.key)))
         parts = (part for members in families for part in batches(members, _own_weight, MOST_OPERATIONS))
         return ([key for part in together for key in part] for together in batches(parts, _weight, most))
@@ -91,7 +92,8 @@ class Writer:
         writes = [step for step in prepared.values() if isinstance(step, Write)]
         outcomes = {key: step if isinstance(step, Outcome) else Outcome.UNKNOWN for key, step in prepared.items()}
 
-        # There are three cases: etcd replies, etcd refuses the whole transaction, or no reply comes.
+        # There are three cases: etcd replies, etcd refuses the whole transaction, or no reply comes. A reply has the
+        # transaction's revision, and whether each write took place.
         try:
             reply: tuple[int, list[bool]] | CallError = self.members.write(writes) if writes else (0, [])
         except CallError as trouble:
@@ -133,6 +135,7 @@ class Writer:
 
     def _prepared(self, key: Compared) -> Write | Outcome:
         """Return the write for this key, or the outcome if it is to be left out."""
+        # A missing key has the `mod_revision` 0, so each deletion that the watch has seen counts for it.
         if self.deletions.has(key.entry.key, after=key.mod_revision):
             return Outcome.CHANGED
 
@@ -152,7 +155,7 @@ class Writer:
         if self.leases is Leases.RENEW and old_lease not in self._lease_for:
             ttl = self.index.lease_ttl(old_lease)
             self._lease_for[old_lease] = None if ttl is None else self.members.grant_lease(ttl)
-        return self._lease_for.get(old_lease, old_lease)
+        return self._lease_for.get(old_lease, old_lease)  # with `--leases keep`, the old one until it is found ended
 
     def _settled(
         self, writes: Sequence[Write], revision: int, succeeded: Sequence[bool]
