@@ -73,9 +73,9 @@ class Deletions:
             raise self._failure
 
         if self._members.serving() != self._endpoint or self._failure is not None:
-            has_begun = bool(self._confirmed)
-            self._members.read(self._resume)
-            if has_begun:
+            has_run_before = bool(self._confirmed)  # so the watches may have a backlog
+            self._members.read(self._resume)  # this tries another member if the watches cannot start at this one
+            if has_run_before:
                 self._members.clock.sleep(CATCH_UP)
                 self._members.serving()  # the member may have failed during the pause
 
@@ -100,7 +100,9 @@ class Deletions:
         self._endpoint = None
         self._confirmed = set()
         self._failure = None
-        threads = self._watches.enter_context(ExitStack())  # joined once the watches have ended
+
+        # `_watches` closes in reverse order. So this inner stack joins the threads only after their watches have ended.
+        threads = self._watches.enter_context(ExitStack())
         for prefix, revision in self._revisions.items():
             events = self._watches.enter_context(self._members.etcd.watch(endpoint, prefix, revision))
             thread = threading.Thread(target=self._read, name="deletions", args=(prefix, events), daemon=True)
@@ -118,7 +120,8 @@ class Deletions:
                 with self._changed, scratch.refusing():
                     if deleted := [(event.key, event.revision) for event in batch if event.deleted]:
                         self._tables.executemany("INSERT OR IGNORE INTO deleted VALUES (?, ?)", deleted)
-                        self._last_deletion = max(self._last_deletion, deleted[-1][1])
+                        _, newest = deleted[-1]
+                        self._last_deletion = max(self._last_deletion, newest)
                     if batch:
                         self._revisions[prefix] = batch[-1].revision
                     self._confirmed.add(prefix)

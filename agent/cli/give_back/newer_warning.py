@@ -62,10 +62,13 @@ class Selection:
 
 
 class Archived(NamedTuple):
-    """The place of a request in the log archive. That of a request in the source's own database is a revision."""
+    """Where a request is in the log archive.
 
-    place: Place
-    chunk: ChunkHeader  # the chunk that has it
+    A later request's *position* is `int | Archived`: its revision if the source's own database has it, or else this.
+    """
+
+    place: Place  # the state right after the request, which `Past.open` can replay
+    chunk: ChunkHeader  # the chunk that has the request
 
 
 @dataclass(slots=True)
@@ -83,7 +86,7 @@ class NewerCheck:
     _notes: list[str] = field(default_factory=list)
     _ends: dict[int, int] = field(default_factory=dict)  # by generation, the last revision that no `recover` undid
     _gap: tuple[datetime, SnapshotName] | None = None
-    """If the log archive has gaps after the source: when the first begins, and the snapshot that follows the last."""
+    """Set if the log archive has gaps after the source: (when the first gap begins, the snapshot after the last)."""
     _deadline: float = 0  # by `elapsed`
 
     def run(self, newer: Newer) -> list[str]:
@@ -91,8 +94,9 @@ class NewerCheck:
         try:
             self._explain_latest()
             self._ends = self.past.ends()
-            # Writes that a `recover` undid are not recommended. But if the source itself is such a state, the operator
-            # wants those writes, so all of its generation is searched.
+
+            # Writes that a `recover` undid are not recommended. But if the source itself has such writes, the operator
+            # wants them. Its generation then gets no end, so that all of it is searched.
             if self.index.revision > self._end_of(self.copy.generation):
                 del self._ends[self.copy.generation]
             if (best := self._fullest(newer)) is not None:
@@ -126,14 +130,15 @@ class NewerCheck:
         return self._ends.get(generation, sys.maxsize)
 
     def _fullest(self, newer: Newer) -> int | Archived | None:
-        """Return the place of the best later state, or None if there is none."""
+        """Return the position of the best later state (see `Newer.fullest`), or None if there is none."""
         self._deadline = self.elapsed() + MOST_SECONDS
         with closing(self._requests()) as requests:
             later = takewhile(lambda placed: not self.selection.ends_with(placed[1]), requests)
             return newer.fullest(self._source(), later)
 
     def _source(self) -> Iterator[KeyValue]:
-        with self._untimed():  # the caller's work on these keys is part of loading the source, so it is untimed too
+        # The block lasts until the caller has taken the last key. So its work on each key does not count either.
+        with self._untimed():
             yield from self.index.pairs()
 
     @contextmanager
@@ -154,7 +159,7 @@ class NewerCheck:
         )
 
     def _requests(self) -> Generator[tuple[int | Archived, KeyRequest], None, None]:
-        """Yield the requests after the source, each with its place, until the time is up."""
+        """Yield the requests after the source, each with its position, until the time is up."""
         # First those that the source's own database has in its history.
         last = min(self.index.database.revision, self._end_of(self.copy.generation))
         if self.index.revision < last:
@@ -189,30 +194,32 @@ class NewerCheck:
         generation = self.copy.generation
         stretches = self.past.stretches if generation != IMPORTED_GENERATION else ()  # no archive follows an import
         source = (generation, self.index.database.revision)
-        unread_since: datetime | None = self.index.as_of  # when the entries so far end; None: at the next snapshot
+
+        # When the entries that were read so far end. None: they lead up to the next snapshot, so there is no gap.
+        gap_since: datetime | None = self.index.as_of
         for stretch in stretches:
             name = stretch.base.name
             if name.generation < generation or name.revision > self._end_of(name.generation):
                 continue
 
-            # The entries have not led up to this snapshot, which is later than the source. So some are missing.
-            if unread_since is not None and (name.generation, name.revision) > source:
-                first_gap_at = self._gap[0] if self._gap else unread_since
+            # Nothing has led up to this snapshot, although it is later than the source. So entries are missing.
+            if gap_since is not None and (name.generation, name.revision) > source:
+                first_gap_at = self._gap[0] if self._gap else gap_since
                 self._gap = (first_gap_at, name)
 
             last_index = self.copy.entry if name.generation == generation else 0  # skips what the source has
             last_at = max(name.taken_at, self.index.as_of)
-            for entry_index, entry, chunk in stretch.entries(
-                self.past.chunks, last_index, self._end_of(name.generation)
-            ):
+            entries = stretch.entries(self.past.chunks, after=last_index, revision=self._end_of(name.generation))
+            for entry_index, entry, chunk in entries:
                 last_index = entry_index
                 last_at = chunk.at
                 yield Archived(Place(stretch, entry_index), chunk), entry
-            unread_since = last_at if stretch.has_gap(last_index) else None
+            gap_since = last_at if stretch.has_gap(last_index) else None
 
     def _compare(self, newer: Newer, best: int | Archived) -> None:
         """Open the best later state, and warn if it really has newer values than the source."""
         with ExitStack() as stack:
+            # A revision is read from the source's own database. A position in the log archive needs a replay.
             try:
                 copy = self.copy if isinstance(best, int) else stack.enter_context(self.past.open(best.place))
             except CallError as trouble:

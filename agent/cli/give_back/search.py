@@ -65,10 +65,14 @@ def places(
 ) -> Iterator[tuple[Place, Place | None]]:
     """Yield the states whose history may show a wanted raft entry, newest first.
 
-    Each comes with a second state, or None: the last one that the log archive has before its next gap or its end.
+    Say there are snapshots A, B and C, and only the entries between A and B have a wanted one. The states are then B,
+    which may show that entry without a replay; the replay from A to that entry; and A, the oldest snapshot. C is not
+    among them, unless the log archive has a gap between B and C.
+
+    Each state comes with a second one, or None: the last state that the log archive has before its next gap or its end.
     `last_in` returns the last revision of a generation that is to be searched, or 0 to skip that generation.
     """
-    # The snapshot of the stretch that was looked at last. Whether it is worth opening depends on the stretch before it.
+    # A snapshot's history shows the stretch before it. So a snapshot waits here until that stretch has been scanned.
     next_snapshot: Place | None = None
     before_gap: Place | None = None
     for stretch in reversed(past.stretches):
@@ -130,7 +134,7 @@ class Search:
         with ExitStack() as stack:
             found = None if source is None else self._in_named(source, stack)
             if source is None:
-                self._last_revision = (created_revision or sys.maxsize) - 1
+                self._last_revision = (created_revision or sys.maxsize) - 1  # no limit if the cluster has no Namespace
                 self._ends = self.past.ends()
 
             found = found or self._in_the_past(stack)
@@ -169,14 +173,10 @@ class Search:
                 copy = self._open(place, opened)
                 _, moment = self._look(copy)
 
-                # The Namespace is active here, and the archive does not show its deletion. Its objects may have changed
-                # since, so the last state before the archive's gap is better.
-                if (
-                    isinstance(moment, Moment)
-                    and not moment.is_exact
-                    and before_gap is not None
-                    and before_gap != place
-                ):
+                # If the Namespace is still active here, the archive does not show its deletion. Its objects may have
+                # changed since this state, so the last one before the archive's gap is better.
+                is_still_active = isinstance(moment, Moment) and not moment.is_exact
+                if is_still_active and before_gap is not None and before_gap != place:
                     last_known = self._open(before_gap, opened)
                     if (at_the_end := self._look(last_known)[1]) is not None:
                         copy, moment = last_known, at_the_end
@@ -240,6 +240,7 @@ class Search:
         if moment.has_before:
             return copy.option(moment.before)
 
+        # Otherwise use the newest snapshot from before then: replayed if the log archive continues it, or as it is.
         for stretch in reversed(self.past.stretches):
             name = stretch.base.name
             last = min(moment.before, self._last_in(name.generation))

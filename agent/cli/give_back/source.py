@@ -68,7 +68,8 @@ class Past(States):
         newest = min(newest, self.snapshots.head.generation if self.snapshots.head else 0)
         numbers = [GenerationNumber(number) for number in range(1, newest + 1)]
         bucket = self.snapshots.bucket
-        ends, unknown = last_revisions(bucket.records(numbers) if newest > 1 else (), newest, bucket.manifest)
+        records = bucket.records(numbers) if newest > 1 else ()  # the first generation has undone nothing
+        ends, unknown = last_revisions(records, newest, bucket.manifest)
 
         for number in sorted({*unknown} - self._warned_of):
             console.say(UNKNOWN_SOURCE.format(number))

@@ -30,13 +30,17 @@ class Stretch:
 
         They end early at a missing entry, or with the first chunk that is known to reach `revision`.
         """
+        if self.end is None:
+            return
+
         first = max(after, self.base.raft_index)
-        last = 0 if self.end is None else min(self.end.end.index, self.joins_at or sys.maxsize)
-        if self.end is not None and first < last:
+        last = min(self.end.end.index, self.joins_at or sys.maxsize)
+        if first < last:
             with closing(Cursor(store, self.end, first)) as cursor:
-                for entry in cursor.take(last - first, sys.maxsize):
+                for entry in cursor.take(count=last - first, most_bytes=sys.maxsize):
                     assert cursor.header is not None
                     yield cursor.index, entry, cursor.header
+                    # A header's revision holds only after its chunk's last entry.
                     if cursor.header.revision >= revision and cursor.index == cursor.header.end.index:
                         return
 

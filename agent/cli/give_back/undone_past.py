@@ -44,11 +44,13 @@ def last_revisions(
     # its generation. The generations on the way are undone as a whole, so their own records do not matter.
     source: State | None = None
     for number in range(newest, 0, -1):
+        if source is not None and source.generation != number:
+            ends[number] = 0
+            continue
         if source is not None:
-            ends[number] = source.revision if source.generation == number else 0
-            if source.generation != number:
-                continue
+            ends[number] = source.revision
 
+        # This generation is part of the past. If an operator chose its source, the walk goes on to that state.
         record = by_number.get(number)
         source = None
         if number > 1 and (record is None or _is_chosen(record)):
@@ -76,7 +78,7 @@ def _returned_to(record: GenerationRecord, records: Mapping[int, GenerationRecor
 
     # A snapshot of a generation names its own state. But if the record's evidence was dropped for its size, nothing
     # shows whether the operator chose that snapshot, or it is a surviving member's.
-    key = noted.kept_in or record.seed.manifest
+    key = noted.kept_in or record.seed.manifest  # with kept keys, `kept_in` is the snapshot that the operator chose
     name = SnapshotName.parse(key.removesuffix(MANIFEST))
     if name is None:
         return None
