@@ -31,7 +31,7 @@ from agent.model.bucket.catalogue import is_archive_undone, leads_to, newest_fir
 from agent.model.bucket.log_archive import CLEARLY_AFTER, ArchiveEnd, AtRevision, AtTime, ChunkHeader, Point, UnreadEnd
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, ListedSnapshot, Manifest, Replayed, SnapshotName
 from agent.model.etcd.members import LogEnd
-from agent.model.faults import TRANSIENT_REASONS, Refused, Unusable
+from agent.model.faults import NEEDS_REPAIR, Refused, Unusable
 from agent.model.host.disk import DAMAGE
 from agent.model.ids import GenerationNumber
 from agent.model.known import UnknownReason
@@ -337,7 +337,7 @@ class _Stages(Generic[D]):
             try:
                 stage = self._stage(search, done.database.stage_bytes(short=point is not None))
             except Refused as refused:
-                if refused.unknown.why in TRANSIENT_REASONS:
+                if refused.unknown.why in NEEDS_REPAIR:
                     raise
                 why = f"the entries after {done.index} cannot be applied: {refused}"
                 return replace(done, stopped=why, has_failed=True)

@@ -18,10 +18,10 @@ from agent.model.known import Denial, Unknown, UnknownReason
 
 T = TypeVar("T")
 
-TRANSIENT_REASONS = frozenset({UnknownReason.OURS, UnknownReason.DENIED})
+NEEDS_REPAIR = frozenset({UnknownReason.OURS, UnknownReason.DENIED})
 """The failures that last until an operator repairs this instance or its permissions: a full disk, a denied call.
 
-They are transient only for the data, which may be usable after that repair. Retries do not end them, so a recovery
+They prove nothing against the data, which may be usable after that repair. Retries do not end them, so a recovery
 alerts early. Failures that may pass by themselves, such as timeouts, are not in this set.
 """
 

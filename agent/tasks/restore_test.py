@@ -51,7 +51,7 @@ from agent.model.bucket.restore_results import with_earlier_failure
 from agent.model.bucket.snapshot import Manifest, RestoreTestRecord, RestoreTestResult, SnapshotName
 from agent.model.etcd.members import LogEnd
 from agent.model.etcd.versions import is_newer_minor
-from agent.model.faults import TRANSIENT_REASONS, Refused, Unavailable
+from agent.model.faults import NEEDS_REPAIR, Refused, Unavailable
 from agent.model.host.needs import Room, lack_for_restore_test
 from agent.model.ids import MemberId, PeerUrl
 from agent.model.known import Unknown, UnknownReason
@@ -449,7 +449,7 @@ def _judging(*, fails: str = "", skips: str = "") -> Iterator[None]:
         with scratch.translate_copy_errors("the snapshot"):
             yield
     except Refused as refused:
-        if refused.unknown.why not in TRANSIENT_REASONS:
+        if refused.unknown.why not in NEEDS_REPAIR:
             raise _Ended(RestoreTestResult.FAILED, f"{fails}{refused}") from refused
         if skips:
             raise _Ended(RestoreTestResult.SKIPPED, f"{skips}{refused}") from refused

@@ -35,7 +35,7 @@ from agent.model.decision.actions import Launch
 from agent.model.decision.tasks import FetchSource, RescueLog, RestoreSource, RestoreTest, TakeSnapshot
 from agent.model.etcd.accounts import Accounts
 from agent.model.etcd.members import Damaged
-from agent.model.faults import TRANSIENT_REASONS, Refused, Unavailable, Unusable
+from agent.model.faults import NEEDS_REPAIR, Refused, Unavailable, Unusable
 from agent.model.host.disk import Identity, Stage
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, Nonce, PeerUrl
 from agent.model.known import UnknownReason
@@ -286,7 +286,7 @@ def test_a_damaged_log_is_refused_for_good(stopped: Path, tmp_path: Path) -> Non
     before = files.file_digests(rig.root.data)
     with pytest.raises(Unusable, match=r"the data of i-0a cannot be rescued: log: .*") as raised:
         rig.run(task)
-    assert raised.value.unknown.why not in TRANSIENT_REASONS
+    assert raised.value.unknown.why not in NEEDS_REPAIR
     assert files.file_digests(rig.root.data) == before
     assert rig.bucket.snapshots() == ()
     assert rig.left_in_scratch == []

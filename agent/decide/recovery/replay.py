@@ -29,7 +29,7 @@ from agent.model.decision.advice import Do, Step, repair
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.decision.tasks import ReplayArchive, blocking_task
 from agent.model.etcd.versions import is_newer_minor
-from agent.model.faults import TRANSIENT_REASONS
+from agent.model.faults import NEEDS_REPAIR
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown, known_or
 from agent.model.observation import Observation
@@ -60,9 +60,8 @@ def replay_needed(
 def replay_first(s: Situation, reach: Reach | Unknown | None, with_data: Sequence[Report]) -> Decision | None:
     """Return the next step of the replay, or None if the recovery can go on without one."""
     if isinstance(reach, Unknown):
-        # Despite their name, `TRANSIENT_REASONS` are faults that last until an operator mends them, such as a denial.
         why = f"generation lost, and the end of its log archive is {reach}"
-        return stuck(why, WAY_OUT) if reach.why in TRANSIENT_REASONS else wait(Blocker.UNKNOWN_FACT, why)
+        return stuck(why, WAY_OUT) if reach.why in NEEDS_REPAIR else wait(Blocker.UNKNOWN_FACT, why)
     if reach is None or not _is_still_to_replay(s, reach):
         return None
 

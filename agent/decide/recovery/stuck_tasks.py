@@ -9,7 +9,7 @@ from agent.model.decision.advice import Step, repair
 from agent.model.decision.names import external_name
 from agent.model.decision.reasons import Reason
 from agent.model.decision.tasks import RestoreTest, TaskEnded, TaskRunning
-from agent.model.faults import TRANSIENT_REASONS
+from agent.model.faults import NEEDS_REPAIR
 from agent.model.units import size
 
 FAILURES_BEFORE_ALERT = 3
@@ -40,8 +40,7 @@ def alert_if_stuck(s: Situation, *way_out: Step) -> Decision | None:
     if tasks.awaits_retry:
         return None
 
-    # Despite their name, `TRANSIENT_REASONS` last until an operator mends them: a full disk, a denied call.
-    may_pass_by_itself = work.trouble.why not in TRANSIENT_REASONS
+    may_pass_by_itself = work.trouble.why not in NEEDS_REPAIR
     if may_pass_by_itself and tasks.failures < FAILURES_BEFORE_ALERT:
         return None
     return stuck(f"the data cannot be saved or restored: {work.trouble.detail}", *way_out)

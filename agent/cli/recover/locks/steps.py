@@ -31,7 +31,7 @@ from agent.cli.recover.write_stop import Applied, End
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.provenance import Provenance
 from agent.model.bucket.snapshot import Manifest
-from agent.model.faults import TRANSIENT_REASONS, CallError, Refused, Unavailable
+from agent.model.faults import NEEDS_REPAIR, CallError, Refused, Unavailable
 from agent.model.ids import GenerationNumber
 from agent.model.known import Unknown
 from agent.system.quoting import abridged
@@ -138,7 +138,7 @@ class Locks:
         failed = self.failed_replay
         # A transient failure, such as a missing etcd on this machine, shows no fault of the archive: an undo can replay
         # it later or elsewhere. But to keep keys, the replay must work here, while the cluster is stopped.
-        if failed is None or (failed.why in TRANSIENT_REASONS and not self.keep):
+        if failed is None or (failed.why in NEEDS_REPAIR and not self.keep):
             return None
         return f"its replay failed: {failed.detail}"
 
