@@ -70,7 +70,7 @@ class ThisMachine:
         return Databases(self.clients.archive_tasks(scratch), self.clients.etcd.snapshot)
 
     def stopper(self, who: str) -> WriteStopper:
-        """Return the procedure that stops a live cluster's writes. `who` is the operator, whom its hold names."""
+        """Return the procedure that stops a live cluster's writes. Its hold names the operator `who`."""
         clients = self.clients
         return WriteStopper(
             clients.bucket, clients.chunks, clients.etcd, clients.clock, clients.policy, who, console.note

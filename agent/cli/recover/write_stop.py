@@ -140,7 +140,7 @@ class WriteStopper:
     etcd: EtcdClient
     clock: Clock
     policy: Policy
-    who: str  # the operator, whom the hold names
+    who: str  # the operator that the hold names
     say: Callable[[str], None]
     moves: bool = False  # a planned move: no write may be lost, so a cluster that still takes deletes is brought back
     hold_off: str = "etcd-asg-agent hold off"  # the command that releases this cluster's hold, for advice
