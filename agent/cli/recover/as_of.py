@@ -117,7 +117,7 @@ class AsOf(Site):
     def _release(self, expected: str, stamp: Hold) -> tuple[str, ...]:
         """Release the hold that the last report has, whose text is `expected`. `stamp` says who releases it, and why.
 
-        A hold that was set after that report stays. The result is then a note on it, and is otherwise empty.
+        A readable hold that was set after that report stays. The result is then a note on it, and is otherwise empty.
 
         Unlike `hold off`, this does not write a record that the hold carries (`StoredHold.decided`): it may be forged.
         """

@@ -52,7 +52,7 @@ def chosen_in(backups: Backups, wanted: Selector | None, *, is_exact: bool) -> S
     """Return the snapshot or the point to restore, or None for the newest state.
 
     With `is_exact`, as for `--at`, a point stays a point. Without it, as for `--from`, the newest snapshot before a
-    time stands in if the log archive does not reach that time.
+    time stands in if the log archive has nothing between that snapshot and that time.
     """
     # A restore takes a database at its newest revision. So it cannot use an older one from a snapshot's history.
     return wanted if wanted is None or is_exact else choose(backups.clients, wanted, in_history=False)

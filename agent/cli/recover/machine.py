@@ -83,7 +83,7 @@ class ThisMachine:
     # ---- logins and credentials --------------------------------------------------------------------------------------
 
     def access(self) -> Access:
-        # `OPERATOR` is the identity of a machine on which IMDS does not answer.
+        # `OPERATOR` is this machine's identity outside EC2, with `--cluster`, or if IMDS does not answer.
         return access_of_the_agents(self.args, self.clients.settings, on_an_instance=self.clients.me is not OPERATOR)
 
     def read_replaced(self, report: RecoveryReport, trusted: Wiring) -> Replaced | None:

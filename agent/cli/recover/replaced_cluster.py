@@ -128,7 +128,7 @@ def _obstacles(view: AgentView) -> Iterator[Obstacle]:
     if alert.hint is not None and alert.entry in PREVENT_FENCING | PREVENT_STARTING:
         yield Obstacle(f"the agent alerts with {alert.entry}", alert.hint, fences=alert.entry in PREVENT_STARTING)
 
-    # A TLS fault is no obstacle if the running etcd only has outdated CAs (`rejects_valid`, `reload_due`): the new
+    # A peer fault is no obstacle if the running etcd only has outdated CAs (`rejects_valid`, `reload_due`): the new
     # member reads the files again.
     if tls is not None and (tls.unusable or (tls.peer_fault and not tls.rejects_valid and not tls.reload_due)):
         yield Obstacle(f"TLS fails: {tls.unusable or tls.peer_fault}", "replace those files", fences=True)

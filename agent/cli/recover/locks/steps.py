@@ -136,8 +136,8 @@ class Locks:
     def no_archive(self) -> str | None:
         """Why a stop of the cluster cannot use the log archive, or None if nothing here rules that out."""
         failed = self.failed_replay
-        # A transient failure, such as a missing etcd on this machine, shows no fault of the archive: an undo can replay
-        # it later or elsewhere. But to keep keys, the replay must work here, while the cluster is stopped.
+        # A fault of this machine, such as a missing etcd, is no fault of the archive: an undo can replay it after a
+        # repair, or elsewhere. But to keep keys, the replay must work here, while the cluster is stopped.
         if failed is None or (failed.why in NEEDS_REPAIR and not self.keep):
             return None
         return f"its replay failed: {failed.detail}"

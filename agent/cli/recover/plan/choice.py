@@ -82,7 +82,7 @@ class RecoveryPlan:
     archives: bool = False  # the stop of `stops` also waits until the log archive has the last write
 
     # For an exclusion.
-    left_out: frozenset[InstanceId] = frozenset()  # the instances in `--exclude` that report data, also in an idle plan
+    left_out: frozenset[InstanceId] = frozenset()  # the instances to exclude that report data, also in an idle plan
     awaits_more: bool = False  # after the exclusions, the loss is still not proven
 
     # For a saving: what the operator must do before a record can be written.

@@ -47,7 +47,7 @@ def seed_as_present(facts: RecoveryReport) -> SnapshotName | None:
 
 def generation_of_source(source: Source) -> GenerationNumber | None:
     """Return the generation that the source is a state of. None: it is of another cluster, or that is unknown."""
-    # A source with kept keys is an import, but has the locks of the generation that those keys were taken from.
+    # A source with kept keys is an import, but counts as a state of the generation that those keys were taken from.
     if source.manifest is not None and source.manifest.kept_from is not None:
         return source.manifest.kept_from
     if source.imported is not None:

@@ -184,7 +184,7 @@ def _handover(
     if last is not None and last.generation == generation:
         return last
 
-    # First find the members that certainly have no agent: they answer, although the fleet lacks their instances.
+    # First find the members that show a handover: they answer, although the fleet lacks their instances.
     members, _ = refreshed(known=(), newcomers=(), membership=membership, fleet=facts.own_fleet, urls=remains.urls)
     if not members or (existing is not None and existing.is_adopted):  # `adopt` writes its own first entry
         return None

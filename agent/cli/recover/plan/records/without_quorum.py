@@ -300,7 +300,7 @@ def _no_usable_disk(generation: GenerationNumber, own: Sequence[Report], disks: 
 
 
 def _unread_disk(disks: Sequence[Report], remains: Remains) -> Refusal | None:
-    """Return a refusal for a damaged disk whose raft log has an unknown length, unless the others have every write."""
+    """Return a refusal for a disk with `trouble` and a log of unknown length, unless the others have every write."""
     retired = {volume.id for volume in remains.volumes if volume.shown_retired}
     retired.update(entry.volume for entry in remains.ledger if entry.retired)
     current = [report for report in disks if report.volume not in retired]  # a retired disk's member list is outdated
