@@ -1,8 +1,13 @@
 """Finds out which etcd version can read a backup, and whether the instances of a recovery have it.
 
-etcd cannot read the data of a newer minor version. A snapshot has the format of the cluster's version, which is the
-oldest among the members. Its manifest names a version too, but agents up to release 0.2.0 wrote that of their own etcd
-there. In a cluster that is half upgraded from 3.5 to 3.6, such a manifest says 3.6 although 3.5 can read the file.
+etcd cannot read the data of a newer minor version. A backup has two statements of the version that it needs:
+
+- The snapshot file has the format of the cluster's version, which is the oldest among the members. An agent learns
+  that version only by fetching the file.
+- The manifest names a version too, but agents up to release 0.2.0 wrote that of their own etcd there. In a cluster that
+  is half upgraded from 3.5 to 3.6, such a manifest says 3.6 although 3.5 can read the file.
+
+So the manifest's version is always enough, and the file may show that an older one is enough too.
 """
 
 from __future__ import annotations
@@ -18,6 +23,7 @@ from agent.model.known import Unknown
 
 def version_in_file(s: Situation, manifest: Manifest) -> str:
     """Return the version needed to read the snapshot. The file says that if it was fetched, and else the manifest."""
+    # `source_versions` maps the digest of each snapshot that this agent has fetched to the cluster's version in it.
     return version_needed(manifest.etcd_version, dict(s.disk.source_versions).get(manifest.sha256))
 
 
@@ -28,26 +34,31 @@ def reporting(s: Situation) -> Sequence[Report]:
 
 
 def no_instance_reads(fresh: Sequence[Report], version: str) -> bool:
-    """Return whether every reporting instance has an etcd of an older minor version than this."""
+    """Return whether every reporting instance has an etcd of an older minor version than `version`.
+
+    An unknown version on either side counts as readable. Without any report, the result is True.
+    """
     return all(is_newer_minor(version, report.etcd_version) for report in fresh)
 
 
 def version_to_recover(s: Situation, manifest: Manifest) -> str | None:
     """Return the version that the initial members need for this snapshot. None means: fetch it, and ask again."""
-    # If some instance has the manifest's version, that version counts, although the file may need less. An agent of an
-    # older release goes by the manifest alone. As an initial member, it would not start an etcd below that version.
+    # If some instance can read the manifest's version, require that version, although the file may need less. Otherwise
+    # an instance with an older etcd could become an initial member. If its agent is of an older release too, it would
+    # check only the manifest, and refuse to start.
     if not no_instance_reads(reporting(s), manifest.etcd_version):
         return manifest.etcd_version
 
-    # No instance has it. The manifest's version may be too high, which only the file shows, once fetched (`seeds`).
+    # No instance can read that version, but the manifest may overstate it, which only the fetched file shows. `seeds`
+    # has the digests of the snapshots that this agent has fetched and verified.
     return version_in_file(s, manifest) if manifest.sha256 in s.disk.seeds else None
 
 
 def stands_in_for(fresh: Sequence[Report], manifest: Manifest, survivor: Report) -> bool:
     """Return whether this member's raft log can replace a snapshot that no instance's etcd can read.
 
-    The log must end with the same entry as the snapshot. A shorter log would lose writes, so the agents then ask the
-    operator for a newer etcd instead.
+    `survivor` has the best usable log, so its position is known. The log must end with the same entry as the snapshot.
+    A shorter log would lose writes, so the agents then ask the operator for a newer etcd instead.
     """
     assert survivor.position is not None
     # A running member's snapshot may have more entries than its manifest says, so no log is known to equal it.

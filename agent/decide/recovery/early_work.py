@@ -1,8 +1,9 @@
 """The work that is done before the proof of loss, so that little is left afterwards.
 
 The proof waits for the grace period and for instances that boot, which can take minutes. These rules go by a forecast
-of it instead, in which the grace is over and booting instances have no data. None stops an etcd, writes a claim or
-marks a snapshot as bad. So a wrong forecast costs only time: the right task starts when the needless one has ended.
+of it instead, in which the grace is over and booting instances have no data. They run only in a round in which the rule
+`recover` does not apply. None stops an etcd, writes a claim or marks a snapshot as bad.
+So a wrong forecast costs only time: the right task starts when the needless one has ended.
 
 The work depends on the source that the recovery would choose:
 
@@ -14,8 +15,8 @@ Two things delay a replay, and the snapshot to replay on is fetched meanwhile:
 
 - An instance is shutting down. Its agent may still store a final snapshot, and a replay with fewer entries must not
   become the newest snapshot after that.
-- An instance boots, and this one has no data. The agents take turns to replay: first those with the best raft log, then
-  the others by instance ID. So this one cannot know that it is first until all have reported.
+- Another instance boots, and this agent's disk has no data. The agents take turns to replay: first those with the best
+  raft log, then the others by instance ID. So this agent cannot know that it is first until all have reported.
 """
 
 from __future__ import annotations
@@ -45,16 +46,17 @@ from agent.model.known import Unknown, known_or
 class _Forecast:
     """What a recovery would work with, if the loss were proven now."""
 
-    choice: Choice  # its source
+    choice: Choice  # `choice.replay` is the replay to do first, if any; `choice.source` is the best source without it
     with_data: Sequence[Report]  # the surviving members' reports
 
 
 def replay_early(s: Situation) -> Decision | None:
     """Begin the replay of the log archive when it has more than any disk, and it is certain whose turn that is."""
     if known_or(s.observed.log_archive, None) is None:
-        return None  # without an archive, this spares each round of an outage the forecast
+        return None  # the archive is empty, off or unread; returning here only saves computing the forecast
 
-    # This forecast is stricter than the others, for the two reasons in the module's docstring.
+    # Wait for an instance that is shutting down, because it may store a final snapshot. Without local data, also wait
+    # for booting instances, because one of them may have an earlier turn.
     forecast = _forecast(s, ignore_booting=s.holds_data, ignore_shutting_down=False)
     if forecast is None:
         return None
@@ -66,10 +68,12 @@ def replay_early(s: Situation) -> Decision | None:
 
 def prepare_rescue(s: Situation) -> Decision | None:
     """Prepare the rescue of the local raft log when it will probably be the best source. Try that once for each log."""
+    # The task works beside the running etcd. `without_a_cluster` keeps an ordinary election from starting it.
     forecast = _forecast(s) if s.running and s.without_a_cluster else None
     if forecast is None:
         return None
     choice = forecast.choice
+    # If a replay is due, its result may replace the raft log as the source.
     if choice.replay is not None or not isinstance(choice.source, Rescue):
         return None
 
@@ -87,16 +91,20 @@ def prepare_rescue(s: Situation) -> Decision | None:
 
 
 def fetch_early(s: Situation) -> Decision | None:
-    """Fetch the newest snapshot when this agent will probably need it. After a failure, wait for the proof."""
+    """Fetch the newest snapshot when this agent will probably need it."""
+    # `seeds` has the digests of the snapshots that are already fetched. If the last task has failed, leave the retry to
+    # the rule `recover`, which can also mark the snapshot as bad, or alert.
     newest = s.observed.manifest
     if not isinstance(newest, Manifest) or newest.sha256 in s.disk.seeds or s.memory.tasks.failures:
         return None
 
+    # A snapshot that S3 has archived cannot be fetched. The alert about that comes after the proof.
     forecast = _forecast(s)
     if forecast is None or archived_snapshot.find(newest.name, known_or(s.observed.snapshots, ())) is not None:
         return None
 
-    # A rescue, or another agent's replay, gives a newer snapshot than this one, which is then not needed here.
+    # Ask what this agent would do about a replay; that decision is not carried out. A rescue, or another agent's
+    # replay, gives a newer snapshot than `newest`, which is then not needed here.
     replaying = replay_first(s, forecast.choice.replay, forecast.with_data)
     if replaying is None:
         # No replay is due, so the snapshot is needed only if it is the source itself.
@@ -119,12 +127,14 @@ def _forecast(s: Situation, *, ignore_booting: bool = True, ignore_shutting_down
     record = s.record
     fleet = s.recent_fleet
     reports = s.observed.reports
-    has_quorum = not isinstance(s.observed.membership, Unknown)
+    has_quorum = not isinstance(s.observed.membership, Unknown)  # the list is known only if a quorum confirmed it
     if record is None or fleet is None or isinstance(reports, Unknown) or has_quorum:
         return None
     if s.terminating or s.in_warm_pool or not s.task_is_due:
         return None
-    # After the proof, the rescue chooses its next step by how the last task ended. An early task would hide that.
+
+    # Once the loss was proven, this disk's rescue may be under way. The rescue chooses its next step by how its last
+    # task ended, and `observed.work` has only one task. An early task would overwrite that result.
     if s.holds_data and s.memory.recovery.proven_lost == record.generation:
         return None
 
@@ -138,6 +148,7 @@ def _forecast(s: Situation, *, ignore_booting: bool = True, ignore_shutting_down
             return ignore_shutting_down
         return ignore_booting and instance.id not in named
 
+    # Run the real proof on supposed facts: the remembered record and listing, and reports from after the grace period.
     ignored = [instance.id for instance in fleet.instances if is_ignored(instance)]
     observed = replace(s.observed, head=record, fleet=fleet, reports=tuple(map(_after_the_grace, reports)))
     verdict = judge_loss(observed, s.memory, s.policy, supposed_gone=ignored)

@@ -7,8 +7,9 @@ supersedes the record, and the proof need not ask what became of A, B and C.
 The later list is the one in this generation's newest valid snapshot of a serving member. Other snapshots do not count:
 a replay only repeats an older snapshot's list under a new date, and a rescue has one survivor's, which may be stale.
 
-A member is *former* if only superseded documents list it (`_supersedes`). This module finds those, and `loss._former`
-decides which of them the proof drops:
+A *document* is the record, `formed.json`, a report or a manifest. It *lists* members, and *names* instances. A document
+is *in force* unless the later list supersedes it (`_supersedes`). A member or instance is *former* if it appears only
+in superseded documents. This module finds those, and `loss._former` decides which of them the proof drops:
 
 - A former member whose instance no document names is dropped by its member ID.
 - A former member's instance is dropped only if EC2, asked by ID, does not know it, it is over an hour old, it was not
@@ -26,9 +27,9 @@ Why this is safe:
   survivor for its vote. In both cases the instance exists. EC2 knows every instance that exists and is not new, so the
   proof does not drop it.
 
-Limit: EC2 and Auto Scaling might both deny an old instance that exists. If the later list lacks it, the proof then
-drops it at once, where it would otherwise wait five minutes. The later list also lacks a member that has joined after
-the last snapshot.
+Limit: EC2 and Auto Scaling might both wrongly deny an old instance that exists. If only superseded documents name that
+instance, the proof drops it at once, where it would otherwise wait five minutes. It may even have a member, because the
+later list lacks every member that has joined since its snapshot.
 """
 
 from __future__ import annotations
@@ -56,8 +57,8 @@ class Mentions:
 
     instances: frozenset[InstanceId]
     members: tuple[MemberEntry, ...]
-    age_seconds: float  # by S3's clock; 0 if that is unknown
-    end: LogEnd | None  # of the raft log that it describes; None: nothing supersedes it
+    age_seconds: float  # by S3's clock; 0 if that is unknown, so that nothing supersedes it and it proves no age
+    end: LogEnd | None  # of the raft log that it describes; None: nothing may supersede this document
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +70,11 @@ class Former:
 
 
 def mentions_in(observed: Observation, record: GenerationRecord, fresh_for: timedelta) -> Iterator[Mentions]:
-    """Yield the documents: the record, `formed.json`, each report, and this generation's known manifests."""
+    """Yield the documents: the record, `formed.json`, each report, and this generation's known manifests.
+
+    The caller must have read the reports and `formed.json`, or a document that is in force could be overlooked.
+    A report is fresh until it is `fresh_for` old.
+    """
     formed = known_or(observed.formed, None)
     ages = known_or(observed.record_ages, RecordAges())
 
@@ -82,13 +87,15 @@ def mentions_in(observed: Observation, record: GenerationRecord, fresh_for: time
         yield Mentions(instances_of(voters), voters, ages.formed_seconds, BEGINNING)
 
     # A fresh report is never superseded: a member that a survivor still lists could vote for that survivor.
+    # Nor is a stale one before `formed.json` exists, because only that file says which cluster's log is this one's.
     for filed in known_or(observed.reports, ()):
         members = (*filed.report.members, *filed.report.restart_members)
         is_fresh = filed.age_seconds <= fresh_for.total_seconds()
         end = None if is_fresh or formed is None else _log_end(filed, formed.cluster_id)
         yield Mentions(instances_of(members) | {filed.report.instance}, members, filed.age_seconds, end)
 
-    # A manifest is never superseded either. One of these two has the later list itself.
+    # A manifest is never superseded either. `manifest` is of the newest snapshot of any kind. `served_manifest` is of
+    # the newest one that a serving member took, and so has the later list itself. They may be the same.
     for manifest in (observed.manifest, observed.served_manifest):
         if isinstance(manifest, Manifest) and manifest.name.generation == record.generation:
             age_seconds = _age_seconds(manifest, observed) or 0
@@ -102,6 +109,7 @@ def _log_end(filed: FiledReport, cluster: ClusterId) -> LogEnd | None:
         return BEGINNING
     if report.position is None or report.cluster_id != cluster:
         return None
+    # The commit index may come from the running etcd, and so be newer than the last index, which is from its files.
     return LogEnd(report.position.last_term, max(report.position.last_index, report.position.committed_index))
 
 
@@ -124,15 +132,14 @@ def later_list(observed: Observation, record: GenerationRecord) -> Manifest | No
 def former_by(later: Manifest, documents: Sequence[Mentions], observed: Observation) -> Former:
     """Return the instances and members that are named only in documents which the manifest `later` supersedes."""
     in_force = [document for document in documents if not _supersedes(later, document, observed)]
-    # Documents *list* members, and *name* instances.
     listed = [member for document in documents for member in document.members]
     still_listed = [member for document in in_force for member in document.members]
 
     named = {name for document in documents for name in document.instances}
     still_named = {name for document in in_force for name in document.instances}
 
-    # A document in force may list a member from before its first start, without a name. A superseded one may be the
-    # only one that names its instance, which must not be dropped.
+    # A member has no name until its first start. Say a document in force lists member 7 without a name, and only a
+    # superseded one says that 7 runs on instance A. Then A is still needed, and must not be dropped.
     unnamed = {member.id for member in still_listed if not member.name}
     still_named.update(InstanceId(member.name) for member in listed if member.id in unnamed)
 
@@ -146,14 +153,15 @@ def _supersedes(later: Manifest, document: Mentions, observed: Observation) -> b
     if document.end is None or age_seconds is None:
         return False
 
-    # Dates alone would mislead: an upload can be slow, and a copied bucket has new ones. One leader writes many
-    # entries, so the term may be the same.
+    # Dates alone would mislead: an upload can be slow, and copying a bucket gives its objects new dates. So the
+    # snapshot must have a higher index. Its term may be equal, because the term changes only with an election.
     is_later_in_the_log = later.end.index > document.end.index and later.end.term >= document.end.term
 
     # Positions alone would mislead too: disks that were restored to an older state report an earlier position.
     is_later_by_date = age_seconds < document.age_seconds
 
-    # After a rollback there are two histories, which have no order. So no rollback may follow the document.
+    # A rollback begins a second history, whose positions cannot be compared with those of the first. So the document
+    # must be younger than the last rollback. Without a rollback, `since_rollback` is infinite.
     since_rollback = seconds_since_rollback(known_or(observed.snapshots, ()), later.name.generation)
     is_one_history = document.age_seconds < since_rollback
 

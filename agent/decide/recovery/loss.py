@@ -59,6 +59,9 @@ Limits:
 - The proof errs on the side of waiting: a long outdated list can block it needlessly. The blockers then name the
   instance, and the operator can run `recover --exclude`.
 
+In a report, `sight` says whether its agent sees a leader, and `seat` whether the instance may still start as an initial
+member. A `FiledReport` is a report with its age. It is *fresh* until it is `report_max_age` old, and then *stale*.
+
 An instance can be absent from EC2's listing in several senses:
 
     unheard_of   EC2, asked for its ID, does not know it: either no longer, or not yet
@@ -113,7 +116,10 @@ from agent.model.policy import Policy
 from agent.model.units import counted, duration
 
 OLD_ENOUGH_BY_OTHER_CLOCKS = timedelta(hours=2)
-"""`TERMINATED_LISTED_FOR` for an age that depends on another machine's clock, which may be an hour off."""
+"""The age at which an instance is old enough, if that age rests on a date by another machine's clock.
+
+It is the hour of `TERMINATED_LISTED_FOR`, plus an hour by which that clock may be wrong.
+"""
 
 MAY_RUN_ELSEWHERE = "so the cluster may run in another account or region"
 
@@ -160,7 +166,7 @@ class NotProven:
     former: frozenset[InstanceId] = frozenset()  # the instances that the proof drops, because they had left
     timers: Mapping[InstanceId, datetime] = field(default_factory=dict)
     """When each blocking instance that EC2 does not know counts as terminated, by the monotonic clock."""
-    ended: frozenset[InstanceId] = frozenset()  # those that EC2 does not know, and that already count as terminated
+    ended: frozenset[InstanceId] = frozenset()  # the instances that EC2 does not know, and that count as terminated
 
     @property
     def instances(self) -> set[str]:
@@ -179,7 +185,8 @@ class Lost:
     evidence: Mapping[str, Any]  # only to be stored in the next record
     excluded: Collection[InstanceId] = ()  # what an operator's exclusions name, and any `supposed_gone`
     forgotten: frozenset[InstanceId] = frozenset()
-    """The instances that AWS has forgotten, for `status`. An agent of an older release may still wait for them."""
+    """The instances that neither EC2 nor a group remembers. `status` gets them, because an agent of an older release
+    may still wait for them although this proof does not."""
 
 
 def judge_loss(
@@ -210,6 +217,7 @@ def judge_loss(
     if not blockers:
         return Lost(facts.with_data, _evidence(facts), facts.excluded_ids, facts.fleet.forgotten)
 
+    # `termination` returns a reason or None, so the filter keeps the instances that count as terminated.
     ended = frozenset(filter(facts.termination, facts.fleet.unheard_of))
     return NotProven(blockers, facts.former.instances, _timers(facts, blockers), ended)
 
@@ -222,7 +230,8 @@ class _Facts:
     """The inputs of the proof, and what several conditions derive from them.
 
     The fields from `record` on are known. They were read in this round, except `formed`, which never changes once it
-    exists. `memory` adds the timers, the expected instances and the last handover.
+    exists. `observed.volumes` is known too, so its `known_or` defaults never apply to a proof. `memory` adds the
+    timers, the expected instances and the last handover.
     """
 
     observed: Observation
@@ -251,7 +260,7 @@ class _Facts:
 
     @cached_property
     def has_member_list(self) -> bool:
-        """Whether any surviving data has a member list. If none has, every initial member may still exist."""
+        """Whether any surviving data has a member list. If none has, the record and `formed.json` name the members."""
         return any(report.members for report in self.with_data)
 
     @cached_property
@@ -291,6 +300,8 @@ class _Facts:
         """Return when an instance that EC2 does not know counts as terminated. None if waiting proves nothing."""
         if name not in self.fleet.unheard_of or not self.has_asked_the_right_ec2 or self.activity_elsewhere:
             return None
+        # Both waits must be over: EC2 has not known the instance for five minutes, and the instance is an hour old.
+        # `ended_since` has the time of the first of the unbroken series of listings that did not know it.
         unknown_since = self.memory.ec2.ended_since.get(name, self.observed.now)
         return max(unknown_since + UNKNOWN_FOR, self._old_enough_at(name))
 
@@ -304,12 +315,13 @@ class _Facts:
 
     def _old_enough_at(self, name: InstanceId) -> datetime:
         """Return when the instance is proven to be an hour old. EC2 lags only for a younger one."""
-        # The instance has existed at least since this agent first saw its name.
+        # The instance has existed at least since this agent first saw its name in a document (`named_since`).
         now = self.observed.now
         known_since = self.memory.recovery.named_since.get(name, now)
         if name in self.expected:
             # AWS has listed it lately, so EC2 should still know it: even a terminated instance stays for an hour.
-            # EC2's answer is therefore in doubt, and old documents must not shorten the wait.
+            # EC2's answer is therefore in doubt, and old documents must not shorten the wait. If no document names the
+            # instance, its age counts from when it became expected.
             known_since = self.memory.recovery.named_since.get(name, self.memory.recovery.expected[name].since)
         elif self.is_at_home:
             # It is also as old as the oldest document that names it, by S3's clock.
@@ -321,8 +333,8 @@ class _Facts:
             return old_enough_at
 
         # An initial member is also as old as its record. The record's date is by another machine's clock, so that age
-        # needs a margin. The local wall clock may have been set forward. The monotonic `now` began at the wall time,
-        # and ignores such steps. With the earlier of the two, no step makes the record look older.
+        # needs a margin. There are two local times: `wall` follows a clock that is set, and the monotonic `now` began
+        # at the wall time and does not. Using the earlier one keeps a clock that is set forward from ageing the record.
         record_age = min(now, self.observed.wall) - self.record.created_at
         wait_by_record = OLD_ENOUGH_BY_OTHER_CLOCKS - record_age
         return now + min(old_enough_at - now, wait_by_record)
@@ -390,7 +402,10 @@ def _facts(observed: Observation, memory: Memory, policy: Policy) -> _Facts | No
 
 
 def written_off(names: Iterable[InstanceId], observed: Observation, memory: Memory, policy: Policy) -> list[InstanceId]:
-    """Return those of the instances that a proof would not wait for, because they are terminated or excluded."""
+    """Return those of the instances that a proof would not wait for, because they are terminated or excluded.
+
+    Return none of them if a fact of the proof is unknown, so that the caller goes on waiting for all.
+    """
     facts = _facts(observed, memory, policy)
     if isinstance(facts, NotProven):
         return []
@@ -401,8 +416,8 @@ def sign_of_life(observed: Observation, fleet: Fleet, generation: GenerationNumb
     """Return evidence that instances unknown to EC2 may still be running, or "" if there is none.
 
     EC2 lists a terminated instance for about an hour. So an unknown one that wrote to the bucket in that time probably
-    runs in another account or region. If the bucket names this account and region, only a write of the last five
-    minutes counts.
+    runs in another account or region. If the bucket names a location, only a write of the last five minutes counts:
+    `judge_loss` has then already checked that this location is not foreign. A failed read counts as evidence too.
     """
     if (
         isinstance(observed.location, Unknown)
@@ -433,7 +448,10 @@ def sign_of_life(observed: Observation, fleet: Fleet, generation: GenerationNumb
 
 
 def _manifest_of(observed: Observation, generation: GenerationNumber) -> Manifest | None:
-    """Return the newest manifest of this generation, if it was read."""
+    """Return the newest manifest of this generation, or None if there is none or it was not read.
+
+    The proof does not wait for an unread manifest, but the choice of the source does (`source_choice`).
+    """
     manifest = observed.manifest
     return manifest if isinstance(manifest, Manifest) and manifest.name.generation == generation else None
 
@@ -441,10 +459,11 @@ def _manifest_of(observed: Observation, generation: GenerationNumber) -> Manifes
 def excluded_ids(exclusions: tuple[Exclusion, ...], observed: Observation) -> frozenset[InstanceId]:
     """Return the IDs whose exclusion is still in force: of instances, volumes or members, or `UNMANAGED`.
 
-    An exclusion holds for one loss. The instance may have come back since, and the next recovery must wait for it.
+    An exclusion applies to one outage only. The instance may come back afterwards, and the next recovery must then wait
+    for it. In doubt an exclusion is not in force, which only makes the proof wait.
     """
-    # A rollback shortens the logs, so it ends every earlier exclusion. Only the snapshots show a rollback, so without
-    # them no exclusion is in force.
+    # The test below relies on logs that only grow. A rollback shortens them, so it ends every earlier exclusion. Only
+    # the snapshots show a rollback, so without their listing no exclusion is in force.
     if isinstance(observed.snapshots, Unknown):
         return frozenset()
     max_age = _seconds_since_rollback(observed)
@@ -464,7 +483,10 @@ def _seconds_since_rollback(observed: Observation) -> float:
 
 
 def known_log_end(observed: Observation) -> LogEnd:
-    """Return the furthest known end of the newest generation's raft log since its last rollback."""
+    """Return the furthest known end of the newest generation's raft log since its last rollback.
+
+    `recover --exclude` stores this as an exclusion's `known_to`, and `excluded_ids` later compares the two.
+    """
     max_age = _seconds_since_rollback(observed)
     reports = [filed.report for filed in known_or(observed.reports, ()) if filed.age_seconds <= max_age]
     ends = [report.position.end for report in reports if report.position is not None]
@@ -521,8 +543,8 @@ def _report_blockers(facts: _Facts) -> Iterator[Blocked]:
 def _all_answered_the_roll_call(facts: _Facts) -> bool:
     """Return whether every report has the digest of the present listing and reports.
 
-    An excluded instance must answer too, although it need not report otherwise. A report of it without the digest may
-    be left from an earlier outage, and it may have a leader now.
+    An excluded instance need not report otherwise, but it must answer the roll call. If its report lacks the digest,
+    that report may be left from an earlier outage, and the instance may have a leader by now.
     """
     called = roll_call(facts.fleet, facts.filed)
     answered = {filed.report.instance for filed in facts.filed if filed.report.roll_call == called}
@@ -530,9 +552,13 @@ def _all_answered_the_roll_call(facts: _Facts) -> bool:
 
 
 def _has_lost_data_on_a_live_instance(facts: _Facts) -> bool:
-    """Return whether an instance that is known to have had a member reports that it has no data."""
+    """Return whether an instance that is known to have had a member reports that it has no data.
+
+    A roll call is not enough then: that member may have admitted another one, which a lagging listing still lacks.
+    """
     named = {*facts.record.founders, *(member.name for member in _known_members(facts))}
     empty = (report for report in facts.fresh.values() if report.data is ReportedData.NONE)
+    # A report without data has a member ID if the instance was about to start as that member.
     return any(report.instance in named or report.member_id is not None for report in empty)
 
 
@@ -541,7 +567,7 @@ def _outdated_reports(facts: _Facts) -> Iterator[Blocked]:
 
     The terminated member may have led until its end, and changed the others' member lists after they reported.
     """
-    ended = facts.memory.ec2.ended_since
+    ended = facts.memory.ec2.ended_since  # when this agent first saw each instance terminated, or unknown to EC2
     last = max(ended, key=lambda name: ended[name], default=None)
     if last is None:
         return
@@ -606,7 +632,7 @@ def _why_unaccounted(facts: _Facts, entry: MemberEntry) -> Blocked | None:
     if entry.id in facts.removed_unmanaged or (UNMANAGED in facts.excluded_ids and _is_unmanaged(facts, entry)):
         return None
 
-    # 2. Its instance is known, and decides.
+    # 2. Its instance is known, by the member's name or by the record. That instance's state and report decide.
     name = instance_of(entry, facts.record, facts.formed)
     if name:
         return _why_instance_unaccounted(facts, name, entry)
@@ -624,6 +650,7 @@ def _why_unaccounted(facts: _Facts, entry: MemberEntry) -> Blocked | None:
 
 
 def _is_unmanaged(facts: _Facts, entry: MemberEntry) -> bool:
+    """Return whether the member has no agent, according to the handover or to the record of an adoption."""
     return is_unmanaged(entry, facts.handover) or any(member.matches(entry) for member in facts.record.adopted_members)
 
 
@@ -697,14 +724,15 @@ def _is_covered(facts: _Facts, later: Manifest) -> bool:
 
     (3) checks the newest manifest's list. If that is of a rescue, it may be stale, and lack members of the later list.
     """
-    # The later list may have a member from before its first start, with "" as its name. (3) covers that entry too, if
-    # it checks the same member ID under any name.
+    # A member has "" as its name until its first start, and the later list may be from that time. (3) covers such an
+    # entry if it checks the same member ID under any name, so each checked ID is also added with "".
     checked = {(entry.id, name) for entry in _known_members(facts) for name in (entry.name, "")}
     unchecked = (entry for entry in later.members if (entry.id, entry.name) not in checked)
     return all(_why_unaccounted(facts, entry) is None for entry in unchecked)
 
 
 def _is_former(facts: _Facts, entry: MemberEntry) -> bool:
+    """Return whether the proof drops this member: by its instance if that is known, and else by its member ID."""
     name = instance_of(entry, facts.record, facts.formed)
     return name in facts.former.instances if name else entry.id in facts.former.members
 
@@ -781,7 +809,11 @@ def _volume_blockers(facts: _Facts) -> Iterator[Blocked]:
 
 
 def missing_volumes(observed: Observation, record: GenerationRecord | None, policy: Policy) -> tuple[VolumeEntry, ...]:
-    """Return the kept volumes that a recovery is known to wait for. For messages: it needs no listing from EC2."""
+    """Return the kept volumes that a recovery is known to wait for. Return none if the facts for that are unread.
+
+    This is condition (5) for callers outside the proof. It needs no listing from EC2, so unlike the proof it also
+    believes the fresh report of an instance that is terminated or excluded.
+    """
     if record is None or isinstance(observed.reports, Unknown) or isinstance(observed.exclusions, Unknown):
         return ()
     fresh = fresh_reports(observed.reports, policy.report_max_age)

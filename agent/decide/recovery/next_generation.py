@@ -1,6 +1,7 @@
 """Recovery of a lost generation: save the best remaining data, verify it, and create the next generation.
 
-Without a proof of loss the agents wait and name the blockers. With one, the best source (`source_choice`) decides:
+Every agent runs the rule `recover` in each round of an outage. Without a proof of loss (`loss`) it does not apply, and
+later rules wait and name the blockers (`outage`). With a proof, the best source (`source_choice`) decides:
 
     best source                           agent        action
     the log archive                       by turns     replay it, which gives the newest snapshot (see `replay`)
@@ -76,6 +77,7 @@ def await_log_rescue(s: Situation) -> actions.Decision | None:
 
 def recover(s: Situation) -> actions.Decision | None:
     """Create the next generation from the best source when the newest generation is proven lost."""
+    # Not `s.record`: a remembered record may have been replaced, so the proof needs the one that this round has read.
     record = s.observed.head
     if not isinstance(record, GenerationRecord) or not s.without_a_cluster or _has_other_generation(s, record):
         return None
@@ -87,10 +89,11 @@ def recover(s: Situation) -> actions.Decision | None:
     if isinstance(verdict, NotProven):
         return None
 
-    # A replay of the log archive comes first. It gives a newer snapshot, with which a later round chooses again.
+    # `choose` calls `by_turns` with the newest snapshot, to pick one of several equally good raft logs.
     by_turns = partial(_survivor_to_rescue, s, record, verdict)
     fresh = reporting(s)  # all fresh reports, with or without data
     choice = choose(s.observed, record, verdict.with_data, fresh, by_turns)
+    # A replay of the log archive comes first. It gives a newer snapshot, with which a later round chooses again.
     replaying = replay_first(s, choice.replay, verdict.with_data)
     if replaying is not None:
         return replaying
@@ -112,11 +115,13 @@ def proof_needs_fresh_listing(observed: Observation, memory: Memory, policy: Pol
 
     A proof needs a listing of its own round, and should not wait until the next one is due.
     """
-    # This round has already asked EC2, or it lacks the other facts of a proof.
+    # There is nothing to gain if this round has already asked EC2, or lacks the other facts of a proof. The exclusions
+    # stand for those facts, because the loop reads them only for a proof.
     if observed.fleet != NOT_ASKED or memory.ec2.fleet is None or isinstance(observed.exclusions, Unknown):
         return False
 
-    # No recovery begins on hold. Only a large fleet has a minimum interval, which protects EC2's quota.
+    # No recovery begins on hold. In a large fleet, an extra read would break the minimum interval that protects EC2's
+    # quota. In a small fleet that interval is zero.
     if current_hold(observed, memory) is not None or min_fleet_interval(observed, memory, policy):
         return False
 
@@ -136,7 +141,8 @@ def proof_needs_fresh_listing(observed: Observation, memory: Memory, policy: Pol
 def stay_down(s: Situation) -> actions.Decision | None:
     """Keep etcd stopped when the loss was just proven and this round lacks a fact to repeat the proof.
 
-    Otherwise an etcd that was stopped for a rescue would be restarted between two steps of the rescue.
+    Otherwise an etcd that was stopped for a rescue would be restarted between two steps of the rescue. The rule follows
+    `recover`, so it runs only if that rule has not applied. A leader or a quorum clears `proven_lost`, and so ends it.
     """
     at = s.memory.recovery.proven_lost_at
     identity = s.identity
@@ -160,6 +166,7 @@ def _survivor_to_rescue(s: Situation, record: GenerationRecord, lost: Lost, newe
 
     Members with equally good logs take turns, so that one failing rescue blocks nothing. An agent chooses its own log
     once its turn has come, and else the first one. It needs no evidence that an earlier rescue has failed.
+    `newest` is the newest snapshot, whose size sets the length of a turn.
     """
     equal = {report.instance: report for report in best_survivors(lost.with_data)}
     begun = turns.begun(s, record.generation, list(equal), newest)
@@ -174,7 +181,7 @@ def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report
     position = rescued.position
     log = f"log (term {position.last_term}, index {position.last_index})"
 
-    # 1. Another instance has the log.
+    # 1. Another instance has the log. Wait for it, but alert if its agent is too old ever to begin the rescue.
     if survivor.instance != s.me.instance:
         rescuing = wait(Blocker.RESCUE, f"{survivor.instance} has the most complete {log}, and is rescuing it")
         return alert_on_older_agent(s.observed, record, survivor) or rescuing
@@ -183,7 +190,7 @@ def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report
     manifest = snapshot_of_log(s, rescued)
     if manifest is not None:
         source = _source_with_bump(s, record, manifest, f"survivor {s.me.instance}")
-        if isinstance(source, actions.Decision):
+        if isinstance(source, actions.Decision):  # a wait or an alert: a fact for the bump is missing
             return source
         return _create(s, record, lost, source, manifest, f"the local {log} is rescued")
 
@@ -192,8 +199,8 @@ def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report
     if working is not None:
         return wait(Blocker.RESCUE, f"the local {log} is the most complete; {describe_progress(working)}")
     if not s.task_is_due:
-        # The advice names this instance as the place to run `recover --exclude`. That command asks this agent, whose
-        # port another machine may not reach.
+        # If the failures need an operator, the alert offers to exclude this instance and its kept volume, if it has
+        # one. `on` says to run that command here: it asks this agent, whose port another machine may not reach.
         given_up = filter(None, (s.me.instance, s.disk.volume))
         way_out = exclusion(given_up, only_if="this disk cannot be rescued", on=[s.me.instance])
         return alert_if_stuck(s, way_out) or wait(
@@ -214,7 +221,10 @@ def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report
 
 
 def has_applied_all(local: MemberStatus | Unknown, position: LogPosition) -> bool:
-    """Return whether a snapshot of the running etcd would hold the whole log. Learners serve none (etcd 3.4)."""
+    """Return whether a snapshot of the running etcd would have the whole raft log, which ends at `position`.
+
+    It is False for a learner, because a learner of etcd 3.4 serves no snapshot.
+    """
     return isinstance(local, MemberStatus) and not local.is_learner and local.applied_index >= position.last_index
 
 
@@ -231,7 +241,8 @@ def _cannot_stream(work: tasks.TaskState) -> bool:
 
 def snapshot_of_log(s: Situation, rescued: Rescued) -> Manifest | None:
     """Return the manifest of a snapshot that was made from exactly this raft log, or None if there is none yet."""
-    # The last task has the manifest first. After a restart of the agent, only the bucket has it.
+    # Right after the rescue, its task has the manifest before the bucket is read again. After a restart of the agent,
+    # only the bucket has it.
     work = s.observed.work
     just_stored = work.manifest if isinstance(work, tasks.TaskEnded) and work.trouble is None else None
     for manifest in (just_stored, s.observed.manifest):
@@ -260,22 +271,23 @@ def _restore(s: Situation, record: GenerationRecord, lost: Lost, manifest: Manif
         return fetch_snapshot(s, manifest)
 
     source = _source_with_bump(s, record, manifest, "snapshot")
-    if isinstance(source, actions.Decision):
+    if isinstance(source, actions.Decision):  # a wait or an alert: a fact for the bump is missing
         return source
 
-    # An older agent's manifest may name a higher version than the file needs (see `backup_versions`). That would leave
-    # out instances that can read the file.
+    # `_create` chooses the initial members by the manifest's version. An older agent's manifest may name a higher one
+    # than the file needs (`backup_versions`), which would leave out instances that can read the file.
     corrected = replace(manifest, etcd_version=version)
     return _create(s, record, lost, source, corrected, f"the newest snapshot, {manifest.name}, is fetched and verified")
 
 
 def fetch_snapshot(s: Situation, manifest: Manifest) -> actions.Decision:
-    """Fetch and verify the snapshot, or mark it as bad if it does not match its manifest."""
+    """Return the next step to fetch and verify the snapshot, or mark it as bad if it does not match its manifest."""
     working = tasks.blocking_task(s.observed.work)
     task = tasks.FetchSource(manifest)
     if working is not None:
         return wait(Blocker.RESTORE, f"fetching {manifest.name}: {describe_progress(working)}")
 
+    # `refused` has a reason only if this very fetch has failed for good. After any other failure it is retried below.
     refused = s.refused(task)
     if refused is not None:
         return do(actions.MarkBad(manifest.name, refused), f"{manifest.name} cannot be used: {refused}")
@@ -302,6 +314,8 @@ def _source_with_bump(
     """
     step = s.policy.bump_revision  # 0: the operator wants no bump
     can_bump = s.observed.can_bump_revisions
+    # The local restore tool's ability is unknown. A read that was not made or timed out is repeated, and any other
+    # failure needs the operator.
     if step and isinstance(can_bump, Unknown):
         because = f"whether the restore tool can bump revisions is {can_bump}"
         if can_bump.why in (UnknownReason.NOT_ASKED, UnknownReason.TIMEOUT):
@@ -310,7 +324,8 @@ def _source_with_bump(
     if step and _awaits_earlier_records(s.observed, record):
         return wait(Blocker.UNKNOWN_FACT, f"the revisions of earlier generations are {s.observed.earlier_records}")
 
-    # Any reporting instance may become an initial member, so the restore tools of all must support the bump.
+    # Any reporting instance may become an initial member, so the restore tools of all must support the bump. If one
+    # does not, the recovery goes on without a bump, and `_create` says so in its message.
     key = manifest.name.manifest_key
     revision = manifest.name.revision
     all_can_bump = can_bump is True and all(can_bump_revisions(report.etcd_version) for report in reporting(s))
@@ -319,8 +334,11 @@ def _source_with_bump(
 
 
 def _awaits_earlier_records(observed: Observation, head: GenerationRecord) -> bool:
-    """Return whether an earlier generation has no snapshot, and its record, which shows its revision, is unread."""
-    assert not isinstance(observed.snapshots, Unknown)
+    """Return whether the bump must wait for the record of an earlier generation.
+
+    The bump must pass the revisions of all earlier generations. For one without a snapshot, only its record has that.
+    """
+    assert not isinstance(observed.snapshots, Unknown)  # `choose` gives no source without the listing
     are_unread = isinstance(observed.earlier_records, Unknown)
     return are_unread and bool(generations_without_snapshot(head, observed.snapshots))
 
@@ -337,12 +355,13 @@ def _create(
 
     `manifest` is that of the source, and `why` tells the operator why this source is ready.
     """
+    # The proof of loss has needed both.
     assert not isinstance(s.observed.fleet, Unknown)
     assert not isinstance(s.observed.reports, Unknown)
 
     # 1. Choose the initial members. One whose etcd cannot read the source could keep the others from a quorum.
     reported = reporting_instances(s, s.observed.fleet, s.observed.reports)
-    version = manifest.etcd_version if manifest else ""
+    version = manifest.etcd_version if manifest else ""  # without a source, every etcd is new enough
     new_enough = {
         instance: report for instance, report in reported.items() if not is_newer_minor(version, report.etcd_version)
     }
@@ -350,8 +369,8 @@ def _create(
     if members is None:
         return wait(Blocker.ADDRESS, "two initial members of the next generation report the same peer URL")
 
-    # 2. There is no candidate. If this instance is terminating, it need not wait for one: any source is in the bucket,
-    #    and its group may be waiting for this termination before it launches a replacement.
+    # 2. There is no candidate. If its group is terminating this instance (`hook_is_due`), let that go on. Any source is
+    #    in the bucket by now, and the group may be waiting for this termination before it launches a replacement.
     if not members and hook_is_due(s):
         return do(actions.CompleteHook(pending_hook(s)), f"{why}: the next generation does not need this disk")
     if not members and new_enough:

@@ -3,6 +3,11 @@
 The usual case is that a majority of the voters has data, and yet elects no leader. Those members are damaged, cut off
 from each other, or have outdated addresses or member lists. The operator then repairs them, or excludes some until the
 loss can be proven. The most complete log is excluded last, and a log of unknown length is never taken for short.
+
+The result is only advice, which `status` shows. So an unread fact may count as empty here: nothing acts on the result.
+
+Data can be damaged in two ways. `ReportedData.DAMAGED` means that etcd cannot start from the files. `bad_database`
+means that etcd keeps exiting on its database, while the raft log is readable and can still be compared with the others.
 """
 
 from __future__ import annotations
@@ -24,8 +29,8 @@ from agent.model.policy import Policy
 
 def way_out(proof: NotProven, observed: Observation, policy: Policy) -> Advice:
     """Return the steps that end this outage, or no steps while the blockers may still end by themselves."""
-    # 1. An etcd that may still serve is to be examined, not excluded. If a report cannot say whether there is a leader,
-    #    its etcd runs and answers nothing. That counts as a hang, unless the etcd is known to keep crashing.
+    # 1. An etcd that may still serve is to be examined, not excluded. A report's `sight` says whether it sees a leader.
+    #    If that is UNKNOWN, its etcd runs and answers nothing. That counts as a hang, unless it keeps crashing.
     fresh = fresh_reports(known_or(observed.reports, ()), policy.report_max_age)
     crashing = {report.instance for report in fresh if report.is_crashing}
     unresponsive = [report.instance for report in fresh if report.sight is LeaderView.UNKNOWN]
@@ -37,12 +42,15 @@ def way_out(proof: NotProven, observed: Observation, policy: Policy) -> Advice:
     if not _will_last(proof, crashing):
         return ()
 
-    # 2. Choose what to exclude. The proof may be from an earlier round, so its blockers must still have reports.
+    # 2. Choose what to exclude. The proof may be from an earlier round. Give no advice if a member that it found
+    #    electable has since been excluded, or no longer has a fresh report of data.
     excluded = excluded_ids(known_or(observed.exclusions, ()), observed)
     with_data = [report for report in fresh if report.data is not ReportedData.NONE and report.instance not in excluded]
     reporting = {report.instance for report in with_data}
     if not reporting.issuperset(_blockers(proof, BlockKind.ELECTABLE)):
         return ()
+
+    # The cheapest loss comes first: a member whose data no instance has, then damaged data, and intact data last.
     if without_instance := _blockers(proof, BlockKind.NO_INSTANCE):
         return (exclusion(without_instance, "every instance has reported, and none has that member's data"),)
     if damaged := _blocking_damage(with_data):
@@ -54,7 +62,8 @@ def way_out(proof: NotProven, observed: Observation, policy: Policy) -> Advice:
 def steps_beside_a_leader(fresh: Iterable[Report]) -> Advice:
     """Return the step for the members that report a leader, if any do.
 
-    An agent reports only while it cannot read the member list through a quorum. So that leader serves no reads.
+    An agent reports only while it cannot read the member list through a quorum. So a leader that a report names
+    serves no reads, as happens while most disks hang.
     """
     with_a_leader = [report.instance for report in fresh if _names_a_leader(report)]
     return (check_of_disks(with_a_leader),) if with_a_leader else ()
@@ -97,7 +106,10 @@ def _log_ends(with_data: Sequence[Report]) -> dict[InstanceId, LogEnd]:
 
 
 def _steps_for_unknown_log(proof: NotProven, with_data: Sequence[Report]) -> Advice:
-    """Return the steps for the first blocker whose log has an unknown length, or no steps if there is none."""
+    """Return the steps for the first blocker whose log has an unknown length, or no steps if there is none.
+
+    Such a log cannot be ranked, and may be the longest. So the advice is to repair it before anything is excluded.
+    """
     ends = _log_ends(with_data)
     unclear = next((blocker for blocker in proof.blockers if blocker.name not in ends), None)
     if unclear is None:
@@ -111,7 +123,8 @@ def _steps_for_unknown_log(proof: NotProven, with_data: Sequence[Report]) -> Adv
 def _steps_for_intact_members(with_data: Sequence[Report]) -> Advice:
     """Return the steps for members that could elect a leader: check the network, or else exclude the shortest log.
 
-    The caller has found no blocker with an unknown log. So at least one log has a known end.
+    `way_out` gets here only if there is an `ELECTABLE` blocker, and every blocker's log has a known end. So there is at
+    least one log to choose from.
     """
     names = sorted({report.instance for report in with_data})
     network = f"check that etcd runs on {' and '.join(names)}, and that they reach each other's peer port"
@@ -124,8 +137,9 @@ def _steps_for_intact_members(with_data: Sequence[Report]) -> Advice:
 
 
 def _blocking_damage(with_data: Sequence[Report]) -> list[Report]:
-    """Return the reports whose damage needs an operator."""
-    # A member with a bad database joins again by itself, once the other voters have formed a quorum.
+    """Return the reports whose damage needs an operator: all damaged files, and bad databases without a quorum."""
+    # A member with a bad database joins again by itself, once the other voters have formed a quorum. They can if the
+    # undamaged members that are not parked are a majority of the voters in some undamaged member's list.
     sound = [report for report in with_data if report.data is ReportedData.INTACT and not report.bad_database]
     can_vote = {report.member_id for report in sound if not report.parked}
     voter_sets = ({member.id for member in report.members if not member.is_learner} for report in sound)
@@ -147,7 +161,8 @@ def _steps_for_damage(damaged: Sequence[Report], with_data: Sequence[Report]) ->
     best = [report.instance for report in longest if report not in damaged and report.running and _is_complete(report)]
 
     # The longest log has every write only if a majority of the voters' logs was compared. Only complete reports count
-    # for that. A member with a bad database counts too, because its raft log is still readable.
+    # for that. A member with a bad database counts too, because its raft log is still readable. Damaged files were not
+    # compared and may have the longest log, so no loss is ruled out unless each damage is a bad database.
     majority_was_compared = has_every_write([report for report in with_data if _is_complete(report)])
     if best and majority_was_compared and all(report.bad_database for report in damaged):
         effect = f"the agents then recover from {best[0]}, whose raft log has every acknowledged write"
@@ -164,6 +179,7 @@ def _steps_for_damage(damaged: Sequence[Report], with_data: Sequence[Report]) ->
 def _is_complete(report: Report) -> bool:
     """Return whether the report says where its log ends, and has a member list that no unapplied entry can change.
 
+    The advice calls a log the shortest or the longest only if its report is complete.
     An empty log needs no member list.
     """
     position = report.position

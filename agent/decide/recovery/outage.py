@@ -1,4 +1,11 @@
-"""What an agent says while no quorum answers: since when, what blocks the proof of loss, and what to do about it."""
+"""What an agent says while no quorum answers: since when, what blocks the proof of loss, and what to do about it.
+
+Nothing here changes the cluster: each result is a wait, an alert or a part of a message. `wait_for_quorum` is the rule
+for an instance whose etcd runs. Rules that wait with a stopped etcd, such as `join`, use the same message and alerts.
+
+An outage is *short* while an election may explain it. After that, `s.without_a_cluster` is true, the agents exchange
+reports, and the message names what blocks the proof.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +29,8 @@ def wait_for_quorum(s: Situation) -> Decision | None:
     if not s.running or not isinstance(s.observed.membership, Unknown):
         return None
 
-    # Two cases say nothing about the quorum: TLS keeps the agent from its etcd, or etcd has just started.
+    # Two cases say nothing about the quorum. TLS may keep the agent from its etcd. Or etcd does not answer while the
+    # outage is still short, which is taken for its start.
     if s.observed.has_leader_behind_tls_fault:
         fault = s.observed.tls_fault(Port.CLIENT)
         return wait(Blocker.CERTIFICATES, f"etcd has a leader, but cannot be asked: {fault}")
@@ -47,6 +55,7 @@ def describe_outage(s: Situation) -> str:
     if not s.without_a_cluster or since is None:
         return ""
 
+    # This verdict is only for the message. The rule `recover` makes its own, from this round's facts alone.
     verdict = judge_loss(with_last_known_facts(s), s.memory, s.policy)
     # A silent instance can block the proof in several ways. `one_for_each` names it only once.
     named = "; ".join(map(str, one_for_each(verdict))) if isinstance(verdict, NotProven) else ""
@@ -57,7 +66,8 @@ def describe_outage(s: Situation) -> str:
 def with_last_known_facts(s: Situation) -> Observation:
     """Return the observation with the remembered fleet and record, if this round did not ask for them.
 
-    A read that failed stays Unknown, so that the message names the failure. Use this only for messages.
+    A read that failed stays Unknown, so that the message names the failure. Use this for messages and forecasts. An
+    action must not rest on it without a check that the facts are of this round.
     """
     fleet = s.observed.fleet
     if fleet == NOT_ASKED and s.memory.ec2.fleet is not None:
@@ -81,13 +91,17 @@ def alert_if_it_blocks_recovery(s: Situation) -> Decision | None:
 
 def _alert_on_missing_volumes(s: Situation) -> Decision | None:
     """Alert if the recovery has waited too long for kept volumes, and the operator can do something about it."""
+    # `awaited` says where each volume is (`places`), and what the operator can do (`advice`). It also covers volumes
+    # that are only about to leave a terminating instance, so the alert requires one that is missing already.
     awaited = awaited_volumes(s.observed, s.memory, s.policy)
     if not awaited.advice or not missing_volumes(s.observed, s.record, s.policy):
         return None
+    # The group first gets `volume_wait` to launch an instance for each volume.
     if not is_overdue(s.observed, s.memory, s.policy):
         return None
 
-    # A volume on a running member that files no report has no step in `awaited.advice`, so that step is added here.
+    # `awaited.silent` has the running instances that still have such a volume, but file no report. `awaited.advice` has
+    # no step for them, so it is added here.
     bring_back = [repair(f"bring back {instance_id} and its agent", instance_id) for instance_id in awaited.silent]
     steps = sorted((*awaited.advice, *bring_back), key=lambda step: bool(step.only_if))  # conditional steps last
     why = f"no quorum answers, and the recovery waits for {', '.join(awaited.places)}"

@@ -3,6 +3,9 @@
 The result is an ordinary snapshot of the lost generation. `next_generation` compares it with the surviving members
 like any other, so a replay that stopped early loses against a longer log.
 
+`replay_needed` says whether a replay is due, as a `Reach`: the snapshot to replay on (`base`), and the archive's last
+chunk (`at_most`). `replay_first` turns that into this agent's next step. `with_data` has the survivors' reports.
+
 - The archive has only committed entries, so a replay harms nothing even if the generation is not lost. It can
   therefore begin before the proof (`early_work`).
 - Agents take turns (`turns`), and those with the best raft log come first. The reason is a replay that fails for good:
@@ -40,6 +43,7 @@ WAY_OUT = Step(
     only_if="the recovery must do without the log archive",
     may_lose_writes=True,
 )
+"""The last step of each alert here. With the log archive turned off, the recovery goes on without its writes."""
 
 
 def replay_needed(
@@ -58,7 +62,11 @@ def replay_needed(
 
 
 def replay_first(s: Situation, reach: Reach | Unknown | None, with_data: Sequence[Report]) -> Decision | None:
-    """Return the next step of the replay, or None if the recovery can go on without one."""
+    """Return the next step of the replay, or None if the recovery can go on without one.
+
+    `reach` is the result of `replay_needed`. If it is a `Reach`, the listing of the snapshots has been read.
+    """
+    # The archive's end is unread. A failure that no retry ends, such as a denied request, is an alert (`stuck`).
     if isinstance(reach, Unknown):
         why = f"generation lost, and the end of its log archive is {reach}"
         return stuck(why, WAY_OUT) if reach.why in NEEDS_REPAIR else wait(Blocker.UNKNOWN_FACT, why)
@@ -66,6 +74,7 @@ def replay_first(s: Situation, reach: Reach | Unknown | None, with_data: Sequenc
         return None
 
     # 1. The last chunk's header says how much there is to replay, and which etcd can do that. It may be unreadable.
+    #    `entries` is an estimate, which only sets the length of a turn.
     newest = reach.base
     last_chunk = reach.at_most  # its header, or only its number if it cannot be read
     if isinstance(last_chunk, ChunkHeader):
@@ -86,8 +95,9 @@ def replay_first(s: Situation, reach: Reach | Unknown | None, with_data: Sequenc
     if archived is not None:
         return archived_snapshot.await_s3_restore(archived)
 
-    # 3. If every etcd seems too old, the replay is tried all the same. Ask for a newer one once a retry has failed too.
-    #    `awaits_retry` is set after the first failure of a kind of task, and cleared by the second.
+    # 3. If every etcd seems too old, the replay is tried all the same, because a chunk may overstate the version. Ask
+    #    for a newer etcd once a retry has failed too: `awaits_retry` is set after the first failure of a kind of task,
+    #    and cleared by the second. Alert only during the backoff, so that the retries go on.
     able = _able_to_replay(s, needed_version, with_data)
     failed_again = s.memory.tasks.failures and not s.memory.tasks.awaits_retry
     if no_instance_reads(reporting(s), needed_version) and failed_again and not s.task_is_due:
@@ -119,6 +129,8 @@ def archive_beyond(
         return None
 
     # If the newest chunks cannot be read, earlier ones may still be ahead. Only a log with every write rules that out.
+    # An `UnreadEnd` takes its generation from `newest`, and the archive is that of the newest record. The two differ
+    # if that generation has no valid snapshot of its own, and then no replay is tried.
     last_chunk = reach.at_most
     if isinstance(last_chunk, UnreadEnd):
         is_of_newest_generation = (
@@ -126,6 +138,7 @@ def archive_beyond(
         )
         return last_chunk if is_of_newest_generation and not has_every_write(with_data) else None
 
+    # The archive adds nothing if the best surviving raft log reaches its end.
     survivor = best_survivor(with_data)
     is_covered = (
         survivor is not None and survivor.position is not None and not survivor.position.is_behind(last_chunk.end)
@@ -143,13 +156,16 @@ def awaited_snapshot(newest: Manifest, listed: Iterable[ListedSnapshot]) -> List
 
 
 def _is_still_to_replay(s: Situation, reach: Reach) -> bool:
-    """Return False if this agent has already replayed up to this chunk, or has proof that no instance can."""
+    """Return whether the replay is still due.
+
+    It is not if this agent has already replayed up to the same last chunk, or has proof that no instance can.
+    """
     own = s.memory.recovery.replay  # its last replay that succeeded, or failed for good
     if own is None or not isinstance(own.task, ReplayArchive) or own.task.end != reach.at_most:
         return True
 
-    # That outcome rests on one snapshot: the replay's result or, if there is none, the newest snapshot at that time.
-    # If that snapshot has turned out bad since, the archive is needed again.
+    # That outcome rests on one snapshot. After a success, that is the replay's result (`own.manifest`). After a
+    # failure, it is the snapshot that was the newest then. If it is no longer valid, the replay is due again.
     relied_on = own.task.newest if own.manifest is None else own.manifest.name
     valid = (snapshot for snapshot in known_or(s.observed.snapshots, ()) if snapshot.sound)
     return all(snapshot.name != relied_on for snapshot in valid)
