@@ -1,7 +1,11 @@
 """The value of a safety condition: true, false or unknown. An unknown fact satisfies neither it nor its negation.
 
-Conditions combine with `&`, `|` and `~`, also with a bool. `not`, `and`, `or`, `if` and `all` raise a TypeError. The
-only way to a bool is `proven`, so a check that goes on without a fact has to say so: `not condition.proven`.
+For example, if the disk could not be read, neither "the disk has data" nor "the disk has no data" is proven, and a
+check that requires either one objects.
+
+Conditions combine with `&`, `|` and `~`, also with a bool. True | unknown is true, and false & unknown is false.
+Python's `not`, `and`, `or`, `if` and `all` raise a TypeError, so that an unknown value cannot pass for true or false.
+To get a bool, ask for `proven` or `disproven`. A check that goes on without a fact says so: `not condition.proven`.
 """
 
 from __future__ import annotations
@@ -50,9 +54,11 @@ class Truth:
 UNKNOWN = Truth(proven=False, disproven=False)
 
 Condition: TypeAlias = Callable[[T], Truth | bool]
+"""A test of a fact that is known. It may return a `Truth`, because it may depend on other facts that are unknown."""
 
 
 def truth(value: Truth | bool) -> Truth:
+    """Return a bool as a known `Truth`, and a `Truth` unchanged."""
     return value if isinstance(value, Truth) else Truth(proven=bool(value), disproven=not value)
 
 
@@ -67,10 +73,12 @@ def exists(fact: T | Unknown | None, condition: Condition[T] = lambda _: True) -
 
 
 def every(conditions: Iterable[Truth | bool]) -> Truth:
+    """Return the conditions combined with `&`, like `all`. It is true if there are none."""
     return reduce(operator.and_, map(truth, conditions), truth(True))
 
 
 def some(conditions: Iterable[Truth | bool]) -> Truth:
+    """Return the conditions combined with `|`, like `any`. It is false if there are none."""
     return reduce(operator.or_, map(truth, conditions), truth(False))
 
 

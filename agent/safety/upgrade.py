@@ -1,4 +1,8 @@
-"""Safety checks for changes of etcd's version."""
+"""Safety checks for changes of etcd's version.
+
+An etcd must not run on data of a newer minor version. The checks of a join and of a restart ask this module whether
+that would happen. Only minor versions are compared, such as 3.5 and 3.6, and never patch releases.
+"""
 
 from __future__ import annotations
 
@@ -12,8 +16,9 @@ from agent.safety.truth import UNKNOWN, Truth, every, exists, failing, given, tr
 def check_end_downgrade(observed: Observation) -> tuple[str, ...]:
     """Require that this instance's learner is already in the member list, and has not started.
 
-    No member can join during a downgrade, so a joining agent cancels it. etcd would then raise the cluster's version
-    again at once. An unstarted member prevents that, because its version is unknown.
+    No member can join during a downgrade, so a joining agent cancels the downgrade. etcd would then raise the cluster's
+    version again at once, before this instance's older etcd has joined. An unstarted member in the list prevents that,
+    because its version is unknown. Such a member has no name yet.
     """
     is_unstarted = seen.some_member(observed, lambda entry: observed.me.peer_url in entry.peer_urls and not entry.name)
     return failing(this_member_is_unstarted=is_unstarted)
@@ -23,6 +28,7 @@ def all_voters_are_newer(observed: Observation) -> Truth:
     """Return whether every voter stores its data in the format of a newer minor version than the installed one."""
 
     def is_newer(voter: Member) -> Truth:
+        # etcd reports a `storage_version` only from 3.6 on. For an older etcd, the version of its binary stands in.
         return seen.status(
             voter.id, observed, lambda status: _is_newer(status.storage_version or status.version, observed)
         )
@@ -31,7 +37,10 @@ def all_voters_are_newer(observed: Observation) -> Truth:
 
 
 def may_open_the_data(observed: Observation) -> Truth:
-    """Return whether nothing shows that the data is from a newer minor version. etcd would write to it and then exit.
+    """Return whether nothing shows that the data is from a newer minor version than the installed etcd.
+
+    An older etcd may write to such data before it exits. If a version is unknown, this check passes, and only the rule
+    can refuse the start.
 
     A terminating instance may try anyway, because its data is about to be lost.
     """

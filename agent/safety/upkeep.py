@@ -36,7 +36,10 @@ def check_expire_snapshots(names: tuple[SnapshotName, ...], observed: Observatio
 
 
 def check_compact(revision: int, observed: Observation, memory: Memory) -> tuple[str, ...]:
-    """Compact only a full database, and only to a revision that a snapshot and every member have."""
+    """Compact only a full database, and only to a revision that a snapshot and every member have.
+
+    A compaction discards the history before that revision for good. The agent uses it only to end a NOSPACE alarm.
+    """
 
     def has_the_revision(member: Member) -> Truth:
         return seen.status(member.id, observed, lambda status: status.revision >= revision)
@@ -105,13 +108,17 @@ def check_disarm(alarm: Alarm, observed: Observation, memory: Memory) -> tuple[s
 
 
 def check_reload(observed: Observation) -> tuple[str, ...]:
-    """Require that every member is up and that the local etcd can restart, because a reload stops it briefly."""
+    """Check a restart of the local etcd that loads its TLS files again.
+
+    The member is briefly down, so every member must work, and the local etcd must be able to start and to reconnect.
+    """
 
     def is_local(member: Member) -> Truth:
         return seen.is_on_this_disk(member.id, observed)
 
     def works(member: Member) -> Truth:
-        # With outdated CAs, the local etcd may reject its agent and so give no status. The reload is what ends that.
+        # With outdated CAs, the local etcd may reject its own agent's certificate, and so give no status. Only the
+        # reload can end that, so the missing status must not block the reload.
         rejects_its_agent = given(observed.tls, lambda tls: exists(tls.client_refusal, lambda refusal: refusal.by_etcd))
         return applies_commits(member.id, observed) | (is_local(member) & rejects_its_agent)
 
@@ -119,6 +126,7 @@ def check_reload(observed: Observation) -> tuple[str, ...]:
         return is_local(member) | stays_up(member, observed)
 
     def accepts_a_connection(member: Member) -> Truth:
+        # A restarted etcd must open new connections to its peers. An existing connection does not show that it can.
         probed = given(observed.peers_tls, lambda peers: member.id in peers and peers[member.id].refusal is None)
         return probed | is_local(member)
 
@@ -148,7 +156,10 @@ def _are_valid(files: TlsFileContents, observed: Observation) -> bool:
 
 
 def check_create_authority(observed: Observation) -> tuple[str, ...]:
-    """Require that the new CA replaces none that a member relies on. A missing CA may have been deleted."""
+    """Require that the new CA replaces none that a member relies on.
+
+    That no CA is stored (`observed.authorities`) is not enough, because it may have been deleted while it was in use.
+    """
 
     def trusts_none(member: Member) -> Truth:
         # `trusting` has, for each member, the numbers of the agents' CAs that its running etcd trusts.

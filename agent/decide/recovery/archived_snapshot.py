@@ -5,6 +5,9 @@ restore too; it is not etcd's. Recovery waits for it, and shows the command that
 an older snapshot instead and accept the lost writes (`recover --from MANIFEST`).
 
 A snapshot has two objects, its data and its manifest. `ListedSnapshot.archived` lists those that cannot be read yet.
+
+The rules call `find`, and then `await_s3_restore`. The other functions give the texts that the rules share with the
+commands `recover` and `snapshot`.
 """
 
 from __future__ import annotations
@@ -34,6 +37,7 @@ def await_s3_restore(snapshot: ListedSnapshot) -> Decision:
         why = f"{snapshot.name} is in an archive, and S3 is restoring it: recovery then continues automatically"
         return wait(Blocker.RESTORE, why)
 
+    # There is one command for each object. Only the last step says what follows, because recovery needs all of them.
     steps = [Step(Do.RUN, command=command) for command in commands]
     steps[-1] = replace(steps[-1], what="the recovery continues once S3 has restored the snapshot")
     return do(AlertOperator.advising(Reason.ARCHIVED_SNAPSHOT, *steps), because(snapshot))
@@ -52,6 +56,6 @@ def state_of(snapshot: ListedSnapshot) -> str:
 
 
 def what_to_do(snapshot: ListedSnapshot) -> str:
-    """Tell the operator how to request the restore, or that it is in progress."""
+    """Return advice for a snapshot that `find` has returned: how to request S3's restore, or to wait for it."""
     commands = restore_commands(snapshot.archived)
     return f"order its restore: {commands}" if commands else "S3 is restoring it: wait"

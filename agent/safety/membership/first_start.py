@@ -3,6 +3,13 @@
 Raft must never meet a voter that has forgotten its vote and its log, so an initial member starts only once. Its agent
 writes a fresh nonce to the identity file, and then to the claim in the bucket. A disk that was lost and replaced has
 another nonce than the claim, and so cannot start as that member again.
+
+The steps of a first start, each with its check:
+
+1. The agent writes its claim (`check_claim`). From then on, `observed.claim` is that claim, as read from the bucket.
+2. Without a source snapshot (`record.seed`), it starts etcd on the empty disk (`check_start_new`).
+3. With a source snapshot, it instead restores that into a folder of its own, and then makes the folder etcd's data
+   directory (`check_put_in_place`). The start that follows is an ordinary one on existing data.
 """
 
 from __future__ import annotations
@@ -17,7 +24,11 @@ from agent.safety.truth import Truth, exists, failing, given
 
 
 def check_claim(claim: Claim, observed: Observation) -> tuple[str, ...]:
-    """Require that the disk has the nonce first. In the other order, a crash in between would look like a lost disk."""
+    """Check the write of a claim. This instance's own claim requires that the identity file already has its nonce.
+
+    If the claim were written first, a crash between the two writes would look like a lost disk.
+    """
+    # An agent writes another instance's claim only to spend it, so that the raft index of a restore is settled.
     if claim.instance != observed.me.instance:
         return check_claim_of_another(claim, observed)
     return failing(
@@ -39,6 +50,8 @@ def check_start_new(observed: Observation) -> tuple[str, ...]:
 
     identity = observed.disk.identity
     record = observed.head
+    # The stage is STARTING only until etcd has answered. An empty disk at the stage MEMBER has lost its raft log, and
+    # must not use the claim again. The peer URL must be the record's, because the other members know this one by it.
     return failing(
         etcd_has_stopped=seen.etcd_has_stopped(observed),
         the_disk_has_no_data=observed.disk.data is Data.EMPTY,
@@ -54,6 +67,7 @@ def check_put_in_place(nonce: Nonce, observed: Observation) -> tuple[str, ...]:
     """Check the renaming of a restored snapshot's folder to etcd's data directory.
 
     That data becomes an initial member's. So it needs the same claim and empty disk as `check_start_new`.
+    `nonce` is the one for which the folder was restored. `disk.restored` has the nonces of all such folders.
     """
     # This also rejects a claim that is known to be absent. One that could not be read fails in `_is_claimed`.
     if not isinstance(observed.disk, Disk) or not isinstance(observed.head, GenerationRecord) or observed.claim is None:
@@ -74,4 +88,5 @@ def check_put_in_place(nonce: Nonce, observed: Observation) -> tuple[str, ...]:
 
 
 def _is_claimed(nonce: Nonce, observed: Observation) -> Truth:
+    """Return whether this instance's claim is in the bucket, and has this nonce."""
     return exists(observed.claim, lambda claim: claim.nonce == nonce)

@@ -1,4 +1,11 @@
-"""Safety checks for adding a learner, restarting it before it serves, and promoting it."""
+"""Safety checks for adding a learner, restarting it before it serves, and promoting it.
+
+A joining agent writes the stage ADDING to its identity file, and adds its member as a learner. It then writes the stage
+JOINING and starts etcd, which copies the leader's data. Once the learner works, it is promoted to a voter.
+
+The conditions on differing data keep wrong data from spreading. They object only to a difference that is known, so that
+an agent that does not answer cannot block every join.
+"""
 
 from __future__ import annotations
 
@@ -22,13 +29,14 @@ SERVING_AFTER_FAILURE = timedelta(seconds=30)
 def check_add_learner(observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Require an empty disk that is prepared for the join, a free learner slot, and a cluster that it can copy.
 
-    An entry that can never start would stay in the member list, and block every other join.
+    A learner that can never start would stay in the member list, and block every other join.
     """
     if not isinstance(observed.membership, Membership) or not isinstance(observed.disk, Disk):
         return ("no quorum returned a member list in this round, or the disk is unknown",)
 
     identity = observed.disk.identity
     members = observed.membership.members
+    # An etcd that is older than all voters could not run on their data. Unknown versions pass: etcd checks them itself.
     return failing(
         the_peer_url_is_unused=all(observed.me.peer_url not in member.peer_urls for member in members),
         the_identity_file_says_adding=identity is not None and identity.stage is Stage.ADDING,
@@ -42,8 +50,9 @@ def check_add_learner(observed: Observation, memory: Memory) -> tuple[str, ...]:
 def check_stop_new_learner(observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Stop only a learner that has never served, has all of its first snapshot, and was not stopped in this join.
 
-    etcd serves only once it has applied the entry that publishes its name. If that arrives inside the leader's
-    snapshot, etcd misses it and waits for seconds. One restart ends that wait (`agent.decide.membership.publication`).
+    A new etcd proposes a raft entry that publishes its name, and serves only once it has applied that entry. If the
+    entry arrives inside the leader's snapshot, etcd does not notice, and proposes it again only after seconds. A
+    restarted etcd proposes it at once, so one restart per join is enough.
     """
     # Each join writes the identity file before its first start. So a stop after the last write belongs to this join.
     attempted = (attempt.action for attempt in memory.attempts.entries)
@@ -54,7 +63,8 @@ def check_stop_new_learner(observed: Observation, memory: Memory) -> tuple[str, 
         observed, lambda own: seen.member(own.member_id, observed, lambda entry: entry.is_learner)
     )
 
-    # Such an etcd answers no Status yet. `startup` has its progress, from its metrics.
+    # An etcd that does not serve yet answers no Status. `observed.startup` has its progress, from its metrics. Its only
+    # pending proposal at that time is the publication.
     has_a_snapshot = given(observed.startup, lambda etcd: etcd.snapshots_received > 0 and etcd.applied_index > 0)
     return failing(
         a_quorum_lists_this_member_as_a_learner=is_learner,
@@ -71,7 +81,8 @@ def check_promote(member: MemberId, observed: Observation, memory: Memory) -> tu
 
     etcd itself promotes any learner that has most of the raft log, even one that crashes on it.
     """
-    track = memory.cluster.tracks.get(member)  # this agent's record of when the learner has answered
+    # `failed_at` is when this agent last found the learner silent. None means that it never has.
+    track = memory.cluster.tracks.get(member)
     failed_at = None if track is None else track.failed_at
     return failing(
         a_quorum_lists_the_member_as_a_learner=seen.member(member, observed, lambda entry: entry.is_learner),

@@ -1,4 +1,11 @@
-"""Safety checks for starting a member that exists, and for changing its peer URL."""
+"""Safety checks for starting a member that exists, and for changing its peer URL.
+
+A restart is routine, and must work while S3 or EC2 does not answer. So several conditions object only to a danger that
+is known (`not ….proven`). There are two main dangers:
+
+- The disk's generation has been replaced, so the start could bring a second cluster back (`is_not_superseded`).
+- The disk is a copy of another instance's, so two processes could run one member (`_may_be_a_copy`).
+"""
 
 from __future__ import annotations
 
@@ -33,6 +40,7 @@ def check_start_existing(observed: Observation, memory: Memory) -> tuple[str, ..
         return ("there is no identity file to start with",)
 
     # Without data, only a learner that has never started may start. A member ID must not return with an empty log.
+    # Such a learner has no name in the member list yet.
     identity = observed.disk.identity
     is_unstarted = seen.member(identity.member_id, observed, lambda entry: entry.name == "")
     is_new_learner = (identity.stage is Stage.JOINING) & is_unstarted
@@ -63,15 +71,22 @@ def check_update_peer_url(action: UpdatePeerUrl, observed: Observation, memory: 
 
 
 def is_not_superseded(identity: Identity, observed: Observation, memory: Memory) -> bool:
-    """Return whether nothing shows that this disk's generation has been replaced."""
+    """Return whether this disk may start, as far as newer generations and other clusters are concerned.
+
+    That is so if the newest record is of the disk's generation, or could not be read. If the bucket has no record or
+    only older ones, the other members and the reports must show no sign of another cluster.
+    """
     # A member must be able to restart while the bucket does not answer.
     if isinstance(observed.head, Unknown):
         return True
     if observed.head is not None and observed.head.generation >= identity.generation:
         return observed.head.generation == identity.generation
 
-    # The bucket lacks this generation, so it cannot say. The members must have been asked, and none may be of another
-    # cluster: `other_clusters` is empty then, and Unknown before. Nor may any report show a newer generation.
+    # The bucket lacks this generation's record, so it cannot show whether the generation was replaced. Three things are
+    # required instead:
+    # - No other cluster answers at the members' addresses. `other_clusters` is Unknown until they have been asked.
+    # - No report shows a newer generation.
+    # - This instance wrote the disk's identity file.
     reports_show_newer = given(
         observed.reports,
         lambda reports: any((filed.report.generation or 0) > identity.generation for filed in reports),
@@ -93,13 +108,15 @@ def _is_no_new_cluster(older: GenerationRecord, identity: Identity, observed: Ob
     if given(observed.membership, lambda quorum: quorum.cluster_id == identity.cluster_id).proven:
         return True
 
-    # No first cluster forms while a snapshot is left.
+    # No first cluster forms while the bucket has a snapshot. So if a snapshot of this disk's generation is left, the
+    # older record is not that of a new cluster.
     listed = known_or(observed.snapshots, memory.snapshots.listed or ())
     if any(snapshot.name.generation == identity.generation for snapshot in listed):
         return True
 
-    # Otherwise every live instance must have reported, which a member of a working cluster does not. An initial member
-    # of that record may be about to start, so its report counts only if it has data of this disk's generation.
+    # Otherwise no live instance may be a member of a new cluster. An agent reports only while it has no working
+    # cluster, so a report clears its instance. An initial member of the older record could still be about to start that
+    # cluster, so its report clears it only if it has data of this disk's generation.
     fleet = known_or(observed.fleet, memory.ec2.fleet)
     if fleet is None or isinstance(observed.reports, Unknown):
         return False
@@ -112,6 +129,7 @@ def _is_no_new_cluster(older: GenerationRecord, identity: Identity, observed: Ob
 
 
 def _is_stopped_on_a_possible_copy(observed: Observation, memory: Memory) -> Truth:
+    """Return whether etcd is stopped, and this disk may be a copy of another instance's."""
     return seen.etcd_has_stopped(observed) & given(observed.disk, lambda disk: _may_be_a_copy(disk, observed, memory))
 
 
@@ -124,17 +142,20 @@ def _may_be_a_copy(disk: Disk, observed: Observation, memory: Memory) -> bool:
     if identity is None or identity.instance == observed.me.instance:
         return False
 
-    # A clone of a kept volume has another ID. The original is this instance's only once the ledger says so.
+    # With kept volumes, the volume's ID decides, because a clone has another ID. Even the original volume counts as a
+    # copy until the ledger names this instance as its user.
     if identity.volume or disk.volume:
         return identity.volume != disk.volume or not is_recorded(observed).proven
 
-    # On an ordinary disk, only the state of the original instance can tell.
+    # An ordinary disk may be a clone, or may have been moved here. Only the instance that wrote it can show which.
+    # If the member answers, it runs elsewhere. If that instance reports no data, this disk is the only one left.
     if identity.member_id in [status.member_id for status in statuses(observed)]:
         return True
     if _reports_no_data(identity.instance, observed).proven:
         return False
 
-    # If the original was seen running while the data was here, its termination proves nothing.
+    # Otherwise that instance must be terminated. `maybe_copy_of` is set if it was seen running while the data was
+    # already here. It may then have had newer data than this disk, so its termination is not enough.
     ran_beside_this_disk = identity.instance == identity.maybe_copy_of
     return ran_beside_this_disk or identity.instance not in _terminated_instances(observed, memory)
 

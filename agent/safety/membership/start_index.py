@@ -4,8 +4,8 @@ etcd's own restore begins the raft log near 0: the *plain* index. A login token 
 that index before it rejects the token. So a client with a token of the old cluster would hang. The agents therefore
 restore at the record's much higher `start_index`: the *raised* index.
 
-Agents of release 0.2.0 or older cannot do that. If their members were a quorum, they would elect a leader, and a raised
-member would acknowledge entries that it lacks.
+Agents of release 0.2.0 or older always restore at the plain index. If the plain members were a quorum, they could elect
+a leader. A raised member, whose log begins far above that leader's, would then acknowledge entries that it lacks.
 
 So each claim says whether its member is raised, and the claims decide. Of three initial members, two raised claims
 allow the raised index, and two plain ones the plain index (`agent.decide.membership.start_index`).
@@ -22,7 +22,10 @@ from agent.safety.truth import exists, failing
 
 
 def check_restore(task: RestoreSource, observed: Observation) -> tuple[str, ...]:
-    """Require that the claims have settled the restore's index, so that no later claim can change it."""
+    """Require that the claims have settled the restore's index, so that no later claim can change it.
+
+    `observed.claims` has the claims that the initial members have written so far.
+    """
     if not isinstance(observed.head, GenerationRecord) or isinstance(observed.claims, Unknown):
         return ("the record or the claims are unknown",)
     count = len(observed.head.founders)
@@ -36,7 +39,8 @@ def check_restore(task: RestoreSource, observed: Observation) -> tuple[str, ...]
             at_least_half_of_the_claims_are_raised=2 * len(raised.intersection(observed.head.founders)) >= count,
         )
 
-    # The plain index. A generation that has formed with too few raised claims has begun at that index too.
+    # The task restores at the plain index. That needs a quorum of plain claims. It is also allowed if the generation
+    # has formed with too few raised claims: some claims were deleted then, and a plain member at worst lags.
     plain_count = len(observed.claims) - len(raised)
     a_quorum_is_plain = 2 * plain_count > count
     has_formed = exists(observed.formed) | seen.has_quorum(observed)
@@ -47,8 +51,12 @@ def check_restore(task: RestoreSource, observed: Observation) -> tuple[str, ...]
 def check_own_report(observed: Observation) -> tuple[str, ...]:
     """Require that this instance has not reported its raised claim as spent, unless a quorum answers.
 
-    If an older agent has run here meanwhile, it took that claim for another disk's, and reported it as spent. Other
-    agents may have proven a loss with that report.
+    This runs after `check_put_in_place`, before restored data is put in place. It guards against this sequence:
+
+    1. This instance writes a raised claim, and then goes back to an agent of an older release.
+    2. The older agent does not recognise the raised claim as its disk's, and reports it as spent.
+    3. Other agents rely on that report to prove that the generation is lost.
+    4. A newer agent starts the member on the claim after all, which may give the lost generation a quorum.
     """
     # An unknown claim passes here, because `check_put_in_place` has rejected it.
     if not exists(observed.claim, lambda claim: claim.raised).proven or seen.has_quorum(observed).proven:
@@ -78,6 +86,6 @@ def check_claim_of_another(claim: Claim, observed: Observation) -> tuple[str, ..
         # This round's nonce is new, so no identity file has it, and no member can start on the claim.
         the_claim_is_raised_and_belongs_to_no_disk=claim.raised and claim.nonce == observed.nonce,
         fewer_than_half_of_the_claims_are_raised=2 * raised_count < count,
-        # Once it has formed, a missing claim may be a running member's that was deleted.
+        # Once the generation has formed, a missing claim may be the deleted claim of a running member.
         the_generation_has_not_formed=~exists(observed.formed) & (not seen.has_quorum(observed).proven),
     )

@@ -41,17 +41,22 @@ def only_former_members_are_dropped(
 
     `current` has the recent reports. `accounted` has the IDs that need no check here: those that are terminated or
     excluded, and those for which `check_loss` has conditions of its own (live instances, and what a survivor lists).
+
+    A member is tracked by its name, which is its instance's ID. A learner that has never started has no name, so it is
+    tracked by its member ID and its peer URL.
     """
     assert not isinstance(observed.reports, Unknown), "`check_loss` has rejected that"
     documents = [*_documents(observed.reports, current, observed)]
     listed = [member for document in documents for member in document.members]
 
-    # A member needs no later list if its data is reported, or if a quorum or an operator has ruled it out.
+    # A member needs no further check if its data is reported, a quorum has removed it in a handover, or an operator has
+    # excluded it.
     explained = {report.member_id for report in current if report.data is not ReportedData.NONE}
     explained |= absent_unmanaged_members(listed, accounted, observed, memory)
     explained |= {member.id for member in listed if str(member.id) in accounted}
 
-    # Nor does an instance that reports, or a learner without a name at the address of one.
+    # Nor does an instance that reports, or an unstarted learner at the peer URL of such an instance. `moved_from` is
+    # the peer URL from which a reporting instance's kept volume has come.
     reporting = {report.instance for report in current}
     reporting_urls = {url for report in current for url in (report.peer_url, report.moved_from)}
     started = {member.id for member in listed if member.name}
@@ -64,7 +69,8 @@ def only_former_members_are_dropped(
         if not instances and not learners:
             continue
 
-        # The proof drops these. A later list must lack them, and EC2, asked by ID, must not know the instances.
+        # The proof drops these instances and learners. So a member list that is later than the document must lack them.
+        # EC2, asked by ID, must also not know the instances, because an instance that exists may have joined again.
         later = _later_members(document, observed)
         is_still_listed = any(member.name in instances or member.id in learners for member in later)
         if not later or is_still_listed or not instances <= fleet.unheard_of:
@@ -84,11 +90,13 @@ def _documents(reports: Sequence[FiledReport], current: Sequence[Report], observ
     if not isinstance(observed.head, GenerationRecord):
         return
     if isinstance(observed.manifest, Manifest) and observed.manifest.name.generation == observed.head.generation:
-        # The members of the newest manifest are never dropped, so it gets no position and no age.
+        # The members of the newest manifest are never dropped. Without a position, no snapshot counts as later.
         yield _Document(instances=(), members=observed.manifest.members, age_seconds=0, position=None)
     if any(report.members for report in current):
         return
 
+    # No survivor has a member list, so every initial member may still exist. If the ages are unknown, they are 0. No
+    # snapshot is then younger than these two documents, and nothing that they name may be dropped.
     ages = known_or(observed.record_ages, RecordAges())
     yield _Document([*observed.head.founders], (), ages.record_seconds, BEFORE_ANY_ENTRY)
     if isinstance(observed.formed, Formed):
@@ -112,6 +120,8 @@ def _later_members(document: _Document, observed: Observation) -> Sequence[Membe
     has_location = isinstance(observed.location, Location)
     is_of_this_cluster = manifest.cluster_id == observed.formed.cluster_id
     is_no_rescue = manifest.origin is not Origin.RESCUE  # a rescue has one survivor's list, which may be stale
+    # The snapshot must be later in both ways. A date alone misleads after a slow upload, and a position alone misleads
+    # if disks were restored to an older state. A rollback since the document leaves two histories, which have no order.
     is_later_in_the_log = manifest.raft_index > position.last_index
     is_valid_and_later_by_date = any(snapshot.name == manifest.name and snapshot.sound for snapshot in stored_since)
     is_one_history = not any(snapshot.undone for snapshot in stored_since)

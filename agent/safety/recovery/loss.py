@@ -1,8 +1,14 @@
 """The safety check of the proof that a quorum is lost for good, and of stopping a member to rescue its log.
 
-`agent.decide.recovery.loss` has the argument and its six conditions. This checks them again, with code of its own, but
-not every detail. For example, only the rule requires reports that are newer than the last termination, and member lists
-without pending changes.
+A recovery replaces the cluster, so the old generation must never be able to elect a leader again. In short, the proof
+is that every disk that may have data is reported or gone, no agent sees a leader, and the members that still have data
+are no quorum of any survivor's member list.
+
+`agent.decide.recovery.loss` has the whole argument and its six conditions. This module checks them again, with code of
+its own, but not in every detail. For example, only the rule requires reports that are newer than the last termination,
+and member lists without pending changes.
+
+A member's name is its instance's ID, so the sets of names and of instances below can be compared.
 """
 
 from __future__ import annotations
@@ -28,7 +34,10 @@ RECENT_SECONDS = 60.0
 
 
 def check_stop_for_rescue(observed: Observation, memory: Memory) -> tuple[str, ...]:
-    """Require the proof of loss before a survivor stops: without a quorum, a restarted etcd would answer nothing."""
+    """Require the proof of loss before a surviving member's etcd stops.
+
+    A stop that comes too early is costly: without a quorum, a restarted etcd would answer nothing.
+    """
     own_reports = [report for report in reports_with_data(observed) if report.instance == observed.me.instance]
     return check_loss(observed, memory) + failing(
         no_quorum_answered=not seen.has_quorum(observed).proven,
@@ -45,7 +54,8 @@ def check_loss(observed: Observation, memory: Memory) -> tuple[str, ...]:
     ):
         return ("the fleet, the reports or the exclusions are unknown",)
 
-    # Sort the instances. One that is stopped or shutting down is still alive: it may return, or serve.
+    # Sort the instances. One that is `alive` must report or be excluded. That includes one that is stopped or shutting
+    # down, because it may return, or still serve. One that is `gone` cannot bring its member back.
     fleet = observed.fleet
     reports = {report.instance: report for report in current_reports(observed)}
     excluded = _excluded(observed.exclusions, observed.reports, observed)
@@ -53,12 +63,13 @@ def check_loss(observed: Observation, memory: Memory) -> tuple[str, ...]:
     gone = terminated | fleet.ended_by_group | long_unknown(observed, memory) | excluded
     alive = _may_have_run_etcd(fleet) - terminated
 
-    # A member that a survivor lists, and whose data no instance reports, needs an instance that is gone or reports.
-    # Members that only older documents list have a check of their own.
+    # A survivor may list a member whose data no instance reports. That member's instance must be gone, or must report.
+    # The members that only older documents list have a check of their own.
     listed_without_data = _members_without_reported_data(excluded, observed, memory)
     covered_here = {*gone, *alive, *listed_without_data}
     drops_only_former = only_former_members_are_dropped([*reports.values()], covered_here, fleet, observed, memory)
 
+    # An open slot means that an initial member may still make its first start, and so could restore the quorum.
     may_start = [report.instance for report in reports.values() if report.seat is generation.InitialSlot.OPEN]
     reported_volumes = (report.volume for report in reports.values())
     has_an_electable_list = any(_has_a_quorum(members, observed) for members in _member_lists(observed))
@@ -92,7 +103,10 @@ def _member_lists(observed: Observation) -> list[tuple[MemberEntry, ...]]:
 
 
 def _members_without_reported_data(excluded: set[InstanceId], observed: Observation, memory: Memory) -> set[str]:
-    """Return the names of the listed members whose data is neither reported nor given up."""
+    """Return the names of the members that a survivor lists, and whose data no instance reports.
+
+    Members that are excluded by their ID, unmanaged ones that are known to be absent, and unnamed ones are left out.
+    """
     entries = [member for members in _member_lists(observed) for member in members]
     accounted = {report.member_id for report in reports_with_data(observed)}
     accounted |= absent_unmanaged_members(entries, excluded, observed, memory)
@@ -102,6 +116,7 @@ def _members_without_reported_data(excluded: set[InstanceId], observed: Observat
 
 def _has_a_quorum(members: tuple[MemberEntry, ...], observed: Observation) -> bool:
     """Return whether a majority of this list's voters still has data, and can vote."""
+    # Parked data starts only after a quorum has answered, so it cannot help to form one.
     may_vote = {report.member_id for report in reports_with_data(observed) if not report.parked}
     voters = [member.id for member in members if not member.is_learner]
     return 2 * len(may_vote.intersection(voters)) > len(voters)
@@ -111,8 +126,11 @@ def _is_at_home(members: set[str], accounted: set[InstanceId], fleet: Fleet, obs
     """Return False if the cluster may run in another account or region, from which all its instances look gone.
 
     `members` are the names of the listed members whose data is not reported. `accounted` has the instances that report
-    or are excluded. A bucket that is known to name no location passes: only the rule looks for signs of life then.
+    or are excluded.
+
+    If the bucket is known to name no location, this returns True. Only the rule then looks for a cluster elsewhere.
     """
+    # `me.location` is None on an operator's machine, which counts as being at the cluster's location.
     is_elsewhere = exists(observed.location, lambda location: observed.me.location not in (None, location))
     if is_elsewhere.is_known:
         return is_elsewhere.disproven
@@ -139,12 +157,13 @@ def _had_no_leader_at_one_moment(
     answers = {report.roll_call for report in reports}
     called = roll_call(fleet, (filed for filed in all_filed if filed.report.roll_call in answers))
 
-    # A roll call rests on listings, and no listing shows that a member has lost its data on a live instance. So that
-    # case needs the whole grace period.
+    # A roll call relies on EC2's listing, which may lag. Say D joins, and then A loses its data on a live instance. A's
+    # report can show that loss while the listing still lacks D. So that case needs the whole grace period.
     listed = {entry.name for report in reports for entry in report.members}
     empty = (report for report in reports if report.data is generation.ReportedData.NONE)
     has_lost_data = any(report.instance in listed or report.member_id is not None for report in empty)
 
+    # `sight` is LONG_LEADERLESS once an agent has seen no leader for the grace period, and LEADERLESS before.
     accepted_views = {generation.LeaderView.LONG_LEADERLESS}
     if called and answers == {called} and not has_lost_data:
         accepted_views.add(generation.LeaderView.LEADERLESS)
@@ -152,7 +171,10 @@ def _had_no_leader_at_one_moment(
 
 
 def _has_every_volume(observed: Observation, accounted: set[str | None]) -> bool:
-    """Return whether each kept volume that the ledger has in use in this generation is among these IDs."""
+    """Return whether each kept volume that the ledger has in use in this generation is among these IDs.
+
+    A volume that no instance reports may have the only copy of an acknowledged write.
+    """
     if isinstance(observed.volumes, Unknown) or not isinstance(observed.head, generation.GenerationRecord):
         return False
     in_use = [entry for entry in observed.volumes if not entry.retired and entry.generation == observed.head.generation]
@@ -175,13 +197,18 @@ def current_reports(observed: Observation) -> list[generation.Report]:
 
 
 def reports_with_data(observed: Observation) -> list[generation.Report]:
+    """Return the current reports of the surviving members. Damaged data counts, because an operator may repair it."""
     return [report for report in current_reports(observed) if report.data is not generation.ReportedData.NONE]
 
 
 def _excluded(
     exclusions: tuple[generation.Exclusion, ...], reports: tuple[generation.FiledReport, ...], observed: Observation
 ) -> set[InstanceId]:
-    """Return the excluded IDs. An exclusion ends if a raft log has grown since, or the disks were rolled back."""
+    """Return the IDs of the instances, volumes and members whose exclusion is still in force.
+
+    An exclusion applies to one loss of quorum. It ends if a raft log has grown since, or the disks were rolled back.
+    """
+    # Without the snapshots, a rollback cannot be ruled out. It is safe to ignore exclusions: the proof only waits.
     if isinstance(observed.snapshots, Unknown):
         return set()
 

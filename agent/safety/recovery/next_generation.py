@@ -1,4 +1,12 @@
-"""The safety check for the most dangerous step: replacing a generation."""
+"""The safety check for the most dangerous step: replacing a generation.
+
+A recovery writes the next generation's record, after which the agents fence the old data. `check_successor` requires
+the proof of loss and the best source, which have modules of their own, and a record that is fit to follow the lost one.
+
+Here `observed.head` is the lost generation's record, and `record` is the new one. `record.seed` is its source snapshot,
+or None if the new generation begins empty. `observed.manifest` is that of the newest snapshot that the lost generation
+could be restored from.
+"""
 
 from __future__ import annotations
 
@@ -26,11 +34,11 @@ def check_successor(record: GenerationRecord, observed: Observation, memory: Mem
         observed.snapshots, lambda listed: any(snapshot.name.generation > lost for snapshot in listed)
     )
 
-    # A record that stands in for an invalid one is stored under a later number, which its successor must follow.
+    # If an invalid record had taken its key, the lost record is `filed_as` a later number. The successor follows that.
     next_number = (observed.head.filed_as or observed.head.generation) + 1
 
-    # An empty successor needs the proof that the generation never had data. That rests on missing claims, which show
-    # nothing if a lifecycle rule of the bucket may have expired them.
+    # An empty successor needs the proof that the generation never had data. That proof relies on missing claims. So no
+    # lifecycle rule of the bucket may expire the generations' objects (`rules.records`), which include the claims.
     never_had_data = (
         observed.formed is None
         and observed.head.seed is None
@@ -53,7 +61,10 @@ def check_successor(record: GenerationRecord, observed: Observation, memory: Mem
 
 
 def _no_quorum_started(lost: GenerationRecord, observed: Observation) -> bool:
-    """Return whether at least half of the initial members never started: they have no claim, or report it unused."""
+    """Return whether at least half of the initial members never started, so that the others were no quorum.
+
+    A member never started if it has no claim, or reports that etcd never ran on its claim.
+    """
     if isinstance(observed.claims, Unknown) or isinstance(observed.reports, Unknown):
         return False
     gave_up = [filed.report.instance for filed in observed.reports if filed.report.never_started]
@@ -63,7 +74,11 @@ def _no_quorum_started(lost: GenerationRecord, observed: Observation) -> bool:
 
 
 def _can_read(observed: Observation, report: Report, record: GenerationRecord) -> bool:
-    """Return False only if the manifest shows that an initial member's etcd is older than the source snapshot."""
+    """Return whether the reporting instance's etcd can read the new record's source snapshot, as far as is known.
+
+    Only initial members restore the source, so any other instance passes. All pass if the manifest that this round has
+    read is not the source's.
+    """
     manifest = observed.manifest
     if report.instance not in record.founders or not isinstance(manifest, Manifest) or record.seed is None:
         return True
@@ -79,7 +94,8 @@ def is_new_enough(etcd_version: str, manifest: Manifest, observed: Observation) 
     if installed is None or named is None or installed[:2] >= named[:2]:
         return True
 
-    # The manifest of an older agent may name a higher version than its file needs.
+    # The manifest of an older agent may name a higher version than its file needs. If this agent has fetched the file,
+    # `disk.source_versions` has the version that is stored in it.
     def can_read_the_file(disk: Disk) -> bool:
         stored = number_of(dict(disk.source_versions).get(manifest.sha256, ""))
         return stored is not None and installed[:2] >= stored[:2]
@@ -92,6 +108,7 @@ def _is_verified(sha256: str, observed: Observation) -> Truth:
 
     A rescue needs no download: its agent has checked the data, and the stored object, before it wrote the manifest.
     """
+    # A rescue's manifest is the newest in the bucket, or the result of this agent's last task.
     manifests = [observed.manifest]
     if isinstance(observed.work, TaskEnded):
         manifests.append(observed.work.manifest)
@@ -100,4 +117,4 @@ def _is_verified(sha256: str, observed: Observation) -> Truth:
         return manifest.rescued is not None and manifest.sha256 == sha256
 
     is_rescued = some(exists(manifest, is_that_rescue) for manifest in manifests)
-    return is_rescued | given(observed.disk, lambda disk: sha256 in disk.seeds)
+    return is_rescued | given(observed.disk, lambda disk: sha256 in disk.seeds)  # the digests of the verified downloads

@@ -1,13 +1,21 @@
-"""The safety check of a recovery's source: a better one is passed over only on proof, and the record names it.
+"""The safety check of a recovery's source: the next generation must begin from the most complete usable data.
 
-The source is a surviving member's raft log or a snapshot. It is compared with all three kinds of data, and each kind
-has its own proof that it cannot be used:
+The source is a surviving member's raft log or a snapshot. It is compared with all three kinds of data. Data that has
+more than the source may be passed over only on proof that it cannot be used, and each kind has its own proof:
 
     a raft log        its report names `trouble`; an operator's exclusion removes the report before this check
     a snapshot        the listing shows it as bad or incomplete
     the log archive   a replay has ended, with a result or with a permanent failure
 
 An unknown listing or log archive is rejected, and so is an unknown manifest if the lost generation has a snapshot.
+
+`observed.manifest` is that of the newest snapshot that the lost generation could be restored from. A *branch* is the
+tail of a raft log that was never committed, because the cluster committed other entries at those indexes. Logs are
+compared in three ways:
+
+    position.end              the last entry; ends compare by term first, and then by index
+    position.covers(other)    the log has every entry that the other member knows to be committed
+    position.is_behind(end)   the log lacks this committed entry: it is too short, or has a branch there
 """
 
 from __future__ import annotations
@@ -35,8 +43,8 @@ def check_best_source(
     source = "" if record.seed is None else record.seed.source
     chosen = next((report for report in usable if source == f"survivor {report.instance}"), None)
 
-    # Unusable data may have later writes, and the record must then name it. That is needless if a majority of the logs
-    # is intact, because the longest of those has every write.
+    # Unusable data may have later writes than the source. The record must then name it in `passed_over`. That is
+    # needless if the intact logs are a majority of the voters, because the longest of them has every committed write.
     damaged = [report for report in with_data if report.trouble and not _is_covered(report, chosen, record, observed)]
     may_lack_writes = bool(damaged) or _skips_a_bad_snapshot(record, observed) or _skips_chunks(record, observed)
     has_every_write = _are_a_majority(intact, usable)
@@ -56,7 +64,8 @@ def check_best_source(
 
 def _are_a_majority(intact: list[Report], usable: list[Report]) -> bool:
     """Return whether the intact logs are a majority of the voters in the member list of a longest log."""
-    # Parked data that has not moved with its volume is a clone, which may lack entries that its member acknowledged.
+    # A clone may lack entries that its member acknowledged, so it does not count. Parked data is a clone unless it has
+    # moved with its volume (`moved_from`).
     originals = {report.member_id for report in intact if report.position and (report.moved_from or not report.parked)}
 
     ends = [report.position.end for report in usable if report.position]
@@ -91,8 +100,9 @@ def _has_all_of(manifest: Manifest | Unknown | None, survivor: Report, record: G
     # A rescue may itself end in entries that were never committed. It must have all that the member knows as committed.
     has_committed_entries = manifest.rescued is None or manifest.rescued.position.covers(survivor.position)
 
-    # Ends compare by term first: a longer log with an older term has a tail that was never committed. So has a log that
-    # lacks the snapshot's last, committed entry, even with a later term.
+    # The snapshot must end no earlier than the log. Ends compare by term first, so a longer log with an older term is
+    # covered: its tail was never committed. A log that lacks the snapshot's last, committed entry is covered too, even
+    # if it ends in a later term, because it is a branch.
     is_branch = manifest.has_only_committed_entries and survivor.position.is_behind(manifest.end)
     reaches = manifest.end >= survivor.position.end or is_branch
     return is_source and is_same_cluster and has_committed_entries and reaches
@@ -111,6 +121,7 @@ def _no_snapshot_is_ahead(chosen: Report | None, record: GenerationRecord, obser
         for snapshot in observed.snapshots
         if snapshot.sound and snapshot.name.generation == _lost_generation(observed)
     ]
+    # A valid snapshot exists, but without its manifest it cannot be compared with the source.
     if revisions and isinstance(observed.manifest, Unknown):
         return False
 
@@ -139,7 +150,7 @@ def _skips_a_bad_snapshot(record: GenerationRecord, observed: Observation) -> bo
 
 def _lost_generation(observed: Observation) -> int:
     """Return the replaced generation. It need not be the new one minus 1, because invalid records use numbers up."""
-    assert isinstance(observed.head, GenerationRecord)
+    assert isinstance(observed.head, GenerationRecord)  # `check_successor` has rejected anything else
     return observed.head.generation
 
 
@@ -156,7 +167,11 @@ def _source_revision(record: GenerationRecord, observed: Observation) -> int:
 
 
 def _archive_adds_nothing(chosen: Report | None, observed: Observation, memory: Memory, has_every_write: bool) -> bool:
-    """Return whether the archive was read, and is behind the source, was replayed, or is proven unusable."""
+    """Return whether the archive was read, and is behind the source, was replayed, or is proven unusable.
+
+    `chosen` is the report of the member whose log is the source, or None if the source is a stored snapshot.
+    `has_every_write` says that the intact logs are a majority, so that no committed write can be missing.
+    """
     archive = observed.log_archive
     manifest = observed.manifest
     if isinstance(archive, Unknown) or isinstance(observed.snapshots, Unknown):
@@ -167,6 +182,7 @@ def _archive_adds_nothing(chosen: Report | None, observed: Observation, memory: 
         return True
 
     # 2. It was replayed to its last chunk: the newest snapshot says so, or this agent's replay has ended for good.
+    #    That replay has succeeded (no `trouble`), or has proven that no instance can use the chunks (`final`).
     #    `archive.last` is the header of the newest readable chunk. Without one, only the highest number is known.
     end = archive.last or UnreadEnd(manifest.name.generation, archive.newest.number)
     is_replayed = manifest.replayed is not None and manifest.replayed.chunk >= end.number
@@ -180,7 +196,8 @@ def _archive_adds_nothing(chosen: Report | None, observed: Observation, memory: 
     if isinstance(end, UnreadEnd):
         return has_every_write
 
-    # 4. Its end is known, and must be within the chosen log or the newest snapshot.
+    # 4. Its end is known. The chosen log must reach that end, or the archive must add nothing to the newest snapshot.
+    #    `extends` ignores entries that a rollback has undone.
     is_covered = chosen is not None and chosen.position is not None and not chosen.position.is_behind(end.end)
     return is_covered or not archive.extends(manifest, observed.snapshots)
 

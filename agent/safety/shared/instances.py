@@ -1,4 +1,14 @@
-"""What several safety checks ask about instances: which have ended, and which EC2 does not list."""
+"""What several safety checks ask about instances: which have ended, and which EC2 does not list.
+
+EC2 is eventually consistent, so an instance's absence from a listing does not show that it has ended. Three things do:
+
+- EC2 gives its state as shutting down or terminated.
+- Its Auto Scaling group has recorded a successful termination (`fleet.ended_by_group`).
+- EC2, asked by ID, has not known it for five minutes (`long_unknown`), and it is not new.
+
+`observed.fleet` is a `Fleet` after a complete listing. It is `Unlisted` while a zone is impaired, and then has only the
+instances that EC2 has described by ID.
+"""
 
 from __future__ import annotations
 
@@ -42,8 +52,8 @@ def has_ended(name: InstanceId, observed: Observation, memory: Memory, *, silent
     if states.get(name) is InstanceState.SHUTTING_DOWN:
         return True
 
-    # A member that answers may have moved with its volume. A listing without this agent's own instance is of another
-    # account or region, in which every member would look gone.
+    # A member that answers is not gone, because it may have moved on with its kept volume. A listing without this
+    # agent's own instance is of another account or region, in which every member would look gone.
     if not silent or observed.me.instance not in states:
         return False
     if name in states:
@@ -64,6 +74,9 @@ def missing_from_listing(fleet: Fleet, observed: Observation, memory: Memory) ->
 
     Each counts until EC2 has not known it for five minutes.
     """
+    # `expected` has the instances that were seen around this outage. One is RULED_OUT if it is terminated, was never
+    # used, or is outside the fleet. `fleet.undescribed` has the instances that only their group lists. Those in a warm
+    # pool ("Warmed:") are left out.
     expected = memory.recovery.expected
     seen_earlier = {name for name, sighting in expected.items() if sighting.standing is not Standing.RULED_OUT}
     listed_only_by_group = {name for name, state in fleet.undescribed if not state.startswith("Warmed:")}
@@ -78,5 +91,6 @@ def _unknown_for_five_minutes(names: Iterable[InstanceId], observed: Observation
     answered = all(any(minute <= age <= minute + 1 for age in ages_in_minutes) for minute in range(5))
     candidates = names if answered else ()
 
+    # `ended_since` says since when each instance has been terminated or unknown to EC2, in every answer.
     unknown_since = memory.ec2.ended_since
     return {name for name in candidates if observed.now - unknown_since.get(name, observed.now) >= timedelta(minutes=5)}

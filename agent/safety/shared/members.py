@@ -39,8 +39,8 @@ def is_own_voter(entry: Member, observed: Observation, memory: Memory) -> bool:
 def applies_commits(member: MemberId, observed: Observation) -> Truth:
     """Return whether the member works: it has a leader, and has applied what the cluster committed a while ago.
 
-    That is `due_index`, which the round puts into each status: a commit index from seconds ago, or that of its probe.
-    The highest one counts for every member. The result is unknown for a member that did not answer.
+    The round adds a `due_index` to each status. It is the commit index of some seconds ago, or that of the round's
+    probe. Every member must have applied the highest of these. The result is unknown for a member that did not answer.
     """
     due_index = max((status.due_index for status in statuses(observed)), default=0)
     return seen.status(member, observed, lambda status: status.leader is not None and status.applied_index >= due_index)
@@ -56,12 +56,14 @@ def statuses(observed: Observation) -> list[MemberStatus]:
 
 def is_named_as_differing(member: MemberId | None, observed: Observation, memory: Memory) -> bool:
     """Return whether any agent is known to have found other data on this member than on the majority."""
+    # `said_to_differ` has the other agents' findings, and `memory.cluster.differing` has this agent's own.
     by_another = given(observed.said_to_differ, lambda named: member in named)
     return member in memory.cluster.differing or by_another.proven  # silent agents must not block every join
 
 
 def leader_differs(observed: Observation, memory: Memory) -> bool:
     """Return whether a member of the newest term follows a leader that is named as differing."""
+    # A member of an older term may still name a former leader, so its answer does not count.
     term = max((status.raft_term for status in observed.statuses), default=0)
     return any(
         status.raft_term == term and is_named_as_differing(status.leader, observed, memory)
@@ -70,14 +72,21 @@ def leader_differs(observed: Observation, memory: Memory) -> bool:
 
 
 def stays_up(entry: Member, observed: Observation) -> bool:
-    """Return False if this round's listing shows that the instance stops, or that no hook delays its end or reboot."""
-    listing = described(observed.fleet) or FleetDescription((), ())  # an outage of EC2 must not block a restart
+    """Return False if this round's listing shows that the member's instance is stopping, or is about to.
+
+    It is about to if it has passed its lifecycle hook, so that nothing delays its end or reboot any more.
+    """
+    # Without a listing, every instance counts as staying up: an outage of EC2 must not block a restart.
+    listing = described(observed.fleet) or FleetDescription((), ())
     is_up = all(instance.state in ("pending", "running") for instance in listing.instances if instance.id == entry.name)
     return is_up and listing.lifecycle_of(entry.name) not in _PAST_THE_HOOK
 
 
 def others_commit(observed: Observation, is_left_out: Callable[[MemberId], bool]) -> Truth:
-    """Return whether the voters that work and stay up, apart from those left out, are a majority of all voters."""
+    """Return whether the voters that work and stay up, apart from those left out, are a majority of all voters.
+
+    `is_left_out` selects the members that are about to pause. The result is unknown without a quorum's member list.
+    """
 
     def are_a_quorum(voters: list[Member]) -> bool:
         working = [
@@ -93,8 +102,10 @@ def has_quorum_without(
 ) -> bool:
     """Return whether the other voters that work are a majority of the voters that remain after this member's removal.
 
-    `entry` must be the very object in `membership.members`. A voter counts only if its commit index has reached
-    `committed`. If the member `is_dead`, its removal takes no vote away, and each voter that answers counts.
+    `entry` is the member to remove, and must be the very object in `membership.members`. A voter counts only if its
+    commit index has reached `committed`; the default 0 requires only that it answers.
+
+    If the member `is_dead`, its removal takes no vote away. A voter that answers then counts even if it is stalled.
     """
     remaining = [member.id for member in membership.members if not member.is_learner and member is not entry]
     in_sync = [

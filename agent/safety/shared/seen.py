@@ -19,6 +19,7 @@ from agent.safety.truth import Condition, Truth, every, exists, given, some
 
 
 def has_data(observed: Observation) -> Truth:
+    """Return whether etcd's data directory has a raft log. A directory that is only prepared has none."""
     return given(observed.disk, lambda disk: disk.data is Data.PRESENT)
 
 
@@ -32,6 +33,7 @@ def is_fenced(observed: Observation) -> Truth:
 
 
 def is_on_this_disk(member_id: MemberId, observed: Observation) -> Truth:
+    """Return whether the identity file names this member. The disk need not have its data."""
     return identity(observed, lambda own: own.member_id == member_id)
 
 
@@ -43,6 +45,7 @@ def etcd_has_stopped(observed: Observation, condition: Condition[EtcdStopped] = 
 def restart_is_requested(observed: Observation) -> Truth:
     """Return whether this round has read an operator's request that names the very process that runs."""
 
+    # A request names a process by instance, boot and PID. So it no longer applies once etcd has restarted.
     def is_named(process: EtcdRunning) -> Truth:
         expected = [observed.me.instance, observed.me.boot_id, str(process.pid)]
         return exists(observed.restart, lambda request: request.process.split("/") == expected)
@@ -55,6 +58,7 @@ def restart_is_requested(observed: Observation) -> Truth:
 
 def auto_scaling_terminates(observed: Observation) -> Truth:
     """Return whether Auto Scaling says in this round that it terminates this instance or moves it to a warm pool."""
+    # The target is the lifecycle state that IMDS announces, such as `Terminated` or `Warmed:Stopped`.
     return exists(observed.lifecycle_target, lambda target: target.split(":")[0] in ("Terminated", "Warmed"))
 
 
@@ -64,6 +68,7 @@ def is_reclaimed(observed: Observation) -> Truth:
 
 
 def is_terminating(observed: Observation) -> Truth:
+    """Return whether Auto Scaling or a spot interruption takes this instance out of service, by this round's reads."""
     return auto_scaling_terminates(observed) | is_reclaimed(observed)
 
 
@@ -99,6 +104,7 @@ def member(member_id: MemberId | None, observed: Observation, condition: Conditi
 
 
 def entry_of(member_id: MemberId | None, listed: Membership) -> Member | None:
+    """Return the member with this ID, or None if the list lacks it."""
     return next((entry for entry in listed.members if entry.id == member_id), None)
 
 

@@ -1,7 +1,10 @@
 """The safety check for the only deletion of a member's data: a quarantined copy on a kept volume.
 
-Each recovery leaves the old data in every volume's quarantine. A recovery may have left some of its writes out, so a
-copy may go only if the serving generation descends from a snapshot that has the copy's whole raft log.
+Each recovery leaves the old data in every volume's quarantine. A *copy* here is one such folder, and not a cloned disk.
+A recovery may have left some of a copy's writes out. So a copy may go only if the serving generation descends from a
+snapshot that has the copy's whole raft log.
+
+`observed.ancestry` has the generations from the newest back to those of the copies, each with its source snapshot.
 """
 
 from __future__ import annotations
@@ -18,7 +21,10 @@ from agent.safety.truth import exists, failing
 
 
 def check_expire_copies(names: tuple[str, ...], observed: Observation) -> tuple[str, ...]:
-    """Allow it only for data that lives on in a working cluster and in its snapshots, by the reads of this round."""
+    """Check the deletion of the quarantine folders with these names, by the reads of this round alone.
+
+    Their data must live on in a working cluster and in its snapshots. The volume's newest copy always stays.
+    """
     disk = observed.disk
     head = observed.head
     copies = observed.copies
@@ -53,6 +59,8 @@ def check_expire_copies(names: tuple[str, ...], observed: Observation) -> tuple[
     )
 
     all_live_on = all(_lives_on(copy, head.generation, ancestry, listed) for copy in doomed)
+    # A hold may be in the bucket or in a tag. The first condition requires that this round has read both, and found
+    # none in the bucket. `check_hold` tests the tags.
     return failing(
         the_hold_and_the_tags_were_just_read=~exists(observed.hold) & exists(observed.fleet),
         each_copy_is_intact_and_unchanged=len(doomed) == len(names),
@@ -72,12 +80,14 @@ def _lives_on(
     For example, the copy is of generation 3. Generation 5 began from a snapshot of 4, and 4 from a snapshot of 3. That
     snapshot of 3 must have the copy's whole log.
     """
-    # Only the agents' own recoveries count. After an operator's `recover`, the copy may be what is needed next.
+    # Only the agents' own recoveries count, whose cause is "quorum-lost". After an operator's `recover`, the copy may
+    # be what the operator needs next.
     ancestor = next((ancestor for ancestor in ancestry if ancestor.generation == generation), None)
     if ancestor is None or ancestor.source is None or ancestor.cause != "quorum-lost":
         return False
 
-    # Follow the sources back, until one is no newer than the copy. A manifest's key is `snapshots/GENERATION/…`.
+    # Follow the sources back, until one is no newer than the copy. `parent` is the generation of the source snapshot,
+    # whose manifest has the key `snapshots/GENERATION/…`.
     source = ancestor.source
     parent = int(source.manifest.split("/")[1])
     if copy.generation < parent < generation:
@@ -117,7 +127,8 @@ def _has_whole_log(source: Manifest, copy: QuarantinedCopy) -> bool:
 
 def _begins_with(whole: LogPosition, part: LogPosition) -> bool:
     """Return whether the log `part` is the beginning of the log `whole`."""
-    # Raft's log matching: the same term at the same index means the same entries up to there.
+    # Raft's log matching: the same term at the same index means the same entries up to there. For example, a log that
+    # ends at index 900 in term 7 is the beginning of any log whose term 7 reaches index 900 or further.
     last_index_of_term = {end.term: end.index for end in whole.ends} | {whole.last_term: whole.last_index}
     if part.last_term in last_index_of_term:
         return part.last_index <= last_index_of_term[part.last_term]

@@ -1,4 +1,9 @@
-"""Safety checks for a kept volume whose instance ends: the member moves on with it, or it is retired."""
+"""Safety checks for a kept volume whose instance ends: the member moves on with it, or it is retired.
+
+For a move, the agent stops etcd without removing the member (`check_stop_for_move`), and then has the volume detached
+(`check_handover`). The next instance starts the same member on it. A volume that will not serve again gets a ledger
+entry that retires it (`check_retire`).
+"""
 
 from __future__ import annotations
 
@@ -16,14 +21,14 @@ from agent.safety.truth import Truth, failing, given
 from agent.safety.volumes.ledger import previous_entry
 
 AGED_SECONDS = 3600
-"""EC2 may not know a new instance yet. It would know one whose entry in the ledger is this old."""
+"""EC2 may not know a new instance yet. So an unknown instance counts as ended only if its ledger entry is this old."""
 
 
 def check_stop_for_move(observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Require that the cluster can do without this member while its volume moves to the next instance.
 
-    The member stays in the list, so the others need a majority of all voters. That does not apply if the fleet scales
-    to zero, or if there is no quorum to lose.
+    The member stays in the list, so the others need a majority of all voters. There are two exceptions: every group's
+    desired capacity is 0, or there is no quorum to lose, because none answers and this agent sees no leader.
     """
     fleet = known_or(observed.fleet, memory.ec2.fleet)
     none_wanted = fleet is not None and {group.desired_capacity for group in fleet.agent_groups} == {0}
@@ -58,13 +63,15 @@ def outlives_instance(observed: Observation) -> Truth:
 def check_retire(entry: VolumeEntry, observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Retire only this instance's unneeded volume, or one whose instance has ended and that the quorum can spare.
 
-    A retired volume's data never serves again, and no recovery waits for it.
+    `entry` is the ledger entry that is about to be written. A retired volume's data never serves again, and no recovery
+    waits for it.
     """
     last = previous_entry(entry, observed)
     if last is None or not entry.retired or last.instance != entry.instance:
         return ("the ledger was not read in this round, or this entry does not follow its last one",)
 
-    # 1. This instance's own volume. In a hung sync etcd cannot be stopped, so a fence is enough.
+    # 1. This instance's own volume. An etcd that hangs in a sync to the disk cannot be stopped. So a fence is accepted
+    #    in place of a stopped etcd: fenced data never starts again.
     if last.instance == observed.me.instance:
         is_here = given(observed.disk, lambda disk: disk.volume == entry.volume)
         is_unneeded = ~seen.has_data(observed) | seen.is_fenced(observed) | is_failed_and_superfluous(observed, memory)
@@ -74,7 +81,8 @@ def check_retire(entry: VolumeEntry, observed: Observation, memory: Memory) -> t
             etcd_has_stopped=seen.etcd_has_stopped(observed) | seen.is_fenced(observed),
         )
 
-    # 2. Another instance's volume. Its member is removed afterwards. A volume of an older generation has none.
+    # 2. Another instance's volume. Its member is removed afterwards, so the other voters must be a quorum without it.
+    #    A volume of an older generation has no member in this cluster.
     membership = observed.membership
     head = memory.bucket.head
     if not isinstance(membership, Membership) or head is None:

@@ -1,7 +1,10 @@
 """The safety check for an entry in the ledger of kept volumes, and what other checks ask of the ledger.
 
-A volume's entries are numbered, and each is written once. So an instance that takes a volume over and an agent that
-retires it cannot both win. In this module, `entry` is always an entry of the ledger, never of the member list.
+A volume's entries are numbered, and each number is written once. An instance that takes a volume over and an agent that
+retires it both write the next number, so only one of them succeeds.
+
+In this module, `entry` is always an entry of the ledger, never of the member list. `observed.volumes` is the ledger as
+this round has read it, with the last entry of each volume.
 """
 
 from __future__ import annotations
@@ -18,10 +21,10 @@ from agent.safety.truth import Condition, Truth, exists, failing, given
 
 
 def check_record_volume(entry: VolumeEntry, observed: Observation) -> tuple[str, ...]:
-    """Require the next entry of this instance's own volume, and that no member returns from a retired one.
+    """Check the new entry with which this instance records that it uses its mounted volume.
 
-    That member's removal may be under way. A retired volume may be used again once it has a new identity file. Such a
-    file names this instance, whereas the returning member's still names the instance that it came from.
+    The entry must be the volume's next one, and must not bring a member back from a retired volume. The other agents
+    remove a member once its volume is retired, so that member must not start again.
     """
     if not isinstance(observed.disk, Disk) or observed.disk.identity is None or isinstance(observed.volumes, Unknown):
         return ("the disk or the ledger is unknown, or there is no identity file",)
@@ -29,6 +32,8 @@ def check_record_volume(entry: VolumeEntry, observed: Observation) -> tuple[str,
     identity = observed.disk.identity
     last = last_entry(entry.volume, observed.volumes)
     is_own = entry.volume == observed.disk.volume and entry.instance == observed.me.instance
+    # A retired volume may be used again with a new identity file, which names this instance. The identity file of a
+    # member that returns still names the instance that it came from.
     return failing(
         the_entry_names_this_volume_and_instance=is_own,
         the_entry_follows_the_last_one=entry.number == (1 if last is None else last.number + 1),
@@ -38,6 +43,7 @@ def check_record_volume(entry: VolumeEntry, observed: Observation) -> tuple[str,
 
 
 def last_entry(volume: VolumeId | None, ledger: Ledger) -> VolumeEntry | None:
+    """Return the newest entry of this volume, or None if the ledger has none."""
     return next((entry for entry in reversed(ledger) if entry.volume == volume), None)
 
 
@@ -68,7 +74,11 @@ def is_recorded(observed: Observation) -> Truth:
 
 
 def is_on_kept_volume(member: Member, instance: InstanceId, observed: Observation, memory: Memory) -> bool:
-    """Return whether the last read of the ledger has a volume in use for this member or its instance."""
+    """Return whether the last read of the ledger has a volume in use for this member or its instance.
+
+    If so, the member may return on another instance, even though its own has ended.
+    """
+    # An entry of an older generation does not count, because that volume has no member of this cluster.
     ledger = known_or(observed.volumes, memory.bucket.volumes)
     head = memory.bucket.head
     in_use = [entry for entry in ledger if not entry.retired and (head is None or entry.generation >= head.generation)]

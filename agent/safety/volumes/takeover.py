@@ -24,21 +24,25 @@ from agent.safety.volumes.ledger import entry_of_this_volume, is_recorded
 
 
 def check_volume_in_identity(new: Identity, disk: Disk, observed: Observation, memory: Memory) -> tuple[str, ...]:
-    """Check what a new identity file for existing data says about its volume and its instance."""
+    """Check what a new identity file for existing data says about its volume and its instance.
+
+    `new` is the file that is about to be written, and `disk` has the present one. A disk without data passes.
+    """
     before = disk.identity
     if disk.data is not Data.PRESENT or before is None:
         return ()
     if (before.volume, disk.volume) == (None, None):
         return ()  # no kept volume is involved
 
-    # This is no takeover: the data is this instance's already, or etcd may be running on it. The volume in the file
-    # must not change, or a copy could pass for the original. It may be added once, after the ledger has recorded it.
+    # This is no takeover: the data is this instance's already, or etcd is not known to be stopped. The volume in the
+    # file must not change, or a copy could pass for the original. A file that names no volume may get the mounted one,
+    # after the ledger has recorded it.
     if before.instance == observed.me.instance or not seen.etcd_has_stopped(observed).proven:
         adds_this_volume = (before.volume is None and new.volume == disk.volume) & is_recorded(observed)
         return failing(the_data_keeps_its_volume=(new.volume == before.volume) | adds_this_volume)
 
-    # A takeover ends the parking. Without a quorum, the member could then help to elect a leader of a generation that
-    # other agents have proven lost.
+    # This is a takeover, which ends the parking. Other agents may have proven the generation lost because this member
+    # had no vote. So a quorum must answer first, or the member could help to elect a leader of that lost generation.
     return failing(
         the_data_was_written_on_this_volume=new.volume == before.volume == disk.volume,
         the_ledger_names_this_instance=is_recorded(observed),
@@ -47,7 +51,11 @@ def check_volume_in_identity(new: Identity, disk: Disk, observed: Observation, m
 
 
 def _is_never_parked(observed: Observation, memory: Memory) -> bool:
-    """Return whether this moved member may start without a quorum. Its report then does not call it parked."""
+    """Return whether this moved member is exempt from parking, and so may start without a quorum.
+
+    Its report does not call such a member parked, so no proof of loss relies on its having no vote.
+    """
+    # Without a quorum, the member list comes from the inspection of the local etcd's files.
     files = observed.survey
     if not isinstance(files, DataInspection) or not isinstance(observed.head, GenerationRecord):
         return False
@@ -57,8 +65,9 @@ def _is_never_parked(observed: Observation, memory: Memory) -> bool:
     if all(voter.id == files.member_id for voter in voters):
         return True
 
-    # An open handover blocks every recovery, so a parked member would wait for ever. It may start if at most half of
-    # the voters have an agent. The fleet then has no quorum alone, so no proof of loss depends on this start.
+    # An open handover (`adopt` or `release`) blocks every recovery, so a parked member that the quorum needs would wait
+    # for ever. It may start if at most half of the voters have an agent. The fleet then has no quorum alone, so no
+    # proof of loss depends on this start.
     #
     # The same must hold for the list that raft may use after a restart. That list is usually empty, and then passes.
     restart_voters = [member for member in files.restart_members if not member.is_learner]
@@ -70,7 +79,10 @@ def _is_never_parked(observed: Observation, memory: Memory) -> bool:
 
 
 def check_volume_before_start(observed: Observation) -> tuple[str, ...]:
-    """Start etcd only on data that is this instance's own, and create data only on a volume that the ledger has."""
+    """Start etcd only on data that is this instance's own, and create data only on a volume that the ledger has.
+
+    This runs after the action's own check: for each start of etcd, and before restored data is put in place.
+    """
     if not isinstance(observed.disk, Disk) or observed.disk.identity is None:
         return ()  # the check of the start itself has rejected an unknown disk
     identity = observed.disk.identity
@@ -78,8 +90,8 @@ def check_volume_before_start(observed: Observation) -> tuple[str, ...]:
     if not (mounted or identity.volume):
         return ()  # no kept volume is involved
 
-    # One side may name no volume: the file before the ledger has recorded it, or an instance without `volumes.kept`.
-    # That shows no copy, as long as this instance wrote the data.
+    # The identity file names no volume until the ledger has recorded it, and none is mounted without `volumes.kept`.
+    # A missing volume on either side is no sign of a copy, as long as this instance wrote the data.
     is_same_volume = identity.volume == mounted or None in (identity.volume, mounted)
 
     # A recovery must know every volume that may have data. A restart on existing data needs no ledger.
@@ -117,6 +129,6 @@ def is_retired_or_unneeded_copy(disk: Disk, observed: Observation) -> Truth:
     both_volumes_are_known = None not in (identity.volume, mounted)
     is_copy = from_another_instance or both_volumes_are_known
 
-    # Without a quorum, a recovery may use a copy's raft log.
+    # A copy with data is fenced only while a quorum answers. Without a quorum, a recovery may need its raft log.
     is_unneeded = ~seen.has_data(observed) | seen.has_quorum(observed)
     return seen.etcd_has_stopped(observed) & is_unneeded & is_copy
