@@ -1,7 +1,19 @@
 """Runs the steps of `recover` in their order. `recover` below is the outline, and `_Run` has the steps.
 
-Until its last chance to refuse, the command writes only imported snapshots. No agent uses one before a record names it,
-so a refusal or Ctrl-C up to there leaves the cluster as it was.
+A plan is of one of four kinds (`RecoveryPlan`):
+
+    kind          how the code tells    what is written
+    idle          `plan.idle`           nothing, because the agents recover by themselves
+    saving        `plan.stop_first`     a snapshot of a member without an agent, which the operator must then stop
+    exclusion     no `plan.source`      the exclusions; the agents then choose the data
+    replacement   any other plan        the next record, after a write stop if `plan.stops` has a cluster to stop
+
+`site` has the steps that differ for `--as-of` and `--from-copy`. `site.here` is the machine that runs the command.
+`site.live` has the clients of the bucket that gets the record. `site.trusted` has the clients that read the cluster to
+replace. The two differ only with `--as-of`, where `trusted` reads that bucket as it was.
+
+Before step 4, the command writes only imported snapshots. No agent uses one before a record names it, so a refusal or
+Ctrl-C up to there leaves the cluster as it was.
 """
 
 from __future__ import annotations
@@ -43,7 +55,8 @@ def recover(site: Site) -> int:
     report = _read_report(site)
     show(request, evidence_lines(report))
     try:
-        # Without a record the agents can do nothing, so `--records` is the default. Its JSON includes this report.
+        # While the newest record is lost or invalid, the agents cannot choose any data. So unless the operator has
+        # named a source, the command acts as `--records`. Its JSON gets the keys of this report, without a plan.
         if request.at is None and request.source in (None, "survivor") and lacks_records(report):
             show(request, [""])
             return recover_records(site.here, request, result_as_json(report, None, (), ""))
@@ -72,10 +85,12 @@ def recover(site: Site) -> int:
     if draft.plan.source is None:
         return run.write_exclusions(draft)
 
+    # For a planned move, `final_state` first stops and fences the old site. Otherwise it returns the source as it is.
     return run.write_generation(draft, site.final_state(draft.plan.source))
 
 
 def _read_report(site: Site) -> RecoveryReport:
+    """Return a fresh report, with what the agents answer when this machine asks them."""
     return site.here.with_answers(site.read_report(), site.request.exclude)
 
 
@@ -85,13 +100,14 @@ class _Draft:
 
     report: RecoveryReport
     plan: RecoveryPlan
-    locks: Locks = field(default_factory=Locks)
+    locks: Locks = field(default_factory=Locks)  # how the source's locks differ from the present ones; the kept keys
     no_archive: str | None = None
-    """Why a stop for `--from` cannot use the log archive. It is settled before the confirmation, and then stays."""
+    """Why a write stop for `--from` cannot use the log archive, or None if it can. The second plan inherits it."""
 
     def keeping(self, locks: Locks) -> _Draft:
-        """Return the draft with these locks, and with the stop that they or the undo need.
+        """Return the draft with these kept keys, and with a write stop if the plan needs one.
 
+        A live cluster is stopped if keys are kept, or if the log archive can keep its last writes for an undo.
         Call this only on a draft whose plan has no lines on locks yet. Otherwise they would appear twice.
         """
         no_archive = locks.no_archive or self.no_archive
@@ -109,8 +125,9 @@ class _Run:
         self.first_report = report
         self.opened = opened
 
-        # The exclusions are made once, with the longest raft log that is known at the first read. A longer one that is
-        # reported during the prompt then voids them.
+        # An exclusion lapses once an instance reports a raft log that is longer than `known_end`, because there has
+        # been a leader since. Both plans use the end from the first report. So if a longer log is reported during the
+        # prompt, the second plan does not write an exclusion that the operator has confirmed on outdated facts.
         why = self.request.why
         who = self.request.operator.name
         known_end = known_log_end(report.observed)
@@ -120,7 +137,7 @@ class _Run:
 
         # Whether the restore tool can raise revisions. None: unknown, because this machine is not in the fleet.
         self.bumps = site.live.can_bump_revisions() if report.fleet.find(site.live.me.instance) is not None else None
-        self.hold = site.lasting_hold()
+        self.hold = site.lasting_hold()  # the hold that will still pause the agents afterwards; only for messages
 
     # ---- planning ----------------------------------------------------------------------------------------------------
 
@@ -138,6 +155,7 @@ class _Run:
             reader = LockReader(self.here.databases, self.here.cleanup, request.keep, request.operator.yes)
             locks = reader.read(draft.report, opened.source, opened.database)
 
+        # The last warnings say what the operator must still do: end the holds, and deal with the excluded instances.
         left_to_do = () if plan.stop_first else (*self._holds(draft), *self._advice_on_excluded(draft))
         plan = replace(plan, warnings=(*successor_warnings, *plan.warnings, *left_to_do))
         return _Draft(draft.report, plan, locks, self._try_archive(draft))
@@ -145,11 +163,13 @@ class _Run:
     def _try_archive(self, draft: _Draft) -> str | None:
         """Return why a stop for `--from` cannot use the log archive, or None.
 
-        The report can only rule the archive out. To see that it keeps up, this waits for the cluster's last entry.
+        The report can only rule the archive out. To see that the archive keeps up, this waits until it has the
+        cluster's last entry. It stops nothing.
         """
         report = draft.report
         members = stop.cluster_to_stop(draft.plan, report)
-        # Other plans ignore this reason. It shows only if a quorum has returned by the second plan.
+        # This plan has no cluster to stop, and ignores the reason. But a quorum may return during the prompt. The
+        # second plan then has a cluster to stop, and gives this reason for doing without the untried log archive.
         if members is None or report.head is None:
             return "no quorum answered when the plan was made"
         stopper = self.here.stopper(self.request.operator.name)
@@ -158,7 +178,8 @@ class _Run:
     def show_and_offer_locks(self, draft: _Draft) -> _Draft:
         """Show the plan, and return the draft with the keys that are to be kept.
 
-        At a prompt, the plan is shown with the locks kept, and the operator is asked whether to keep them.
+        With `--yes` or `--dry-run`, or without a prompt, only the flags choose those keys. At a prompt, the plan may
+        propose to keep the locks too (`by_default`), and the operator is asked about them.
         """
         request = self.request
         by_flags = draft.locks
@@ -172,23 +193,27 @@ class _Run:
     def plan_again(self, shown: _Draft) -> _Draft:
         """Return the plan on fresh facts, with the same source and the same kept keys. Raise Refused."""
         source = shown.plan.source
-        # Only a restore raises revisions, and that needs a stored snapshot. An empty source has none if the first plan
-        # needed none, or if S3 has refused it.
+        # Revisions are raised while a snapshot is restored, so without a stored snapshot the plan must promise no bump.
+        # `--from empty` has no snapshot if the first plan needed no bump, or if S3 has refused the upload.
         bumps = False if source is None or source.stored is None else self.bumps
         fresh = self._plan(_read_report(self.site), source, bumps, "things changed meanwhile: ")
         fresh = replace(fresh, no_archive=shown.no_archive).keeping(shown.locks)
 
+        # The fresh plan is not printed, so print its new warnings about the initial members' start.
         successor_warnings = self._check_successors(fresh)
         show(self.request, (f"  ! {line}" for line in successor_warnings if line not in shown.plan.warnings))
         return replace(fresh, plan=replace(fresh.plan, warnings=(*successor_warnings, *fresh.plan.warnings)))
 
     def concerns(self, draft: _Draft) -> list[Concern]:
+        """Return the plan's losses and risks. Data that has appeared since the first report may be such a loss."""
         return list(starmap(Concern, concerns_of(draft.plan, draft.report, self.first_report)))
 
     def _plan(self, report: RecoveryReport, source: Source | None, bumps: bool | None, if_refused: str = "") -> _Draft:
         """Return the bare plan, without locks. Raise Refused, with `if_refused` before the reason."""
+        # No record stops a member without an agent. So each plan checks anew whether those of an import's cluster run.
         if source is not None and source.imported is not None:
             source = replace(source, still_running=self.here.sources.still_running(source.imported))
+        # On a machine outside the fleet, security groups may hide members. `elsewhere` says what silence proves there.
         report = replace(report, elsewhere=self.here.elsewhere(report, source))
         plan = plan_recovery(report, source, self.exclude, bumps)
         if isinstance(plan, Refusal):
@@ -196,17 +221,22 @@ class _Run:
         return _Draft(report, plan)
 
     def _check_successors(self, draft: _Draft) -> tuple[str, ...]:
-        """Return the warnings about the initial members' start, or raise Refused if it would fail."""
+        """Return the warnings about the start of the *successors*, the next generation's initial members.
+
+        Raise Refused if too few of them could start, and the plan would end a cluster that may be alive.
+        """
         plan = draft.plan
         report = draft.report
         if plan.source is None:
             return ()
 
+        # If the inspection has found no size, the check of disk space and quota uses the stored snapshot's.
         backup, access = self._inspected
         if backup.size_bytes is None and plan.source.stored is not None:
             backup = replace(backup, size_bytes=plan.source.size_bytes)
 
-        # After a disaster, no time goes into looking at credentials: no serving cluster is stopped.
+        # If the operator's AWS credentials expire midway, a cluster that this command has stopped stays stopped. Other
+        # plans skip that check, so that it does not delay the recovery from a disaster.
         expiring = self.here.expiring() if successors.stops_a_cluster(plan) else ()
         checked = successors.check_successors(plan, report, plan.source, backup, access, expiring)
         if isinstance(checked, Refusal):
@@ -216,13 +246,17 @@ class _Run:
 
     @cached_property
     def _inspected(self) -> tuple[BackupInspection, Access]:
-        """The contents of the source, and the logins to compare them with. Read once, because both may download."""
+        """What the source contains, and the agents' login and the replaced cluster's accounts to compare it with.
+
+        They are read once for both plans, because that may download two databases.
+        """
         assert self.opened is not None
         backup = self.opened.inspect()
         replaced = self.here.read_replaced(self.first_report, self.site.trusted)
         return backup, replace(self.here.access(), replaced=replaced)
 
     def _holds(self, draft: _Draft) -> tuple[str, ...]:
+        """Return a line for each hold that pauses the agents. A replacement's own warnings name the hold tags."""
         return holds_in_force(draft.report, self.hold, tags_too=not draft.plan.initial_members)
 
     def _advice_on_excluded(self, draft: _Draft) -> tuple[str, ...]:
@@ -231,7 +265,10 @@ class _Run:
     # ---- writing -----------------------------------------------------------------------------------------------------
 
     def store(self, draft: _Draft) -> _Draft:
-        """Make the source a verified snapshot in the bucket, and return the draft with that snapshot."""
+        """Make the source a verified snapshot in the bucket, and return the draft with that snapshot.
+
+        The draft stays as it is if the agents choose the data, or if `--from empty` does without a snapshot.
+        """
         opened = self.opened
         plan = draft.plan
         locks = draft.locks
@@ -239,7 +276,8 @@ class _Run:
             return draft
 
         source = replace(opened.source, stored=opened.verify(self.site.live.store, manifest))
-        # With a stop, the kept keys are merged later, once the cluster takes no more writes (`writes.write_record`).
+        # The kept keys are merged into the source. With a write stop, `writes.write_record` does that later, once the
+        # cluster takes no more writes.
         if plan.stops is None and locks.keep:
             locks = locks.stored(source, self.site.read_report().last_chunk)
         return replace(draft, plan=replace(plan, source=source), locks=locks)
@@ -253,6 +291,7 @@ class _Run:
         return self.end(draft, message, (source.stored.name.manifest_key,), ok=False)
 
     def write_exclusions(self, draft: _Draft) -> int:
+        """Write the exclusions, say what the agents still wait for, and return the exit code."""
         keys = write_exclusions(self.site.live, draft.plan)
         waits = ("the agents still wait: `recover --dry-run` says for what",) if draft.plan.awaits_more else ()
         next_steps = "; ".join((*waits, *self._holds(draft))) or "the agents take it from here"
@@ -263,9 +302,11 @@ class _Run:
         """Write the record, stopping the cluster first if the plan says so. Return the exit code."""
         report = draft.report
         plan = replace(draft.plan, source=source)
+        # `site.write` may add to the record, and calls `create` with it at the right point among its own writes.
         create = partial(write_record, self.here.stopper(self.request.operator.name), report, plan, source, draft.locks)
         try:
             written = self.site.write(report, next_record(report, plan, source, self.request), source, create)
+            # Without this announcement, the agents might read the record only after minutes.
             self.here.announce(reachable_agents(report))
         except (Unavailable, KeyboardInterrupt):  # a write without a reply may have happened
             self.site.say_may_be_written(plan)
@@ -277,4 +318,5 @@ class _Run:
         return print_result(report, plan, self.request, message, keys, ok=written.is_complete)
 
     def end(self, draft: _Draft, message: str, wrote: tuple[str, ...] = (), *, ok: bool = True) -> int:
+        """Print the result, and return the exit code. `wrote` has the keys of the objects that were written."""
         return print_result(draft.report, draft.plan, self.request, message, wrote, ok=ok)

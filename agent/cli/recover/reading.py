@@ -47,16 +47,20 @@ T = TypeVar("T")
 
 
 def read_recovery_report(clients: Wiring, *, with_reports: bool = True) -> RecoveryReport:
-    """Return the recovery report. Errors of the bucket and of EC2 propagate."""
+    """Return the recovery report. Errors of the bucket and of EC2 propagate.
+
+    The report contains an `Observation` and a `Memory` like an agent's, so that a plan can ask the agents' own rules
+    whether the loss is proven. Without `with_reports`, the agents' reports are not read, as for `--as-of`.
+    """
     bucket = clients.bucket
     policy = clients.policy
 
-    # 1. The newest generation and its documents.
+    # 1. The newest generation and its documents. Without a record, agents report under the first generation.
     head, invalid = _newest_generation(clients)
     generation = FIRST_GENERATION if head is None else head.generation
     formed = unless_invalid(partial(bucket.formed, generation)) if head else None
     reports = bucket.each_report(generation) if with_reports else ()
-    filed = tuple(report for report in reports if isinstance(report, FiledReport))
+    filed = tuple(report for report in reports if isinstance(report, FiledReport))  # the valid ones
     exclusions = unless_invalid(partial(bucket.exclusions, generation)) if head else ()
     ledger = unless_invalid(bucket.volumes)
 
@@ -72,13 +76,14 @@ def read_recovery_report(clients: Wiring, *, with_reports: bool = True) -> Recov
         None if head is None else newest_served(head, listed, lambda name: try_read(partial(bucket.manifest, name)))
     )
 
-    # 3. The fleet. EC2 is also asked by ID for each instance that a document names, because its listing may lack some.
+    # 3. The fleet. Its listing may lack instances, so EC2 is also asked by ID for each instance that a document names,
+    # or that a recent report waits for.
     known_instances = named_instances(head, known_or(formed, None), filed, manifest, served, unrecorded_manifest)
     fleet = clients.cloud.fleet(known_instances | awaited_in(filed), desired_capacity_too=True)
     handover = applying_to(head, bucket.handover()) if head else None
     if handover is not None:
-        # A member that reports has an agent, even if the entry calls it unmanaged. `adopt` would correct that entry,
-        # but cannot without a quorum.
+        # A member that reports has an agent, even if the handover's entry in the bucket calls it unmanaged. `adopt`
+        # would correct that entry, but cannot without a quorum.
         reporting = {stored.report.member_id for stored in filed if not is_outdated(stored, policy)}
         handover = handover.without(reporting)
 
@@ -98,6 +103,7 @@ def read_recovery_report(clients: Wiring, *, with_reports: bool = True) -> Recov
         volumes=ledger,
         handover=handover,
         snapshots=listed,
+        # A new generation's revisions must exceed all earlier ones. Without a snapshot, only a record shows those.
         earlier_records=bucket.records(generations_without_snapshot(head, listed)) if head else (),
         manifest=manifest,
         served_manifest=served,
@@ -105,11 +111,13 @@ def read_recovery_report(clients: Wiring, *, with_reports: bool = True) -> Recov
         membership=_membership(clients, answers),
     )
 
-    # 5. What only rare cases need. If EC2 does not know an instance, the age of a document that names it shows its age.
+    # 5. What only rare cases need. If EC2 does not know an instance, the proof of a loss asks how old the documents
+    # are that name it. So read the ages of the record and of formed.json.
     if head is not None and fleet.unheard_of:
         observed = replace(observed, record_ages=try_read(partial(bucket.record_ages, head)))
 
-    # The claims show whether a generation without a source never started, unless a lifecycle rule may expire claims.
+    # A generation that began empty and has not formed may never have served, and could then begin empty again. Its
+    # initial members' claims show who has started. The bucket's lifecycle rules show whether a claim may have expired.
     if head is not None and may_begin_empty(observed, head):
         claims = (bucket.claim(generation, instance_id) for instance_id in sorted(head.founders))
         observed = replace(
@@ -127,12 +135,15 @@ def read_recovery_report(clients: Wiring, *, with_reports: bool = True) -> Recov
         fleet=fleet,
         filed=filed,
         listed=listed,
+        # Invalid exclusions count as none here. But `invalid_documents` has them, so the loss counts as unproven.
         exclusions=known_or(exclusions, ()),
         peer_urls={instance.id: clients.peer_url(instance.private_ip) for instance in fleet.up if instance.private_ip},
         answers={name: status for name, (_, status) in answers.items()},
         client_urls={name: url for name, (url, _) in answers.items()},
+        # Without a record, an open client port may be the only sign of a cluster.
         listening=_listening(clients, fleet) if head is None else frozenset(),
         unmanaged_up=clients.etcd.listening(unmanaged) if unmanaged else frozenset(),
+        # In a handover, a plan warns of imports that the operator has saved, and that the agents do not use.
         imports=_imports_since(bucket, head, listed) if head and may_have_unmanaged_members(head, handover) else (),
         invalid=invalid,
         invalid_documents=tuple(read for read in (ledger, formed, exclusions, *reports) if isinstance(read, Unknown)),
@@ -150,7 +161,11 @@ def unless_invalid(read: Callable[[], T]) -> T | Unknown:
 
 
 def _newest_generation(clients: Wiring) -> tuple[GenerationRecord | None, Mapping[GenerationNumber, Unknown]]:
-    """Return the newest generation's record, and the invalid records that keep the agents from reading it."""
+    """Return the newest generation's record, and the invalid records that keep the agents from reading it.
+
+    With invalid records, the returned record is a presumption. It is made up for the newest generation that has an
+    invalid record and has formed. If there is no such generation, it is the newest valid record, or None.
+    """
     bucket = clients.bucket
     head = unless_invalid(partial(bucket.head, None))
     if not isinstance(head, Unknown):
@@ -170,7 +185,7 @@ def _newest_generation(clients: Wiring) -> tuple[GenerationRecord | None, Mappin
 def _newest_manifest(
     bucket: Bucket, head: GenerationRecord | None, listed: Sequence[ListedSnapshot]
 ) -> Manifest | Unknown | None:
-    """Return the manifest of the best snapshot, for its member list. An invalid one is Unknown, as for the agents."""
+    """Return the manifest of the best snapshot, for its member list. None: there is none. Unknown: it is unreadable."""
     name = None if head is None else best_snapshot(head, listed)
     return None if name is None else try_read(lambda: bucket.manifest(name))
 
@@ -210,6 +225,7 @@ def _client_urls(clients: Wiring, fleet: Fleet) -> list[tuple[InstanceId, Client
 
 
 def _membership(clients: Wiring, answers: Statuses) -> Membership | Unknown:
+    """Return the member list as a quorum confirms it, or Unknown if no member that has answered has a quorum."""
     membership = read_membership(clients.etcd, answers.values())
     if isinstance(membership, Membership):
         return membership

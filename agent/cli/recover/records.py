@@ -60,7 +60,8 @@ def recover_records(here: ThisMachine, request: Request, more_json: Mapping[str,
         _print_result(plan, "nothing was done", json_keys)
         return 0
 
-    # The one concern is the whole list that was shown. So any change of that list refuses the command.
+    # `confirmed` plans again after the prompt, and refuses a concern with a new key. The key here is the whole list
+    # that was shown, so any change of that list refuses the command.
     try:
         plan = confirmed(
             plan,
@@ -96,13 +97,17 @@ def read_plan(here: ThisMachine, request: Request) -> Records:
 def _plan(
     clients: Wiring, facts: RecoveryReport, exclude: Collection[str], operator: Mapping[str, str]
 ) -> Records | Refusal:
-    """Choose the plan by the table above, and read what it needs."""
+    """Choose the plan by the table in the module's docstring, and read what it needs.
+
+    `exclude` has the names from `--exclude`. `operator` has the keys "by" and "why", for the documents.
+    """
     bucket = clients.bucket
+    # A quorum counts only if one of the voters that answer is in the fleet. The others may have no agent.
     voters = (name for name, status in facts.answers.items() if not status.is_learner)
     serves = isinstance(facts.observed.membership, Membership) and any(map(facts.own_fleet.mentions, voters))
 
-    # Without a quorum, record the newest generation that a snapshot or a disk shows. If both show the same one, plan
-    # from the disks.
+    # The record is missing, and no quorum answers. Record the newest generation that a snapshot or a disk shows. If
+    # both show the same one, plan from the disks. If neither shows one, this goes on to the refusals below.
     if not facts.invalid and not serves:
         on_disks = without_quorum.unrecorded_generation(facts)
         name = facts.unrecorded_snapshot
@@ -113,10 +118,15 @@ def _plan(
             remains = _remains(clients, facts, on_disks, without_quorum.members_on_disks(facts, on_disks))
             return without_quorum.plan_from_disks(facts, on_disks, remains, exclude, operator)
 
+    # Only a plan without a quorum must account for every disk, and so has a use for exclusions.
     if exclude:
         return Refusal("these records are written without any exclusion: leave out --exclude")
+
+    # The record is invalid.
     if facts.invalid:
-        # A claim to a skipped generation means that an instance may have started it, unless an earlier run spent it.
+        # If an earlier generation is to go on, the invalid record's generation is *skipped*, and must never start. So
+        # the plan writes a spent claim to it for each instance. `claimed` has the instances that have another claim
+        # than that already: they may have started the skipped generation.
         stored = ((spent, bucket.claim(spent.generation, spent.claim.instance)) for spent in claims_to_spend(facts))
         claimed = {
             spent.claim.instance: spent.generation for spent, claim in stored if claim not in (None, spent.claim)
@@ -124,6 +134,7 @@ def _plan(
         # Of the remains, this plan reads only the ledger and the handover.
         return plan_superseding(facts, Remains({}, None, bucket.volumes(), bucket.handover(), ()), claimed, operator)
 
+    # The record is missing, and a quorum answers. Without that quorum, `serving_generation` refuses.
     generation = serving_generation(facts)
     if isinstance(generation, Refusal):
         return generation
@@ -143,6 +154,8 @@ def _remains(
     ledger = bucket.volumes()
     has_volumes = clients.settings.volumes.kept or bool(ledger) or any(filed.report.volume for filed in facts.filed)
 
+    # Ask the members that the quorum lists. Without a quorum, ask those that are not known to have an agent. An
+    # address may belong to another etcd by now, so an answer counts only with the expected ID.
     if isinstance(membership, Membership):
         asked = map(facts.policy.client_url_of, membership.members)
         urls = _answering(clients, asked, lambda status: status.cluster_id == membership.cluster_id)
@@ -174,23 +187,29 @@ def _volumes(clients: Wiring, *, needed: bool) -> tuple[EbsVolume, ...]:
 
 
 def _write(bucket: Bucket, plan: Records) -> None:
-    """Write the documents, the record last. Raise Refused if another cluster's came first."""
+    """Write the documents. Raise Refused if the bucket has a conflicting one.
+
+    The record comes last, because the agents resume once they read it, and must then find all other documents.
+    """
     generation = plan.record.generation
 
     # These claims must be this command's own. Any other means that an instance is starting the skipped generation.
     for skipped in plan.skipped:
         _require(bucket.write_claim(skipped.generation, skipped.claim), f"claim of {skipped.claim.instance}")
 
-    # These only keep a member from starting as an initial member again. Any earlier claim does that as well.
+    # These claims only keep a member from starting as an initial member again. A claim that exists already does that
+    # as well, so the result of the write does not matter.
     for claim in plan.claims:
         bucket.write_claim(generation, claim)
+
+    # A formed.json that has survived may differ in other fields, but must be of the same cluster.
     if plan.formed is not None:
         bucket.write_formed(generation, plan.formed)
         formed = bucket.formed(generation)
         _require(formed is not None and formed.cluster_id == plan.formed.cluster_id, "formed.json")
 
     for exclusion in plan.exclusions:
-        bucket.exclude(generation, exclusion)  # an earlier one is as good
+        bucket.exclude(generation, exclusion)  # if the bucket has this exclusion already, that one serves as well
 
     for entry in plan.volumes:
         _require(bucket.write_volume_entry(entry), f"entry for {entry.volume}")
@@ -208,6 +227,7 @@ def _require(written: bool, what: str) -> None:
 def _effects(plan: Records) -> Iterator[str]:
     """Yield what the operator confirms."""
     record = plan.record
+    # A record that supersedes an invalid one is stored under the next free number, and not under its generation's.
     filed = f", as {record_key(plan.record.number)}" if record.filed_as else ""
     formed = "" if plan.formed is None else f", and formed.json with cluster {plan.formed.cluster_id}"
     yield f"  - the record of generation {record.generation}{filed}{formed}"
@@ -233,6 +253,7 @@ def _print_result(
     if json_keys is None:
         console.say("", f"{message[0].upper()}{message[1:]}.")
         return
+    # Scripts read these keys, so some keep older words: "grave" is the risk, and "said" the message.
     values = {
         **json_keys,
         "cluster": plan.record.cluster,

@@ -1,4 +1,11 @@
-"""Reads what `recover` compares its plan with: the state of the agents, and the accounts of the cluster to replace."""
+"""Reads what `recover` must know of the cluster that it replaces: the state of the agents, and the accounts.
+
+An agent *follows* a new record in two steps: it fences its old member, and then starts a new one. Before `recover`
+replaces a cluster that has a leader, it asks each agent whether it would. The plan refuses if a quorum of the old
+voters would not be fenced, or if no quorum of the new ones would start.
+
+The *accounts* are etcd's users and roles. A source brings its own, so the plan tells the operator how they differ.
+"""
 
 from __future__ import annotations
 
@@ -36,8 +43,8 @@ PREVENT_FENCING = frozenset(
 )
 """The alerts with which an agent does not even fence its old member.
 
-Their rules come before fencing in the table of rules, and a new record does not end them. `UNSOUND_BUCKET` is listed
-although agents after 0.5.0 do fence under it, because none starts the next generation then.
+Their rules come before fencing in the table of rules, and a new record does not end them. `UNSOUND_BUCKET` is an
+exception: agents after release 0.5.0 do fence under it. But no agent starts the next generation under it.
 """
 
 PREVENT_STARTING = frozenset({Reason.PORT_TAKEN, Reason.UNFIT_FLAG, Reason.NO_AUTHORITY})
@@ -53,7 +60,10 @@ That is done when no member can give them, so the cluster is probably down, and 
 
 
 def with_reach(report: RecoveryReport, why_unreachable: Callable[[Fleet], str]) -> RecoveryReport:
-    """Return the report with `unreachable`: why this machine cannot ask the members, if no quorum has answered."""
+    """Return the report with `unreachable`: why this machine cannot ask the members, or "" if it can.
+
+    An answer of the recorded cluster's quorum shows that it can, so `why_unreachable` is not called then.
+    """
     if living_cluster(report) is not None:
         return report
     why = why_unreachable(report.fleet)
@@ -64,9 +74,9 @@ def with_reach(report: RecoveryReport, why_unreachable: Callable[[Fleet], str]) 
 
 
 def with_agents(report: RecoveryReport, ask: Callable[[str], AgentAnswer]) -> RecoveryReport:
-    """Return the report with the agents' conditions. They are asked only if the cluster has a leader.
+    """Return the report with the agents' conditions. `ask` requests the view of the agent at an address.
 
-    Without a leader, the agents write reports instead.
+    The agents are asked only if the cluster has a leader. Without a leader, they write reports instead.
     """
 
     def condition(instance: Instance) -> tuple[InstanceId, AgentCondition | Unknown]:
@@ -82,7 +92,8 @@ def with_rescues(
 ) -> RecoveryReport:
     """Return the report with `failing_rescues`: the instances in `exclude` that have data whose rescue fails.
 
-    Their agents must be asked, because a report shows only damage of the data, and no other failure of a rescue.
+    Once a loss is proven, a disk with data is excluded only if its rescue is known to fail. Its agent must be asked for
+    that, because a report shows only damage of the data, and no other failure of a rescue.
     """
     holders = {disk.instance for disk in report.with_data}.intersection(exclude)
     answers = (
@@ -97,6 +108,7 @@ def with_rescues(
 
 def _rescue_fails(instance: InstanceId, view: AgentView | None) -> bool:
     """Return whether this instance's agent alerts that the recovery is stuck, and advises its own exclusion."""
+    # `activity.entry` is the reason for which the agent waits or alerts.
     if view is None or view.instance != instance or view.activity.entry != Reason.RECOVERY_STUCK:
         return False
 
@@ -110,7 +122,7 @@ def condition_of(instance: InstanceId, answer: AgentAnswer) -> AgentCondition | 
     view = answer.view
     if answer.state is AgentState.DOWN:
         return AgentCondition(Obstacle("the agent does not run", "start it"))
-    if answer.state is AgentState.OLDER:
+    if answer.state is AgentState.OLDER:  # it runs, but its release shares no view, so no obstacle is known
         return AgentCondition()
     if view is None or view.instance != instance:  # another instance's agent may have answered at that address
         return Unknown(UnknownReason.UNREACHABLE)
@@ -118,18 +130,22 @@ def condition_of(instance: InstanceId, answer: AgentAnswer) -> AgentCondition | 
 
 
 def _obstacles(view: AgentView) -> Iterator[Obstacle]:
-    """Yield why this agent would not follow a record."""
+    """Yield why this agent would not follow a record. Only the first obstacle is used.
+
+    So those that prevent even the fencing come first. With `fences=True`, the agent would still stop its old member.
+    """
     alert = view.activity
     tls = view.tls
     if view.stuck:
         yield Obstacle("the agent is stuck", "restart it")
     if any(outage.service == BUCKET for outage in view.outages):
         yield Obstacle("the agent cannot read the bucket", "`status` shows why")
+    # An activity is an alert only if it has a hint for the operator. Its `entry` is the alert's reason.
     if alert.hint is not None and alert.entry in PREVENT_FENCING | PREVENT_STARTING:
         yield Obstacle(f"the agent alerts with {alert.entry}", alert.hint, fences=alert.entry in PREVENT_STARTING)
 
-    # A peer fault is no obstacle if the running etcd only has outdated CAs (`rejects_valid`, `reload_due`): the new
-    # member reads the files again.
+    # Unusable TLS files, and a fault of the connections to peers, would hit the new member too. The exception is a
+    # running etcd that only has outdated CAs (`rejects_valid`, `reload_due`): the new member reads the files again.
     if tls is not None and (tls.unusable or (tls.peer_fault and not tls.rejects_valid and not tls.reload_due)):
         yield Obstacle(f"TLS fails: {tls.unusable or tls.peer_fault}", "replace those files", fences=True)
 
@@ -146,7 +162,7 @@ class AccountReader:
 
     database: Path  # that of this instance's member
     snapshot: Callable[[ClientUrl], Iterable[bytes]]  # streams a member's database
-    inspect: Callable[[Manifest, OnBytes], BackupInspection]
+    inspect: Callable[[Manifest, OnBytes], BackupInspection]  # downloads and reads a snapshot in the bucket
 
     def __call__(self, report: RecoveryReport) -> Replaced | None:
         """Return the accounts of a member, or else of the newest snapshot. None: there is no cluster to replace."""
@@ -162,6 +178,7 @@ class AccountReader:
 
     def _of_a_member(self, report: RecoveryReport) -> Accounts | Unknown:
         """Return the accounts in this instance's own database, or else in a snapshot of the most advanced voter."""
+        # The local database saves a download. But a member without a leader may be cut off, and have outdated accounts.
         own_status = report.answers.get(report.observed.me.instance)
         if own_status is not None and own_status.sees_a_leader:
             with suppress(CallError, Damage, OSError):  # the operator may not be permitted to read it
@@ -187,7 +204,9 @@ class AccountReader:
 
 
 def _accounts_in(inspect: Callable[[], BackupInspection]) -> Accounts | Unknown:
+    """Run the inspection, and return its accounts, or Unknown if it fails or cannot read the users."""
     inspection = try_read(inspect)
     if isinstance(inspection, Unknown):
         return inspection
+    # If `users` is Unknown, `accounts` is only a default, which must not pass for a cluster without users.
     return inspection.users if isinstance(inspection.users, Unknown) else inspection.accounts

@@ -1,7 +1,10 @@
 """The steps of `recover` that depend on where its backups are.
 
 `Site` has them for the cluster's own bucket. `as_of.AsOf` overrides them for that bucket as it was, and
-`sites.restore.CopySite` for a copy of another site's bucket. `procedure` calls them in the order of this file.
+`sites.restore.CopySite` for a copy of another site's bucket. Parameters that are unused here are for those two.
+
+`procedure` calls `read_report`, `open` and `lasting_hold` for its first plan. After the operator has confirmed, it
+calls `read_report` again for a second plan. If that plan begins a generation, it calls `final_state` and `write`.
 """
 
 from __future__ import annotations
@@ -32,19 +35,19 @@ Create = Callable[[GenerationRecord], tuple[str, ...]]
 
 @dataclass(frozen=True, slots=True)
 class Written:
-    """What the operator should know of the last step."""
+    """What the last step has written, for the command's result."""
 
-    notes: tuple[str, ...]
-    keys: tuple[str, ...] = ()  # of the objects beside the record
+    notes: tuple[str, ...]  # for the command's last line
+    keys: tuple[str, ...] = ()  # the objects that were written besides the record
     is_complete: bool = True  # False: the record is written, but a later step has failed, as the notes say
 
 
 @dataclass(frozen=True)
 class Site:
-    """The steps for backups in the cluster's own bucket, as it is now. Each method raises CallError."""
+    """The steps for backups in the cluster's own bucket, as it is now. Each method may raise CallError."""
 
-    here: ThisMachine
-    request: Request
+    here: ThisMachine  # the machine that runs the command, with its settings, files and routes
+    request: Request  # the operator's options
 
     @property
     def live(self) -> Wiring:
@@ -53,7 +56,10 @@ class Site:
 
     @property
     def trusted(self) -> Wiring:
-        """The clients that read the facts of the cluster to replace."""
+        """The clients that read the facts of the cluster to replace.
+
+        They differ from `live` only for `--as-of`, which reads the bucket as it was: its present objects may be forged.
+        """
         return self.live
 
     def read_report(self) -> RecoveryReport:
@@ -67,20 +73,24 @@ class Site:
         """Return the hold that will still be in force after this command, and will delay the new generation."""
         return self.live.bucket.hold()
 
-    # ---- after the last refusal --------------------------------------------------------------------------------------
+    # ---- after the second plan ---------------------------------------------------------------------------------------
 
     def final_state(self, source: Source) -> Source:
         """Return the stored source that the record is to name.
 
-        In a planned move this is irreversible: it stops and fences the old site, to get that site's last state.
+        That is `source`, except in a planned move. There this step stops and fences the old site, which cannot be
+        undone, and returns that site's last state.
         """
         return source
 
     def write(self, report: RecoveryReport, record: GenerationRecord, source: Source, create: Create) -> Written:  # noqa: ARG002
-        """Write the record, and all that goes with it."""
+        """Write the record by calling `create` once. An override makes its own writes before and after that call."""
         return Written(create(record))
 
     def say_may_be_written(self, plan: RecoveryPlan) -> None:
-        """Say how to go on after `write` was interrupted. With a stop, `write_stop` has said that already."""
+        """Say how to go on after `write` was interrupted, or got no reply.
+
+        If the plan stops the cluster's writes (`plan.stops`), `write_stop` has said that already.
+        """
         if plan.stops is None:
             console.note(f"GENERATION {plan.generation} MAY BE WRITTEN. {REPEAT_UNLESS_IT_STARTS}")

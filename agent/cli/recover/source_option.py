@@ -1,7 +1,11 @@
 """Opens the source that `--from` or `--at` names, and returns it as an `OpenedSource`.
 
+To open a source is to find its data and to describe it for the plan. Nothing is written to the bucket yet. Besides that
+description (`Source`), an `OpenedSource` has two functions for later steps: `inspect` reads its users and size, and
+`store` makes it a snapshot in the bucket. Data from outside the bucket is uploaded then, which is an *import*.
+
 `KINDS`, at the end, lists what `--from` accepts. Later steps do not ask for the kind, but read the fields of `Source`.
-Files, folders and running members take more work to open, which `sources` does.
+`here` is the machine that runs the command. Its `sources` opens files, folders and running members.
 """
 
 from __future__ import annotations
@@ -50,6 +54,7 @@ def source_or_point(clients: Wiring, text: str) -> tuple[str | None, Point | Non
 
     if not is_point(text):
         settings = clients.settings
+        # `PATH` accepts every text that no other kind does, also "survivor" and a mistyped URL.
         is_path = text != "survivor" and kind_of(text) is PATH and "://" not in text
         # Off an instance, a path that does not exist probably means an instance's data. Say so before any plan.
         if is_path and not may_be_an_instance(settings) and find_path(text, clients.data_root) is None:
@@ -59,11 +64,13 @@ def source_or_point(clients: Wiring, text: str) -> tuple[str | None, Point | Non
             )
         return text, None
 
+    # The text looks like a time or a revision.
     if (path := find_path(text, clients.data_root)) is not None:
         console.note(f"{text!r} is the path {path}: for a time or a revision, use --at")
         return text, None
 
-    # A restore takes a database at its newest revision. So it cannot use an older one from a snapshot's history.
+    # `choose` returns a snapshot if one has the wanted state, and otherwise the point to replay the log archive to.
+    # A restore takes a database at its newest revision, so an older revision in a snapshot's history does not count.
     chosen = choose(clients, point_argument(text), in_history=False)
     return (chosen.name, None) if isinstance(chosen, download.Source) else (None, chosen)
 
@@ -71,13 +78,17 @@ def source_or_point(clients: Wiring, text: str) -> tuple[str | None, Point | Non
 def open_source(here: ThisMachine, request: Request, report: RecoveryReport) -> OpenedSource | None:
     """Return the source, or None if the agents are to recover from the surviving members.
 
-    That is the default if any may exist. Otherwise the operator must name a source, and this raises Refused.
+    `--from survivor` asks for None, and so does a command without a source if an instance reports data. If none does,
+    the operator must usually name a source, and this raises Refused.
     """
     if request.at is not None:
         return _open_point(request.at, here, report, request.operator.name)
     if request.source is not None:
         return None if request.source == "survivor" else kind_of(request.source).open(request.source, here, report)
-    # The other three cases need no source even without data: their plan writes the exclusions, or says why it refuses.
+
+    # Three cases go on without a source even if no instance reports data. With `--exclude`, the plan writes the
+    # exclusions. With an invalid document or a cluster that serves, the plan refuses, and gives the better reason.
+    # `liveness_of` returns the cluster's state, and the reason for it.
     if report.with_data or report.invalid_documents or request.exclude or liveness_of(report)[0] is Liveness.SERVES:
         return None
     raise Refused(choice.why_a_source_is_needed(report))
@@ -91,7 +102,8 @@ def _open_point(point: Point, here: ThisMachine, report: RecoveryReport, who: st
     here.stopper(who).operators_hold()  # raises if another `recover` runs, before the replay takes its time
     replayed = here.replay(point)
 
-    # Add the number of keys then and now, for the plan. Revision 0 means the current one.
+    # If the point's generation still serves, the plan shows its number of keys at that point and now. `members.via` is
+    # the member that has answered, and revision 0 means the current one.
     members = report.observed.membership
     head = report.head
     reached = replayed.reached
@@ -106,6 +118,7 @@ def _open_point(point: Point, here: ThisMachine, report: RecoveryReport, who: st
 def _open_snapshot(text: str, here: ThisMachine, report: RecoveryReport) -> OpenedSource:
     """Open a snapshot in the cluster's bucket. It is stored already."""
     name = resolve_name(text, report.head, report.listed)
+    # A snapshot in a storage class such as Glacier cannot be read at once.
     archived = archived_snapshot.find(name, report.listed)
     if archived is not None:
         advice = archived_snapshot.what_to_do(archived) + _older_hint(report, name)
@@ -114,6 +127,7 @@ def _open_snapshot(text: str, here: ThisMachine, report: RecoveryReport) -> Open
     manifest = here.clients.bucket.manifest(name)
     if manifest is None:
         raise Refused(f"{name} has no manifest, so it is not a snapshot: see `etcd-asg-agent snapshot list`")
+    # A snapshot that is marked as bad is not refused: the plan warns, and it is verified before a record names it.
     is_bad = any(snapshot.bad for snapshot in report.listed if snapshot.name == name)
     source = replace(Source.of_snapshot(manifest), marked_bad=is_bad)
     return OpenedSource(source, partial(_inspect, here.clients.store, manifest), lambda: manifest)
@@ -127,6 +141,7 @@ def _inspect(store: SnapshotStore, backup: Manifest | str) -> BackupInspection:
 def _older_hint(report: RecoveryReport, name: SnapshotName) -> str:
     """Return a suffix that offers the newest readable snapshot in place of this archived one, or ""."""
     older = None if report.head is None else newest_readable(report.head, report.listed)
+    # The message offers "an older one", so a readable snapshot that is newer than the named one is not offered.
     if older is None or older.name > name:
         return ""
     lost = suggestions.lost_by(older.name, name) + better_data.also_lost(report)
@@ -140,6 +155,7 @@ def _open_s3(url: str, here: ThisMachine, report: RecoveryReport) -> OpenedSourc
     with suppress(NoRoom), store.open_url(url) as pieces:
         return here.sources.open_stream(url, pieces, report)
 
+    # Only `NoRoom` gets here. Without a local file, the inspection reads from S3, and `cache` makes it do so once.
     here.sources.cleanup.close()  # deletes the part that was downloaded
     inspect = cache(partial(_inspect, store, url))
 
@@ -157,10 +173,13 @@ def _open_member(url: str, here: ThisMachine, report: RecoveryReport) -> OpenedS
 
 
 def _open_empty(_: str, here: ThisMachine, report: RecoveryReport) -> OpenedSource:
+    """Open `--from empty`, which begins the next generation without any data."""
+
     def store() -> Manifest | None:
         """Store an empty snapshot, whose restore raises the revisions. Return None if the recovery must do without.
 
-        Unless a cluster may be alive, this last resort must work even if S3 refuses snapshots.
+        If the old cluster may be alive, a refused upload ends the command. Otherwise this last resort must work even if
+        S3 refuses snapshots, so the operator is only warned that the revisions are not raised.
         """
         manifest = import_manifest(report.policy, here.clients.me.instance, report.observed.now, 0, like=None)
         try:
@@ -195,6 +214,7 @@ class Kind:
     help: Mapping[str, str]  # its lines in `recover --help`
 
 
+# `kind_of` tries `KINDS` in their order. `PATH` accepts any text, so it must be the last.
 PATH = Kind(lambda _: True, _open_path, {
     "PATH": "a data directory or an entry of quarantine/, with its whole raft log; it is only read",
     "FILE": "a file from `etcdctl snapshot save`, or a member/snap/db file"})  # fmt: skip

@@ -4,8 +4,13 @@ After `recover --from-copy`, the old site must not go on serving beside the new 
 the old site's own bucket. Agents of every release stop their members when they read it, and start nothing
 (`agent.model.bucket.sites`).
 
+A fence is a record with a `move`, which names the new site. Any other record defines a generation. A record's `number`
+is the number in its key, which is higher than its `generation` if it has superseded an invalid record.
+
 A wrong tag on the copy could lead to another cluster of the same name. So a bucket is fenced only if it has a *mark* of
 the cluster that was restored: that generation's token or cluster ID.
+
+Messages about "it" mean the old site: the callers put them into a sentence.
 """
 
 from __future__ import annotations
@@ -49,10 +54,11 @@ has lost its record.
 
 def origin_of(copy: Objects) -> sites.Origin:
     """Return the bucket that the copy is made of, as its tag says. Raise CallError if that is unreadable or missing."""
+    # `way` is the advice that ends each refusal.
     way = f"Only if that site is gone for good, --exclude {sites.OLD_SITE} restores without the tag"
     try:
         tags = copy.aws.call(copy.bucket_request("GetBucketTagging"), Bucket=copy.bucket).get("TagSet", ())
-    except NotFound:
+    except NotFound:  # S3's answer for a bucket without any tag
         tags = ()
     except Refused as refused:
         way = way if refused.unknown.why is UnknownReason.DENIED else "Check the URL of --from-copy"
@@ -81,7 +87,7 @@ class OldBucket:
 
     objects: Objects
     options: AwsOptions  # the profile and the region with which it is reached
-    new_site: Wiring
+    new_site: Wiring  # the clients of this site, at which the copy is restored
 
     @classmethod
     def of(cls, origin: sites.Origin, copy: Objects, profile: str, new_site: Wiring) -> OldBucket:
@@ -96,7 +102,10 @@ class OldBucket:
         return S3Bucket(self.objects)
 
     def last_data(self) -> LastData | None:
-        """Return how far this bucket reaches. None: it has no snapshot, or only its records may be read."""
+        """Return how far this bucket's data reaches. None: it has no snapshot, or only its records may be read.
+
+        A denial of the data is no error, because the old site can be fenced without reading its data.
+        """
         self.bucket.newest_records()  # outside the `try`: a denial of the records is an error, as a fence needs them
         try:
             return last_data_in(self.objects)
@@ -106,7 +115,7 @@ class OldBucket:
             return None
 
     def require_marks(self, site: sites.OldSite) -> None:
-        """Raise Refused unless it is the bucket of the cluster that was restored."""
+        """Raise Refused unless this bucket has one of the marks in `site`, which come from the restored backups."""
         if marks_of(self.bucket, site.old_generation).isdisjoint(site.marks):
             why = f"its generation {site.old_generation} is missing, or is not the one that was restored"
             way = f"check the copy's tag {sites.COPY_TAG}"
@@ -123,10 +132,14 @@ class OldBucket:
         return self._record(head.successor, sites.Move(self.new_site.objects.url, last_index, head.number), who)
 
     def fence(self, generation: GenerationNumber, who: str) -> str:
-        """Write the record that fences this generation and all later ones, unless it exists. Return its URL."""
+        """Write the record that fences this generation and all later ones, unless it exists. Return its URL.
+
+        The caller must have called `require_marks`. Raise Refused if the site is fenced for a move to a third site.
+        """
         here = self.new_site.objects.url
         bucket = self.bucket
-        # Each turn writes a fence under the next number. Whether that has won shows when the next turn reads it.
+        # Each turn writes a fence under the next number. The old site's agents may take that number first, so the
+        # result of the write is ignored, and the next turn reads which record is there.
         for _ in range(MOST_TRIES):
             head, invalid = bucket.newest_records()
             if head is not None and head.move is not None and head.move.to != here:
@@ -138,9 +151,10 @@ class OldBucket:
                 bucket.guard_move(head.number)  # keeps agents of release 0.1.0 from recovering past the fence
                 return f"{self.objects.url}/{record_key(head.number)}"
 
+            # The fence goes above every record, valid or not, and above `generation`, whose record may be lost.
             number = GenerationNumber(max((generation, *invalid, 0 if head is None else head.number)) + 1)
 
-            # A fence names the last record that began a generation, or 0 if none is left.
+            # `after` is the last record that began a generation, or 0 if none is left. `serving_record` reads it.
             after = GenerationNumber(0)
             if head is not None:
                 after = head.number if head.move is None else head.move.after
@@ -157,7 +171,7 @@ class OldBucket:
             raise Refused(f"{why}: stop them for good", UnknownReason.OURS)
 
     def _record(self, number: GenerationNumber, move: sites.Move, who: str) -> GenerationRecord:
-        """Return a fence with this number. Its location is that of no instance, so no agent starts it."""
+        """Return a fence with this number. It names a made-up account, so every agent is foreign and starts nothing."""
         new = self.new_site
         observed = Observation(new.clock.wall(), new.clock.nonce(), OPERATOR)
         cause = Cause(MOVED, {**move.to_evidence(), "by": who})
@@ -168,7 +182,8 @@ class OldBucket:
     def writing_like(self, head: GenerationRecord | None) -> S3Bucket:
         """Return a client that encrypts its writes as the record `head` is encrypted.
 
-        The old site's agents can read that, and its bucket accepts it.
+        The old site's agents can decrypt such an object, and its bucket accepts it. Without a `head`, the bucket's
+        default encryption applies.
         """
         objects = shallow_copy(self.objects)
         stored = {} if head is None else objects.get(record_key(head.number)) or {}
@@ -185,6 +200,7 @@ def last_data_in(objects: Objects) -> LastData | None:
     if name is None:
         return None
 
+    # The snapshot is the end, unless the log archive that continues it has later entries that no rollback has undone.
     generation = generation_of(head, name)
     end = archive_end(S3ChunkStore(objects), generation)
     # The IAM policy for a fence does not allow reading a manifest. Without one, the archive is taken to be ahead.
@@ -192,6 +208,7 @@ def last_data_in(objects: Objects) -> LastData | None:
     if end is None or end.header is None or (manifest is not None and not end.extends(manifest, listed)):
         return LastData(generation, name.revision, name.taken_at)
 
+    # A chunk's revision is only a lower bound, so the snapshot's may be higher.
     return LastData(generation, max(name.revision, end.header.revision), end.header.at, is_chunk=True)
 
 
@@ -202,6 +219,7 @@ def serving_record(bucket: S3Bucket) -> tuple[GenerationRecord | None, sites.Mov
 
 
 def _serving(bucket: S3Bucket, head: GenerationRecord | None) -> GenerationRecord | None:
+    """Return `head`, or the record that it names if it is a fence. None: that record is lost, or there is no `head`."""
     return head if head is None or head.move is None else next(iter(bucket.records([head.move.after])), None)
 
 

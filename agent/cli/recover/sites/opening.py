@@ -1,4 +1,11 @@
-"""Builds the clients for a copy and its old site from the arguments of `recover --from-copy`."""
+"""Builds the clients for a copy and its old site from the arguments of `recover --from-copy`.
+
+Three buckets take part. S3 replicates the *old site's* bucket to the *copy*. The command restores from the copy into
+the bucket of *this site*, and then fences the old site, so that only one cluster serves.
+
+The command first calls `TwoSites.restored`. If this site already comes from that copy, the run is a *repeat*, which
+must not replace this site's data (`sites.rerun`). Otherwise `TwoSites.copy_site` returns the steps of the restore.
+"""
 
 from __future__ import annotations
 
@@ -41,6 +48,8 @@ class TwoSites:
     def restored(self) -> OldSite | None:
         """Return the old site if this run is a repeat, which restores nothing. None: the copy is to be restored.
 
+        `--give-up` says whose writes may be lost: `generation-N` gives up this site's, and `old-site` the old site's.
+
             this site                       --give-up                  result
             is not from this copy           none                       None
             is generation N from this copy  generation-N               None: restore again
@@ -52,15 +61,15 @@ class TwoSites:
 
         Raise Refused for any other `--give-up`, and for a repeat after the cluster has moved away from here.
         """
-        head, move = serving_record(self.clients.bucket)
-        site = None if head is None else head.old_site
+        head, move = serving_record(self.clients.bucket)  # `move` is set if this site has itself been fenced since
+        site = None if head is None else head.old_site  # each record after the restore inherits it
         if site is None or site.copy != self.args.from_copy:
             if self.args.give_up:
                 why = "this site was not restored from that copy: leave out --give-up"
                 raise Refused(f"nothing was changed, because {why}", UnknownReason.OURS)
             return None
 
-        if self.args.give_up == this_site(site):
+        if self.args.give_up == this_site(site):  # "generation-N", where N began from the copy
             return None
         if move is not None:
             why = f"this site was restored from that copy before, and the cluster has since moved to {move.to}"
@@ -84,6 +93,7 @@ class TwoSites:
             why = "--from-copy names this cluster's own bucket: --cluster and --region choose the site to restore at"
             raise Refused(why, UnknownReason.OURS)
 
+        # The URL is s3://BUCKET/PREFIX/NAME.
         bucket, _, rest = self.args.from_copy.removeprefix("s3://").partition("/")
         prefix, _, name = rest.rpartition("/")
         # The copy must have the same owner as this site's bucket, or a stranger could have taken its name.
@@ -97,14 +107,18 @@ class TwoSites:
         return OldBucket.of(origin_of(self.copy), self.copy, self.args.old_profile, self.clients)
 
     def copy_site(self, here: ThisMachine, request: Request, wanted: Selector | None) -> CopySite:
-        """Return the steps that restore the copy here. Raise CallError."""
+        """Return the steps that restore the copy here. Raise CallError.
+
+        `wanted` is the snapshot or point that `--from` or `--at` names. None: the newest state.
+        """
         self._require_an_authority()
         args = self.args
         clients = self.clients
         old = self.old_bucket()
         who = request.operator.name
 
-        # 1. What happens to the old site, unless this is a planned move. From here on, `old` is a bucket to fence.
+        # 1. What happens to the old site, unless this is a planned move. If the copy is of this site's own bucket, the
+        # new record itself fences the old members. From here on, `old` is None unless there is a bucket to fence.
         way = OldSiteIs.EXCLUDED if old is None else OldSiteIs.FENCED
         if old is not None and old.objects.url == clients.objects.url:
             way = OldSiteIs.THIS_ONE
@@ -119,9 +133,10 @@ class TwoSites:
             raise Refused(f"nothing was changed, because {why}", UnknownReason.OURS)
         else:
             backups = Backups("the old site's own bucket", clients.reading(ReadOnlyObjects(old.objects)))
-            way = OldSiteIs.STOPPED
+            way = OldSiteIs.STOPPED  # and fenced, both before this site's record is written
             move = PlannedMove(old, backups, partial(self._old_site, old), here.cleanup, who)
 
+        # `--at` restores exactly its point. For a time after `--from`, a snapshot may stand in.
         chosen = chosen_in(backups, wanted, is_exact=bool(args.at))
         site = CopySite(
             here=here,
@@ -140,7 +155,8 @@ class TwoSites:
         if way is OldSiteIs.FENCED and wanted is None and args.as_of is None:
             return site.or_old_bucket()
 
-        # 4. With `--exclude old-site`, the copy's tag was not read. So only the marks show if it is this site's own.
+        # 4. With `--exclude old-site`, the copy's tag was not read, so step 1 could not notice a copy of this site's
+        # own bucket. Notice it by the token or the cluster ID in the copy.
         is_own = way is OldSiteIs.EXCLUDED and site.is_copy_of(clients.bucket)
         return replace(site, way=OldSiteIs.THIS_ONE) if is_own else site
 
@@ -160,7 +176,8 @@ class TwoSites:
             raise Refused(f"nothing was changed, because {why}. If it never had one, run `{init}`", UnknownReason.OURS)
         if isinstance(authorities, Unknown):
             why = f"no member starts without a certificate authority, and this site's is {authorities}"
-            if self.args.planned:  # the old site serves, so a refusal costs nothing
+            # A planned move can wait, because the old site serves. After a disaster, a failed read must not block.
+            if self.args.planned:
                 raise Refused(f"nothing was changed, because {why}", authorities.why)
             console.note(f"warning: {why}")
 
@@ -177,6 +194,7 @@ class TwoSites:
             for setting in self.args.settings
             if setting.startswith("auth.") or setting.partition("=")[0] in OF_THE_MACHINE
         ]
+        # The old site may be in another account. Its bucket must have the owner that the copy's tag names.
         owner = f"storage.owner={old.objects.aws.expected_owner(old.objects.bucket)}"
         there = argparse.Namespace(
             cluster=old.objects.url, profile=old.options.profile, region=old.options.region, config=DEFAULT_PATH,

@@ -7,11 +7,15 @@
     4. write this site's record
 
 The state comes from the old site's own bucket, so the move does not wait for the copy. Before step 1, `recover` imports
-the present state as it does any source, which shows that the operator may write here. After step 1, it plans no more.
+the old site's present state, as it imports any source. That shows, before any outage, that the operator may write to
+this site's bucket. Both plans are made before step 1 too.
 
-`recover` calls `open` for its plan, and `fence` for steps 1 to 3. A fence is *decided* once it is in the old site's
-hold. From then on `hold off` writes that fence instead of bringing the old site back. Only the run that decided it can
-still withdraw it, if that run fails before it has sent the fence, or if S3 refuses the fence.
+`recover` calls `open` for its plan, and `fence` for steps 1 to 3. The *fence* is a last record in the old site's
+bucket, for which that site's agents stop their members.
+
+Step 1 puts the old site on hold. Step 3 first stores the fence inside that hold, and then writes it as a record. Once
+it is in the hold, the fence is *decided*: `hold off` then writes it instead of bringing the old site back. Only the run
+that decided it can still withdraw it, if that run fails before it has sent the fence, or if S3 refuses the fence.
 """
 
 from __future__ import annotations
@@ -56,9 +60,11 @@ IF_FENCED = "THE OLD SITE IS FENCED, AND NO SITE MAY SERVE YET. No write is lost
 
 @dataclass(frozen=True, slots=True)
 class _Imported:
-    """The result of step 2, as a `write_stop.Prepared`.
+    """The result of step 2, in the form that `WriteStopper` expects (`write_stop.Prepared`).
 
-    It is never outdated: that takes a delete during the stop, and a cluster that still takes deletes is not moved.
+    For a restore, `WriteStopper` prepares again if a client deletes a kept key during the stop. A move keeps no keys,
+    so `keep` and `is_outdated` are always false. The case of deletes does not arise either: a cluster that still takes
+    deletes is not moved.
     """
 
     manifest: Manifest
@@ -75,7 +81,7 @@ class PlannedMove:
     old: OldBucket
     backups: Backups  # those in the old site's own bucket
     old_site: Callable[[], Wiring]  # builds the old site's clients, which are not needed once the fence is decided
-    cleanup: ExitStack
+    cleanup: ExitStack  # is closed when the command ends
     who: str  # the operator
     unfinished: str = ""
     """What to say if the command fails from here on. As the move proceeds, it becomes `IF_DECIDED` or `IF_FENCED`."""
@@ -96,7 +102,8 @@ class PlannedMove:
     def fence(self, stored: Source) -> Source:
         """Carry out steps 1 to 3, or what an earlier run has left of them. Return the old site's last state, stored.
 
-        `stored` is the import of what `open` has returned. That is the last state only if the fence was decided then.
+        `stored` is the import of the state that `open` has returned. If an earlier run has decided the fence, that is
+        the last state. Otherwise the old site has gone on serving since `open`, and its last state is imported anew.
         """
         if self.decided_fence is None:
             return Source.of_snapshot(self._stop_and_fence(self._clients, self._head.generation))
@@ -113,6 +120,7 @@ class PlannedMove:
 
     @cached_property
     def _clients(self) -> Wiring:
+        """The old site's clients."""
         return self.old_site()
 
     def _movable(self, clients: Wiring, generation: GenerationNumber) -> tuple[Membership, ChunkHeader]:
@@ -121,6 +129,7 @@ class PlannedMove:
         if why := why_not_movable(report, generation, clients.bucket.hold()):
             raise self._refusal(why)
 
+        # `why_not_movable` has refused a site without a quorum, or without a readable log archive.
         members = living_cluster(report)
         last = report.last_chunk
         assert members is not None
@@ -132,7 +141,8 @@ class PlannedMove:
         """The fence that an earlier run has written, or has only put into the hold. None: there is none."""
         decided = self.old.bucket.stored_hold().decided
         newest, _ = self.old.bucket.newest_records()
-        # The higher number counts: a record in the bucket may have superseded the one in the hold.
+        # The higher number counts: a record in the bucket may have superseded the one in the hold. Either may also be
+        # an ordinary record, which has no `move`.
         last = max(filter(None, (newest, decided)), key=lambda record: record.number, default=None)
         return last if last is not None and last.move is not None else None
 
@@ -143,11 +153,12 @@ class PlannedMove:
         if move.to != self.old.new_site.objects.url:
             raise self._refusal(f"it has already moved to {move.to}")
 
-        # Only a planned move's fence has a `last_index`. That is the last entry only if the hold has lasted until the
-        # fence was written: otherwise the cluster may have gone on.
+        # Only a planned move's fence has a `last_index`: the raft index at which the cluster was stopped. If the hold
+        # ended before the fence was written, the cluster may have taken writes after that index.
         if move.last_index and not read_hold(self.old.bucket).has_held_for(fence):
             raise broken_stop(fence)
 
+        # The log archive must end exactly at that index. After an unplanned fence, the last index is unknown.
         end = archive_end(self.backups.clients.chunks, generation)
         if not move.last_index or end is None or end.last is None or end.last.end.index != move.last_index:
             raise self._refusal("it is fenced, and its log archive may lack its last writes")
@@ -155,7 +166,7 @@ class PlannedMove:
 
     def _complete(self, head: GenerationRecord, fence: GenerationRecord) -> None:
         """Finish step 3 of an earlier run: write its fence if it is only decided, and release its hold."""
-        bucket = self.old.writing_like(head)
+        bucket = self.old.writing_like(head)  # encrypts so that the old site's agents can read the fence
         clock = self.old.new_site.clock
         complete_stop(bucket, clock.nonce(), fence)
         if bucket.newest_records()[0] != fence:
@@ -164,7 +175,8 @@ class PlannedMove:
         self._fenced_end(head.generation, fence)  # checks again, with the fence written, that no write came after it
         self.unfinished = IF_FENCED
 
-        # The hold would keep the old instances in their terminating hooks.
+        # The hold would keep the old instances in their terminating hooks. Release it only if it is the hold of this
+        # fence, and not one that an operator has set since.
         release = StoredHold(released_by=Hold(self.who, "the cluster has moved", clock.wall().replace(microsecond=0)))
         try:
             replace_hold(bucket, release, only=lambda stored: stored.decided == fence)
@@ -194,8 +206,11 @@ class PlannedMove:
 
     def _stop_and_fence(self, clients: Wiring, generation: GenerationNumber) -> Manifest:
         """Carry out steps 1 to 3, and return the manifest of the imported last state."""
+        # Check again, because the old site may have changed during the prompt.
         members, _ = self._movable(clients, generation)
 
+        # `WriteStopper` calls these two functions for steps 2 and 3. With `archives=True`, the end of the stopped
+        # cluster is always a chunk of the log archive.
         def import_state(last: End) -> _Imported:
             assert isinstance(last, ChunkHeader)
             stored = self._state(last).store()

@@ -1,7 +1,13 @@
 """A repeat of `recover --from-copy`, at a site that already comes from that copy. It restores nothing.
 
-It only *settles* the old site, if the first run has not: it fences that site, or notes its exclusion.
-`plan.repeats` has the reasons, and `sites.settling` the writes.
+It only *settles* the old site, if the first run has not: it fences that site, or notes its exclusion in this site's
+bucket. An exclusion (`--exclude old-site`) is the operator's statement that the old site will never serve again.
+
+If both sites have served, the operator must choose whose writes are lost. `--give-up old-site` fences the old site
+even after an exclusion. `--give-up generation-N` restores again, so that run is no repeat, and does not get here.
+
+In this file, `sites` has the clients of both sites and the arguments. `site` is what this site's record says of the
+first run: its `generation` is the one that began here from the copy. `sites.settling` has the writes.
 """
 
 from __future__ import annotations
@@ -85,6 +91,8 @@ def _read_step(sites: TwoSites, site: OldSite) -> _Step:
     A plain run has neither `--exclude old-site` nor `--give-up old-site`. "Noted" means that an earlier run got as far
     as its last write, the `Settlement` in this site's bucket.
     """
+    # `repeat.later` is true if the copy or the old site's bucket is known to have data after the restored state.
+    # `repeat.may_lack_writes` is true then, and also if one of the two cannot be read.
     clients = sites.clients
     args = sites.args
     report = read_recovery_report(clients)
@@ -108,7 +116,8 @@ def _read_step(sites: TwoSites, site: OldSite) -> _Step:
     warnings += (f"to restore the chosen state, add --give-up {this_site(site)}",) if names_a_state else ()
     plan = RecoveryPlan(site.generation, outcome=(f"{restored}: nothing is restored again",), warnings=warnings)
 
-    # Rows 2 to 4. After a rehearsal here, the excluded site may be production. So only `--give-up old-site` fences it.
+    # Rows 2 to 4. The first run may have been a rehearsal, which excluded an old site that is still production. So only
+    # `--give-up old-site` fences an excluded site. Without a settlement, the first run's record shows the exclusion.
     was_excluded = repeat.began_excluded if settlement is None else settlement.is_exclusion
     exclusion_loses_writes = was_excluded and excludes and repeat.may_lack_writes
     would_fence_unasked = was_excluded and not excludes and args.give_up != OLD_SITE
@@ -120,12 +129,12 @@ def _read_step(sites: TwoSites, site: OldSite) -> _Step:
         plan = replace(plan, warnings=(*losses, repeat.how_to_fence))
         return _Step(report, plan, ok=False, why_none=f"{message}. Choose with --give-up whose writes are lost")
 
-    # Rows 5 and 6.
+    # Rows 5 and 6. A settled site gets past this only if it was excluded, and `--give-up old-site` is to fence it now.
     if settlement is not None and (names_a_state or not settlement.is_exclusion or excludes):
         message = f"nothing to do: {restored}, and the old site is {settlement.how}"
         return _Step(report, plan, ok=not names_a_state, why_none=message)
 
-    # Row 7.
+    # Row 7. `old` is None with `--exclude old-site`.
     old = sites.old_bucket()
     if old is None:
         outcome = "the old site counts as gone for good: if it returns, nothing stops it"
@@ -136,10 +145,12 @@ def _read_step(sites: TwoSites, site: OldSite) -> _Step:
         risk = f"{url} may still serve, and is fenced"
 
     plan = replace(plan, outcome=(*plan.outcome, outcome), undo=None if old is None else FENCED, risk=risk)
+    # If later writes of the old site appear during the prompt, that is a new concern, and the command refuses.
     later = [Concern("later writes", "the old site has writes that this site lacks")] if repeat.later else []
     concerns = (Concern(key=risk, text=risk), *later)
 
-    # The first run's exclusion is noted even if the old site may have later writes, but the command then fails.
+    # `exclusion_loses_writes` is true here only if the first run excluded the old site, and ended before it noted that.
+    # This run writes the note. But it exits with a failure, because the old site may have writes that this site lacks.
     return _Step(report, plan, ok=not exclusion_loses_writes, old=old, was_excluded=was_excluded, concerns=concerns)
 
 
@@ -149,6 +160,7 @@ def _read_repeat(sites: TwoSites, site: OldSite) -> Repeat:
     if (old := known_or(try_read(sites.old_bucket), None)) is not None:
         ends["its own bucket"] = try_read(old.last_data)
 
+    # `command` is for advice: this command, with the options that reach both sites.
     profile = ("--old-profile", sites.args.old_profile) if sites.args.old_profile else ()
     command = f"{site.command} {shlex.join([*same_cluster(sites.args), *profile])}".rstrip()
     return Repeat(site, next(iter(sites.clients.bucket.records([site.generation])), None), ends, command)
@@ -161,7 +173,7 @@ def _was_planned(sites: TwoSites) -> bool:
 
 
 def _move_here(sites: TwoSites) -> Move | None:
-    """Return the move in the old site's fence, if that names this site."""
+    """Return the move in the old site's fence if that names this site. None also if this run excludes the old site."""
     old = sites.old_bucket()
     move = None if old is None else serving_record(old.bucket)[1]
     return move if move is not None and move.to == sites.clients.objects.url else None

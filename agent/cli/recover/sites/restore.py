@@ -1,6 +1,15 @@
-"""The steps of `recover` that differ if the source is a copy. The plan's other facts are those of this site.
+"""The steps of `recover` that differ if the source is a bucket copy. The plan's other facts are those of this site.
 
-The old site is fenced after the record, so that an unreachable region does not delay the restore.
+`self.live` has the clients of this site, which gets the record. `self.backups` is where the data comes from: the copy,
+or the old site's own bucket in a planned move or if that bucket has more. `way` says what happens to the old site:
+
+    FENCED     it is fenced after the record, so that an unreachable region does not delay the restore
+    STOPPED    a planned move: it is stopped and fenced before the record, so that no write is lost
+    EXCLUDED   it is left alone, because the operator says that it is gone for good
+    THIS_ONE   the copy is of this site's own bucket, so the record itself fences the old members
+
+A wrong tag on the copy could name another cluster's bucket as the old site. So that bucket is recognised by its
+*marks*: the token and the cluster ID of the newest generation in the backups.
 """
 
 from __future__ import annotations
@@ -43,6 +52,7 @@ class _CopyStates(BackupStates):
     """The states in a bucket copy. Its records may be late, so its snapshots say which generation is the newest."""
 
     def resolve(self, text: str) -> SnapshotName:
+        """Return the snapshot that this text names. "latest" may be of a generation whose record has not arrived."""
         if text != "latest":
             return super().resolve(text)
         name = copies.newest_snapshot(known_or(self.observed.head, None), known_or(self.observed.snapshots, ()))
@@ -55,6 +65,7 @@ class _CopyStates(BackupStates):
         return name
 
     def _with_log_after(self, base: SnapshotName, /) -> Observation:
+        """Return `observed` with the end of the log archive that continues the snapshot `base`."""
         generation = copies.generation_of(known_or(self.observed.head, None), base)
         archive = try_read(partial(archive_end, self.backups.clients.chunks, generation))
         return replace(self.observed, log_archive=archive)
@@ -76,6 +87,7 @@ class CopySite(Site):
     # ---- reading -----------------------------------------------------------------------------------------------------
 
     def read_report(self) -> RecoveryReport:
+        """Return this site's report, with the facts about the backups. Of those, only this site's hold is fresh."""
         return replace(super().read_report(), copy=replace(self._copy, hold=self.live.bucket.hold()))
 
     @cached_property
@@ -88,19 +100,23 @@ class CopySite(Site):
         # move need not ask: that bucket is its source.
         old_reach = on_a_thread(partial(try_read, old.last_data)) if old is not None and self.move is None else None
 
-        # If the old site is fenced already, `fenced_by` is the evidence in that fence.
+        # If the old site is fenced already, `fenced_by` says where it has moved to.
         head, fenced_by = serving_record(clients.bucket)
         if self.move is not None and (fence := self.move.decided_fence) is not None:
-            fenced_by = fence.move  # it may be only in the hold so far, and cannot be undone either
+            fenced_by = fence.move  # the fence may be only in the old site's hold so far, but is final all the same
 
-        # The old site may itself come from a copy, of a third site that was never fenced.
+        # The old site may itself have been restored from a third site's copy. Unless a settlement shows that the third
+        # site was fenced or excluded, it may still serve, and the plan is told so. A failed read counts as none.
         site_before = None if head is None else head.old_site
         is_settled = site_before is None or isinstance(
             try_read(partial(clients.bucket.settlement, site_before.generation)), Settlement
         )
 
-        # Only this site's CAs come from its publication. Its TLS mode is taken from the settings below.
+        # The plan compares both sites' TLS, to see whether the old site's clients can connect here. This site's CAs
+        # come from its published settings, and its mode from the settings of this command.
         new_tls = _tls_of(try_read(self.live.publications.newest)) or ClientTls("")
+
+        # The backups' snapshots, and the end of the log archive in the newest snapshot's generation.
         listed = clients.bucket.snapshots()
         newest = copies.newest_snapshot(head, listed)
         end = newest and known_or(try_read(partial(archive_end, clients.chunks, newest.generation)), None)
@@ -123,7 +139,10 @@ class CopySite(Site):
         )
 
     def or_old_bucket(self) -> CopySite:
-        """Return the steps for the backups with the later state: the copy, or the old site's own bucket."""
+        """Return the steps for the backups with the later state: the copy, or the old site's own bucket.
+
+        Replication is late, so that bucket may have more. If it shows no data or does not answer, the copy is used.
+        """
         old_reaches = self._copy.old_reaches
         if not isinstance(old_reaches, LastData):
             return self
@@ -140,8 +159,8 @@ class CopySite(Site):
             console.note(f"warning: only the copy is used, because the state in the old site's own bucket is {in_old}")
             return self
 
-        # This compares the generation, the revision, and then the time. The time matters because a new user or lease
-        # has no new revision.
+        # The fields of `LastData` are compared in their order: the generation, the revision, and then the time. The
+        # time matters because a new user or lease has no new revision.
         is_later = in_copy is None or astuple(in_old) > astuple(in_copy)
         return from_old if is_later else self
 
@@ -166,15 +185,18 @@ class CopySite(Site):
         if newest is None or isinstance(try_read(partial(old.bucket.manifest, newest)), Unknown):
             name, clients = f"{self.backups.name} and {name}", self.live.reading(self.backups.clients.objects, log=view)
 
+        # Unless the old site is fenced (`move`), it may still take writes. The plan shows this doubt.
         doubts = () if move else ("the old site may have still later writes: if it serves, --planned loses nothing",)
         return replace(self, request=replace(self.request, source=name), backups=Backups(name, clients, doubts=doubts))
 
     def _reached(self) -> LastData:
         """Return how far the wanted state reaches. This downloads and replays it."""
+        # `_CopyStates` gives every state a manifest, also a replayed one.
         assert self._state.source.manifest is not None
         return LastData.of(self._state.source.manifest, self._copy.head)
 
     def open(self, report: RecoveryReport) -> OpenedSource:  # noqa: ARG002
+        """Return the wanted state, or for a planned move the old site's present one."""
         _ = self._marks  # `write` needs them, and a failed read must end the command before it changes anything
         return self._state if self.move is None else self.move.open()
 
@@ -214,12 +236,15 @@ class CopySite(Site):
     def write(self, report: RecoveryReport, record: GenerationRecord, source: Source, create: Create) -> Written:  # noqa: ARG002
         """Write the record, with the old site's name in it. Then fence that site, or note its exclusion."""
         assert source.stored is not None
-        # The record has the time of the last report, but a planned move has stopped and fenced the old site since.
+        # `record` is dated at the last report. A planned move may have stopped and fenced the old site since.
         record = replace(record, created_at=self.live.clock.wall())
         began = f"it begins with {copies.describe_state(source.stored, record.created_at)}"
         if self.way is OldSiteIs.THIS_ONE:
+            # There is no other site to name in the record, or to fence.
             return Written((began, *create(record)))
 
+        # The record names the old site and any exclusion of it. So if this run ends before `settle`, a repeat of the
+        # command knows that it must not restore again, and what is left to do.
         site = OldSite(self.url, record.generation, *self._marks)
         excluded = (*(record.provenance.excluded or ()), OLD_SITE) if self.way is OldSiteIs.EXCLUDED else None
         noted = Provenance(old_site=site, excluded=excluded, gave_up=self.gives_up or None)
@@ -231,10 +256,11 @@ class CopySite(Site):
         return replace(settled, notes=(began, *notes, *settled.notes))
 
     def say_may_be_written(self, plan: RecoveryPlan) -> None:
+        """Say how to go on after an interrupted `write`. If the old site is still to be fenced, a repeat does that."""
         if self.way is OldSiteIs.FENCED:
             way = "Run this command again: it does only what is missing"
             console.note(f"GENERATION {plan.generation} MAY BE WRITTEN, AND BOTH SITES MAY SERVE. {way}")
-        elif self.move is None:  # a move says how to complete it
+        elif self.move is None:  # `PlannedMove` prints its own advice when the command fails
             super().say_may_be_written(plan)
 
 
@@ -242,5 +268,6 @@ def _tls_of(published: Publication | Unknown | None) -> ClientTls | None:
     """Return a site's TLS mode and CAs, from the settings that it has published. None: they are not available."""
     if not isinstance(published, Publication):
         return None
+    # Without white space, a certificate compares equal however its lines are wrapped.
     certificates = frozenset("".join(pem.split()) for pem in PEM_CERTIFICATE.findall(published.authorities))
     return ClientTls(str(published.values.get("tls.mode", "")), certificates)

@@ -1,6 +1,8 @@
 """Fences or excludes the old site of a restored cluster, and notes that in this site's bucket.
 
-Until that note, the `Settlement`, exists, `status` at this site warns that the old site may still serve.
+This is the last step of `recover --from-copy`, and the only step of a repeat of that command. To fence the old site is
+to write a last record into its bucket, for which its agents stop their members. To exclude it is to take the operator's
+word that it is gone for good. Until the note, the `Settlement`, exists, `status` here warns that it may still serve.
 """
 
 from __future__ import annotations
@@ -29,20 +31,25 @@ def settle(
     was_excluded: bool = False,
     is_fenced: bool = False,
 ) -> Written:
-    """Fence `old`, or note the old site's exclusion if `old` is None.
+    """Fence `old`, or note the old site's exclusion if `old` is None. Return the notes for the operator.
 
     This site's record is written already, so a failure does not raise: the result says what is left to do.
-    `was_excluded`: an earlier run has excluded the old site. `is_fenced`: a planned move has fenced it.
+
+    `clients` are this site's, and `site` is what its record says of the old site. `old` is the old site's bucket.
+    `who` is the operator, and `why` the reason for an exclusion. The two flags change only the advice after a failure:
+    `was_excluded` if an earlier run has excluded the old site, and `is_fenced` if a planned move has fenced it.
     """
     wrote: tuple[str, ...] = ()  # the objects that are written so far, which a failure reports too
-    how = f"excluded: {why or 'no reason given'}"  # for the settlement; a fence replaces this and `done`
+
+    # `how` goes into the settlement, and `done` to the operator. They are for an exclusion; a fence replaces both.
+    how = f"excluded: {why or 'no reason given'}"
     done = "the old site is excluded"
     try:
         if old is not None:
-            old.require_marks(site)
-            wrote = (old.fence(site.old_generation, who),)
+            old.require_marks(site)  # a wrong tag on the copy must not get another cluster fenced
+            wrote = (old.fence(site.old_generation, who),)  # finds a planned move's fence, and writes no second one
             changed("recover", f"`recover` fenced the old site {old.objects.url}")
-            # The fence is written. But it stops no member without an agent, so with those the site is not settled.
+            # The fence is written. But it stops no member without an agent, so this raises if there may be any.
             old.require_only_agents()
             is_fenced = True  # if only the settlement fails from here on, the message must not say that both may serve
             how = f"fenced by {wrote[0]}"
@@ -52,12 +59,13 @@ def settle(
             )
 
         settlement = Settlement(how, who, clients.clock.wall().replace(microsecond=0), is_exclusion=old is None)
-        if clients.bucket.settle(site.generation, settlement):  # an earlier exclusion stays
+        # A settlement is written only once. So if an excluded site is fenced later, the note of its exclusion stays.
+        if clients.bucket.settle(site.generation, settlement):
             wrote += (settlement_key(site.generation),)
             if old is None:
                 changed("recover", f"`recover` noted that the old site is {how}")
     except CallError as trouble:
-        # Say how to finish. The command and its options depend on how far this run has got.
+        # Say how to finish. `command` is the one to run again, and `options` are the cases that need another one.
         command = site.command
         options = f"with --exclude {OLD_SITE} if that site is gone for good"
         if old is None:
@@ -67,6 +75,7 @@ def settle(
         if was_excluded:  # a plain repeat would not fence an excluded site
             command += f" --give-up {OLD_SITE}"
             options = "unless that site is gone for good"
+        # Repeat this run's `--old-profile`. If it had none, a missing one may be why the fence has failed.
         if old.options.profile != clients.settings.aws.profile:
             command += f" --old-profile {shlex.quote(old.options.profile)}"
         else:
