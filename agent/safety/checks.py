@@ -30,7 +30,14 @@ from agent.safety.volumes import copy_expiry, departure, ledger, takeover
 
 
 def failed_checks(decision: actions.Decision, observed: Observation, memory: Memory) -> tuple[str, ...]:
-    """Return every reason why this decision must not be carried out. Almost always empty."""
+    """Return why this decision must not be carried out, or an empty tuple, which is the normal case.
+
+    An action must pass three stages, and the result has the objections of the first stage that fails:
+
+    1. No hold suspends the action, and neither does a bucket that ignores conditional writes.
+    2. The action's own checks pass.
+    3. The local disk and etcd process are known.
+    """
     action = decision.action
     suspended = hold.check_hold(action, observed, memory) or bucket.check_bucket(action, observed, memory)
     return suspended or _check_action(action, observed, memory) or _check_local_state(action, observed)
@@ -39,7 +46,7 @@ def failed_checks(decision: actions.Decision, observed: Observation, memory: Mem
 def _check_local_state(action: actions.Action, observed: Observation) -> tuple[str, ...]:
     """Allow only a wait while the disk or the etcd process is unknown.
 
-    Every action must pass this too. So the checks of single actions need not reject an unknown disk themselves.
+    Every action must pass this check. So an action's own checks need not reject an unknown disk or process themselves.
     """
     is_known = exists(observed.disk) & exists(observed.process)
     return failing(the_disk_and_the_etcd_process_are_known=isinstance(action, actions.Wait) | is_known)
@@ -48,8 +55,10 @@ def _check_local_state(action: actions.Action, observed: Observation) -> tuple[s
 def _check_action(action: actions.Action, observed: Observation, memory: Memory) -> tuple[str, ...]:  # noqa: C901, PLR0911 - a table
     """Run the action's own checks.
 
-    The match is exhaustive, so mypy rejects a new action without a case. That does not hold for a new kind of task,
-    which falls to the unchecked `BeginTask()` at the end.
+    The first case that matches decides, so a case with a pattern or a guard must precede its action's general case.
+
+    The match is exhaustive, so mypy rejects a new action without a case. But mypy does not notice a new kind of task:
+    that falls to the unchecked `BeginTask()` at the end. A new `StopReason` falls to the check for fenced data.
     """
     match action:
         # The etcd cluster
@@ -74,6 +83,7 @@ def _check_action(action: actions.Action, observed: Observation, memory: Memory)
         # This instance's disk and etcd process
         case actions.StampIdentity():
             return fencing.check_stamp_identity(action, observed, memory)
+        # `new` is the first start of an initial member. Any other start is a learner's first start, or a restart.
         case actions.StartEtcd() if action.launch.state == "new":
             return first_start.check_start_new(observed) or takeover.check_volume_before_start(observed)
         case actions.StartEtcd():
@@ -94,8 +104,8 @@ def _check_action(action: actions.Action, observed: Observation, memory: Memory)
             return ledger.check_record_volume(action.entry, observed)
         case actions.RetireVolume():
             return departure.check_retire(action.entry, observed, memory)
-        case actions.HandOverVolume():
-            return departure.check_handover(observed)  # of a kept volume; the module `handover` is about `adopt`
+        case actions.HandOverVolume():  # passes a kept volume on; the module `handover` is about `adopt` and `release`
+            return departure.check_handover(observed)
         case actions.StopEtcd() | actions.Quarantine():  # the remaining reason for a stop is FENCED
             return fencing.check_stop_or_quarantine(action, observed)
         case actions.ExpireCopies():
@@ -108,6 +118,7 @@ def _check_action(action: actions.Action, observed: Observation, memory: Memory)
                 or start_index.check_own_report(observed)
                 or takeover.check_volume_before_start(observed)
             )
+        # A rescue copies etcd's files, which must not change meanwhile.
         case actions.BeginTask(task=RescueLog()):
             return failing(etcd_has_stopped=seen.etcd_has_stopped(observed))
         case actions.BeginTask(task=Defragment() as task):
@@ -132,6 +143,7 @@ def _check_action(action: actions.Action, observed: Observation, memory: Memory)
             return termination.check_replacement(observed, memory)
         case actions.MarkUnhealthy():
             return failures.check_mark_unhealthy(action, observed, memory)
+        # Abandoning the launch also makes the group terminate this instance, so it needs the check of a replacement.
         case actions.AbandonLaunch():
             hook_waits = memory.lifecycle.state == "Pending:Wait"
             return termination.check_replacement(observed, memory) + failing(the_launching_hook_waits=hook_waits)
@@ -148,7 +160,7 @@ def _check_action(action: actions.Action, observed: Observation, memory: Memory)
             return upkeep.check_create_authority(observed)
 
         # These have no checks of their own. They do nothing, keep a hook alive, change the scale-in protection, or
-        # begin one of the other tasks.
+        # begin a task that leaves the member's data alone, such as a snapshot, a download or a restore test.
         case (
             actions.NoAction()
             | actions.Wait()

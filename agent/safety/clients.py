@@ -1,4 +1,8 @@
-"""Safety checks for what leads clients to members: DNS records and target groups."""
+"""Safety checks for what leads clients to members: DNS records and target groups.
+
+The leader's agent publishes the voters' addresses in Route 53. Each agent adds its own instance to the target groups of
+the load balancers, and takes it out again. A mistake here loses no data, but can leave the clients without a member.
+"""
 
 from __future__ import annotations
 
@@ -16,6 +20,7 @@ ADDRESS_RECORD_TYPES = (RecordType.A, RecordType.AAAA)
 
 def check_publish_records(records: frozenset[RecordSet], observed: Observation) -> tuple[str, ...]:
     """Require that no DNS record is empty, and that every address belongs to a voter that a quorum lists."""
+    # SRV records have names and no addresses, so only the first condition applies to them.
     addresses = {
         value for record_set in records if record_set.type in ADDRESS_RECORD_TYPES for value in record_set.values
     }
@@ -34,9 +39,10 @@ def _belongs_to_a_voter(address: str, observed: Observation) -> Truth:
 def check_target_change(
     action: RegisterTarget | DeregisterTarget, observed: Observation, memory: Memory
 ) -> tuple[str, ...]:
-    """Register only a voter that is not terminating. Deregister only if another target is healthy.
+    """Register only a voter that is not terminating. Deregister only an instance that is terminating or no voter.
 
-    Without that condition, instances that terminate at once would all deregister, while they all still serve.
+    To deregister, another target must also be healthy. Otherwise instances that terminate at once would all deregister,
+    and the clients would have no target although those members still serve.
     """
     if not isinstance(observed.membership, Membership):
         return ("changing a target group needs a member list from a quorum",)
@@ -53,8 +59,11 @@ def check_target_change(
             this_instance_is_not_terminating=not terminating,
         )
 
-    # The name counts too, because the local etcd may not run at all.
+    # To deregister, this instance must be terminating or have no voter. A local etcd that gives no member ID must not
+    # make it look like a non-voter, so a voter with this instance's name counts too.
     is_voter = is_listed_as_voter.proven or any(voter.name == me for voter in voters)
+
+    # The targets' health is that of the last read. If there was none, no target counts, and the check objects.
     target_groups = (group for group in memory.routing.targets or () if group.arn == action.group)
     other_healthy_targets = {target for group in target_groups for target in group.healthy} - {me}
     return failing(

@@ -1,4 +1,8 @@
-"""Safety checks for moving the leadership, and for marking the instance of a hung member unhealthy."""
+"""Safety checks for moving the leadership, and for marking the instance of a hung member unhealthy.
+
+Either action may be taken by another member's agent, because the agent beside a hung disk may hang too.
+The mark is the more dangerous one, because the group then terminates that instance.
+"""
 
 from __future__ import annotations
 
@@ -20,15 +24,17 @@ SLOW_SYNC = timedelta(milliseconds=50)
 
 def check_move_leader(action: MoveLeader, observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Require a reason why the leader must go, and a successor that works and has the right data."""
-    # The leader must go if it is about to stop, has a sick disk, or differs. Only the leader's own agent can know of a
-    # stop, and `action.leader` is None if that agent asks for the move.
+    # 1. The leader must go if it is about to stop, has a sick disk, or has other data than the majority.
+    #    The signs of a stop are facts about this instance, so they count only if the local etcd leads. The action says
+    #    so by `leader=None`. A follower's agent sets that field to the leader's client URL.
     stops = (action.leader is None) & (
         seen.auto_scaling_terminates(observed) | exists(observed.spot) | seen.restart_is_requested(observed)
     )
     is_sick = given(observed.local, lambda local: has_sick_disk(local.leader, memory))
     differs = given(observed.local, lambda local: local.leader in memory.cluster.differing)
 
-    # A leader that picked itself would stay, and writes would wait for an election after its stop.
+    # 2. The successor must not be the present leader. Such a move changes nothing, and writes would wait for an
+    #    election when that leader stops. `leads` is unknown if the local etcd does not answer, which passes.
     is_voter = seen.member(action.to, observed, lambda entry: not entry.is_learner)
     leads = given(observed.local, lambda local: local.leader == action.to)
     return failing(
@@ -39,7 +45,11 @@ def check_move_leader(action: MoveLeader, observed: Observation, memory: Memory)
 
 
 def has_sick_disk(member: MemberId | None, memory: Memory) -> bool:
-    """Return whether the member has stopped applying, or its syncs were slow at the last read of its metrics."""
+    """Return whether the member has stopped applying, or its syncs were slow at the last read of its metrics.
+
+    This is more lenient than the rules, which also require that the fault has lasted. `member` is None if the local
+    etcd sees no leader, and the result is then False.
+    """
     syncs = None if member is None else memory.health.syncs.get(member)
     is_slow = syncs is not None and bool(syncs.means) and syncs.means[-1] >= SLOW_SYNC
 
@@ -48,13 +58,18 @@ def has_sick_disk(member: MemberId | None, memory: Memory) -> bool:
 
 
 def check_mark_unhealthy(action: MarkUnhealthy, observed: Observation, memory: Memory) -> tuple[str, ...]:
-    """Require a quorum of the whole list without this member: the group may end its instance before it is removed."""
-    # An unknown member list passes the condition on agents. `the_instance_has_this_member` rejects it, so the operator
-    # reads about it only once.
+    """Require that the member hangs, that no operator is at work, and that the other voters do without it.
+
+    The others must be a majority of all voters, the hung one included: the group may terminate the instance before its
+    member is removed.
+    """
+    # An unknown member list passes `every_member_has_an_agent`. That is safe, because `the_instance_has_this_member`
+    # rejects it, and the operator is spared a misleading message about agents.
     list_is_unknown = not seen.has_quorum(observed).proven
     all_have_agents = seen.every_member(observed, lambda member: has_an_agent(member, observed, memory))
 
     applies = applies_commits(action.member, observed)  # unknown if the member hangs so badly that it does not answer
+    # The hold tag comes from the last listing. An instance that this listing lacks may have one, and is not marked.
     fleet = known_or(observed.fleet, memory.ec2.fleet)
     instance = None if fleet is None else fleet.find(action.instance)
     return failing(

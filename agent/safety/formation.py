@@ -1,4 +1,8 @@
-"""The safety check for the first generation: nothing shows that a cluster exists or has existed."""
+"""The safety check for the first generation: nothing shows that a cluster exists or has existed.
+
+A bucket without a record does not prove a first start. It may have been emptied, or the settings may name the wrong
+one. A new, empty cluster would then hide the real data. So this check looks for every other sign of a cluster.
+"""
 
 from __future__ import annotations
 
@@ -21,17 +25,22 @@ def check_first(
 ) -> tuple[str, ...]:
     """Require that no snapshot, report, disk or running etcd shows a cluster, and that none could be overlooked.
 
-    The caller has found that the bucket has no generation.
+    `record` is the record that the agent is about to write. The caller, `check_create_generation`, has read in this
+    round that the bucket has none, and has checked that the initial members have reported.
     """
-    # `fleet` is None if EC2 has never answered. This check lets that pass, but the rule forms no cluster then.
+    # `fleet` is None if EC2 has never answered. Two conditions below then pass, and every report with data counts.
+    # Only the rule refuses to form a cluster without any listing.
     fleet = known_or(observed.fleet, memory.ec2.fleet)
     rules = known_or(observed.bucket_rules, memory.bucket.rules)
     return failing(
+        # The new record must be a first one: it has the number 1, and names no source snapshot.
         there_is_no_generation=record.generation == 1 and record.seed is None,
-        there_are_no_snapshots=observed.snapshots == (),
+        there_are_no_snapshots=observed.snapshots == (),  # an unknown listing is not equal to (), so it fails too
         # If a lifecycle rule of the bucket expires records, an empty bucket does not show that there was no cluster.
+        # `known.records` is that rule, or None.
         no_rule_expires_the_records=given(rules, lambda known: known.records is None),
-        # A group is `uncounted` if its desired capacity is no number of instances, but of vCPUs, for example.
+        # A group is `uncounted` if its desired capacity is no number of instances, but of vCPUs, for example. The agent
+        # then cannot know how many instances must report.
         the_desired_capacity_is_known=fleet is None or not any(group.uncounted for group in fleet.agent_groups),
         # While a zone is impaired, EC2 gives only a partial answer. `described` is set if its last answer was one.
         ec2_lists_the_whole_fleet=not isinstance(observed.fleet, Unlisted) and memory.ec2.described is None,
@@ -52,7 +61,8 @@ def _holds_data(filed: FiledReport, fleet: Fleet | None) -> bool:
     states = {instance.id: instance.state for instance in fleet.instances} if fleet is not None else {}
     state = states.get(filed.report.instance)
     if state is None:
-        # EC2 does not list the instance. It counts while it keeps reporting, or its group lists it (`undescribed`).
+        # EC2 does not list the instance, but may only lag. So it counts while it keeps reporting, or while its group
+        # lists it. `undescribed` has a pair of ID and lifecycle state for each instance that only a group lists.
         return (
             fleet is None
             or filed.age_seconds < SIGN_OF_LIFE_SECONDS

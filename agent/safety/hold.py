@@ -1,4 +1,11 @@
-"""Safety checks for a hold: which actions it suspends, and which members it stops."""
+"""Safety checks for a hold: which actions it suspends, and which members it stops.
+
+An operator sets a hold in the bucket, or as a tag on a group or an instance. `check_hold` runs for every action. It
+passes the actions of `ALLOWED_ON_HOLD` and `_preserves_state`, so a new kind of action is suspended by default.
+
+`recover` sets a special hold, which names a generation. That generation's followers then stop their etcd, so that the
+cluster commits no more writes. The last two functions are about that hold.
+"""
 
 from __future__ import annotations
 
@@ -32,9 +39,10 @@ ALLOWED_ON_HOLD = (
     actions.RegisterTarget,
     actions.DeregisterTarget,
 )
-"""These change no membership and begin no recovery. Snapshots go on during a hold, and so does their expiry.
+"""The actions that a hold never suspends. They change no membership and begin no recovery.
 
-The rules go by `runs_on_hold` of each action. This list is kept apart, so that a mistake there is caught.
+Snapshots go on during a hold, and so does their expiry. `Quarantine` completes a fence, which goes on too.
+The rules go by `runs_on_hold` of each action. This list repeats that on purpose, so that a mistake there is caught.
 """
 
 
@@ -43,7 +51,8 @@ def check_hold(action: actions.Action, observed: Observation, memory: Memory) ->
     if isinstance(action, ALLOWED_ON_HOLD) or _preserves_state(action, observed):
         return ()
 
-    # A terminating instance need not have read its tags: it must be able to leave while EC2 does not answer.
+    # The bucket's hold and the tags must both be known, and must not be set. Unknown tags have two exceptions.
+    # A terminating instance must be able to leave while EC2 does not answer. The other is in `_is_first_start`.
     on_hold = exists(_last_hold(observed, memory))
     tagged = _has_hold_tag(observed, memory)
     terminating = memory.lifecycle.terminating_since is not None
@@ -56,12 +65,16 @@ def check_hold(action: actions.Action, observed: Observation, memory: Memory) ->
 
 
 def _last_hold(observed: Observation, memory: Memory) -> Hold | Unknown | None:
-    """Return this round's answer about the bucket's hold, or else the last one. None means that there is no hold."""
+    """Return this round's answer about the bucket's hold, or else the last one. None means that there is no hold.
+
+    The round reads the hold again before each action that a hold suspends. So an old answer counts for such an action
+    only while the bucket cannot be read.
+    """
     return known_or(observed.hold, memory.bucket.hold)
 
 
 def _has_hold_tag(observed: Observation, memory: Memory) -> Truth:
-    """Return whether a tag of a group or of this instance holds. It is unknown if EC2 has never answered."""
+    """Return whether a group or this instance has a hold tag in force. It is unknown if EC2 has never answered."""
     # The last complete listing counts, and so does a later partial answer, which EC2 gives while a zone is impaired.
     listed = known_or(observed.fleet, memory.ec2.fleet)
     described_by_id = observed.fleet.described if isinstance(observed.fleet, Unlisted) else memory.ec2.described
@@ -79,8 +92,9 @@ def _has_hold_tag(observed: Observation, memory: Memory) -> Truth:
 def _is_first_start(action: actions.Action, observed: Observation) -> bool:
     """Return whether this is a step in the start of an initial member that an agent has chosen.
 
-    The agent that wrote the record had read the tags, so this agent need not wait for them. That does not apply to the
-    record of an operator's command, which is written even during a hold.
+    Agents write the records with the causes "first" and "quorum-lost". The writer had read the tags and found no hold,
+    so this agent need not wait for them. An operator's command writes its record even during a hold, so that record
+    says nothing about the tags.
     """
     if not isinstance(observed.head, GenerationRecord) or observed.head.cause.kind not in ("first", "quorum-lost"):
         return False
@@ -98,26 +112,31 @@ def _is_first_start(action: actions.Action, observed: Observation) -> bool:
 
 
 def _preserves_state(action: actions.Action, observed: Observation) -> bool:
-    """Return whether this is a restart on existing data, a step of fencing, a stop for `recover`, or a backup."""
+    """Return whether this is a restart on existing data, a step of fencing, a stop for `recover`, or a backup.
+
+    These go on during a hold. A hold must not turn a crash into an outage, and replaced data must not serve.
+    """
     match action:
         case actions.StartEtcd():
             return seen.has_data(observed).proven
         case actions.StampIdentity(identity=identity, ends=ends):
-            # The stages other than these two are steps of a first start or a join.
-            # `ends` marks the fence that precedes this instance's termination, which a hold suspends.
+            # `MEMBER` only notes that etcd has answered. The stages that are not named are steps of a first start or a
+            # join. `ends` marks a fence that only prepares this instance's termination, and a hold suspends that.
             return not ends and identity.stage in (Stage.MEMBER, Stage.FENCED)
         case actions.StopEtcd(why=why):
             return why in (actions.StopReason.FENCED, actions.StopReason.HOLD)
         case actions.BeginTask(task=task):
+            # A snapshot with `rescued` is a rescue, which is a step of a recovery or a termination, and no mere backup.
             return isinstance(task, RestoreTest) or (isinstance(task, TakeSnapshot) and task.rescued is None)
         case _:
             return False
 
 
 def check_stop_follower(observed: Observation, memory: Memory) -> tuple[str, ...]:
-    """Require the hold of `recover`, and a follower.
+    """Require that the hold of `recover` stops this generation, and that the local member is a follower.
 
-    A stopped leader would hand its leadership over, and no member would be left to ship the last entry.
+    The leader must keep running: only it knows which entry was committed last, and its agent ships that entry to the
+    log archive. A leader that stops hands its leadership over, and no member might be left to ship that entry.
     """
     follows_another = given(observed.local, lambda local: local.leader not in (None, local.member_id))
     return failing(

@@ -1,8 +1,14 @@
 """Opens what `recover --from` names outside the bucket's snapshots: a folder, a file, or a running member.
 
-Each becomes a database in TMPDIR and the manifest that it will have, so its plan is that of any snapshot. Only `store`
-writes to the bucket. The agent's scratch/ is not used: its disk must have room for the restore that follows, and the
-agent could not delete what a killed command of root left there.
+Each source is opened in two steps. First it is copied into a database in TMPDIR (a `Copy`). Then `_opened` describes
+that database in a manifest, so that `recover` can plan with it as with any snapshot. Opening writes nothing to the
+bucket: the upload happens when `recover` calls the result's `store`, after the operator has confirmed the plan.
+
+The source's cluster may still run on machines outside the fleet. Those *unmanaged* members would not notice the new
+generation, so they must be stopped first. The manifest lists their URLs, and `still_running` checks them for each plan.
+
+The agent's scratch/ is not used for the copy. Its disk must have room for the restore that follows, and the agent
+could not delete what a killed command of root left there.
 """
 
 from __future__ import annotations
@@ -60,12 +66,12 @@ class Sources:
     The simulation has no real databases. It replaces the methods that touch one, such as `_measure` and `_as_snapshot`.
     """
 
-    data_root: Path | None  # None: off an instance
+    data_root: Path | None  # the agent's folder, which has quarantine/; None: the command does not run on an instance
     replays: ReplayEtcd  # the program for a temporary etcd
     etcd: EtcdClient
-    store: SnapshotStore
-    me: InstanceId
-    cleanup: ExitStack
+    store: SnapshotStore  # the bucket's snapshots, where the upload goes
+    me: InstanceId  # the manifest names it as the snapshot's maker
+    cleanup: ExitStack  # deletes the temporary folders when it is closed
 
     def open_path(self, text: str, report: RecoveryReport) -> OpenedSource | None:
         """Open the file or folder with this path, or with this name in quarantine/. None: there is neither."""
@@ -73,14 +79,14 @@ class Sources:
         return None if path is None else self._opened(str(path), self._copy_path(path), report)
 
     def open_stream(self, text: str, pieces: Iterable[bytes], report: RecoveryReport) -> OpenedSource:
-        """Open the bytes of a snapshot file or a bare database. Raise NoRoom if they do not fit."""
+        """Open a download of a snapshot file or a bare database. `text` is its URL. Raise NoRoom if it does not fit."""
         return self._opened(text, self._copy_file(text, pieces), report)
 
     def still_running(self, imported: snapshot.Imported) -> tuple[ClientUrl, ...]:
-        """Return the URLs at which unmanaged members of the source's cluster may still run.
+        """Return those URLs of `imported.unmanaged` at which a member of the source's cluster may still run.
 
-        Every open port counts, unless the etcd there is known to be another cluster's. One that has started without a
-        quorum accepts connections, but does not answer.
+        Every open port counts, unless the etcd there is known to be another cluster's. A missing answer proves nothing:
+        an etcd that has started without a quorum accepts connections, but does not answer.
         """
         up = sorted(self.etcd.listening(imported.unmanaged))
         statuses = self.etcd.statuses(up).items()
@@ -93,21 +99,22 @@ class Sources:
     def _unmanaged_of(self, copy: Copy, report: RecoveryReport, *, is_ours: bool) -> tuple[ClientUrl, ...]:
         """Return the client URLs of the members outside the fleet that a data directory or a bare database lists.
 
-        They must be stopped before a new generation begins. `is_ours`: the data is known to be from the agents.
+        `is_ours` says that the data is known to come from this cluster's agents, and not from another cluster.
         """
         ids = {member.id for member in copy.members}
         addresses = {instance.private_ip for instance in report.fleet.up}
         outside = (member for member in copy.members if not report.fleet.mentions(member.name))
-        # If an instance of the fleet has the address by now, it no longer leads to the listed member.
+        # An address that an instance of the fleet has by now does not lead to the listed member, so it is left out.
         urls = sorted({url for url in _own_urls(outside) if urlsplit(url).hostname not in addresses})
 
-        # Another etcd may have such an address by now, so one that answers counts only if it is of the same cluster.
+        # Another etcd may have one of the other addresses by now. So an answer counts only if it is the same cluster's.
         is_same_cluster = {
             url: status.member_id in ids or status.cluster_id == copy.cluster_id
             for url, status in self.etcd.statuses(urls).items()
             if isinstance(status, MemberStatus)
         }
-        # A silent member may still run. But the agents' own data lists instances that are long gone.
+        # A silent member of another cluster may still run, so it counts. In the agents' own data, a silent member does
+        # not count, because that data lists instances that are long gone.
         silent_one_counts = not is_ours
         return tuple(url for url in urls if is_same_cluster.get(url, silent_one_counts))
 
@@ -135,7 +142,8 @@ class Sources:
             return self._copy_file(str(path), unpacked_by_magic(file, str(path)))
 
     def _copy_file(self, what: str, pieces: Iterable[bytes]) -> Copy:
-        folder = self._folder(0)
+        """Write the bytes to a new temporary folder, and make a database of them. `what` names them in messages."""
+        folder = self._folder(0)  # the size is not known yet, so the free space is checked during the copy
         with progress("reading the backup", 0) as on_bytes:
             return operators_data.copy_file(what, _while_there_is_room(pieces, on_bytes), folder, self.replays)
 
@@ -154,6 +162,7 @@ class Sources:
             copy = self._copy_file(url, pieces)
 
         # If this member is outside the fleet, it and its peers outside the fleet must stop before the recovery.
+        # `copy.original` is the snapshot as it was received. Its member list gives this member's name.
         name = next((member.name for member in copy.original.members if member.id == status.member_id), "")
         outside = (member for member in members if not report.fleet.mentions(member.name))
         unmanaged = () if report.fleet.mentions(name) else sorted({url, *_own_urls(outside)})
@@ -176,13 +185,13 @@ class Sources:
     ) -> OpenedSource:
         """Return the copy as a source, with a manifest that says where it is from. `source` is its path or URL.
 
-        `unmanaged` are the members that must stop first, as a running member lists them. If there are none, they are
-        looked for in the copy's own member list.
+        `unmanaged` are the members that must stop first. Only `open_member` passes them, from a running member's list.
+        If it is empty, they are looked for in the copy's own member list.
         """
         with translate_copy_errors(source):
             size_bytes, contents, version = self._measure(copy.path)
 
-        # Whose data is it, and which of its members may still run?
+        # The data is the agents' own if it is of one of this cluster's generations, or lies in quarantine/.
         members = [member.id for member in copy.original.members]
         generation = generation_of(report, copy.cluster_id, members, copy.identity)
         root = self.data_root
@@ -208,7 +217,7 @@ class Sources:
         return OpenedSource(Source.of_snapshot(manifest, is_stored=False), lambda: contents, store, copy.path)
 
     def _measure(self, database: Path) -> tuple[int, snapshot.BackupInspection, str | None]:
-        """Return its size as a snapshot, its contents, and the version of its format."""
+        """Return the database's size as a snapshot file, its contents, and the version of its format."""
         return (
             bolt.size_bytes(database) + TRAILER_BYTES,
             bolt.backup_inspection(database),
@@ -216,6 +225,7 @@ class Sources:
         )
 
     def _as_snapshot(self, database: Path) -> Iterator[bytes]:
+        """Yield the bytes of the snapshot file to upload for this database."""
         return space_alarms.as_import(database)
 
     def _store(self, manifest: snapshot.Manifest, database: Path) -> snapshot.Manifest:
@@ -239,7 +249,10 @@ def _while_there_is_room(pieces: Iterable[bytes], on_bytes: Callable[[int], None
 
 
 def _own_urls(members: Iterable[Member]) -> Iterator[ClientUrl]:
-    """Yield the client URLs at the members' own hosts. A member may advertise a load balancer or localhost instead."""
+    """Yield the client URLs at the members' own hosts, which are the hosts of their peer URLs.
+
+    A member may advertise a load balancer or localhost as its client URL. That would not show whether this member runs.
+    """
     for member in members:
         hosts = {urlsplit(url).netloc.rpartition(":")[0] for url in member.peer_urls if is_client_url(url)}
         advertised = [urlsplit(url) for url in member.client_urls if is_client_url(url)]

@@ -1,8 +1,8 @@
 """Stops a live cluster from taking writes, and archives its last entry, before `recover` replaces it.
 
 Without a stop, the old cluster would acknowledge writes until its agents read the new record. The log archive could
-lack the last of them, so `recover --at` could not bring them back. A planned move uses the same stop, and its record is
-the old site's fence.
+lack the last of them, so `recover --at` could not bring them back. A planned move (`recover --planned`) uses the same
+stop at the old site. The record that it writes there starts no cluster, and only fences that site.
 
     step                                   effect
     1. wait for the log archive            a cluster whose archive lags, or continues no snapshot, is not disturbed
@@ -11,18 +11,20 @@ the old site's fence.
     4. name the generation in the hold     followers stop (`decide.recovery.write_stop`), which also ends deletes
     5. wait for the log archive            it has the last entry that the leader committed
     6. prepare the record                  keys that are kept (see `locks/`) are read as of that entry
-    7. put the record into the hold        the point of decision (`shared.hold_changes`)
+    7. put the record into the hold        from here on, `hold off` writes the record and undoes nothing
     8. write the record                    the agents fence the old members
     9. release the hold                    only once the old quorum is gone: otherwise an agent disarms the alarm
 
-A NOSPACE alarm refuses puts, but not deletes. A CORRUPT alarm would refuse both, but older agents fence no member that
-has it. So deletes end only with the quorum, in step 4. A single voter has no follower, and older agents ignore step 4.
-Such a cluster takes deletes until it is fenced, so steps 5 and 6 are repeated if a kept key is deleted during step 6.
+The alarm of step 3 refuses puts, but not deletes. A CORRUPT alarm would refuse both, but agents of older releases fence
+no member that has it. So deletes end only when step 4 ends the quorum. That fails in two cases: a single voter has no
+follower, and agents of older releases ignore step 4. Such a cluster takes deletes until it is fenced, so steps 5 and 6
+are repeated if a kept key is deleted during step 6.
 
-A cluster that has a CORRUPT alarm takes no deletes, and skips step 4: no agent would restart its followers.
+A cluster that already has a CORRUPT alarm takes no deletes. It skips step 4, because after an undo no agent would
+restart its followers.
 
-`recover --from` can do without the log archive. It tries step 1 already for its plan. If that fails, it stops the
-cluster only if keys are kept (`plan.stop`), and steps 1 and 5 then wait until a member has applied the last entry.
+`recover --from` can do without the log archive. It tries step 1 already for its plan (`try_archive`). If that fails,
+it stops the cluster only if keys are kept. Steps 1 and 5 then wait until a member has applied the last entry.
 
 A failure or Ctrl-C before step 8 is undone here. If the command is killed before step 7, `hold off` does the same: the
 agents restart etcd and disarm the alarm. After step 7, `hold off` carries out steps 8 and 9.
@@ -62,17 +64,21 @@ if TYPE_CHECKING:
 BY_FROM = " (this time the command is `recover --from`)"
 BY_MOVE = " (this time the command is `recover --planned`, which moves it to another site)"
 
+# Parts of messages.
 CANCELLED = "this command is cancelled: the hold was released or replaced while it stopped the cluster"
 STILL_HELD = "IS STILL ON HOLD, AND REFUSES WRITES: it is stopped for good"
 WITHOUT_A_STOP = (
     "to restore without stopping the writes: stop the clients, run this command again with "
     "`--set snapshots.archive_interval=0s`, and keep no locks or keys. Its undo then needs quarantine/ on an instance"
 )
-MOST_PREPARATIONS = 3  # tries of step 6
+MOST_PREPARATIONS = 3  # how often step 6 is tried
 FREE_THE_LOCKS = "stop the clients that hold them, wait until their leases have expired, and run this command again"
 POLL = timedelta(milliseconds=250)
 WAIT_TIMEOUT = timedelta(seconds=30)
-"""For each wait, beyond the agents' intervals. etcd takes seconds to stop, and a standby shipper to take over."""
+"""The timeout of each wait, to which `_polls` adds the agents' intervals.
+
+etcd takes seconds to stop, and another agent takes seconds to take over the shipping of the log archive.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +98,7 @@ class Prepared(Protocol):
 
     @property
     def keep(self) -> object:
-        """True if it keeps keys of the cluster's last state, so that a later delete can outdate it."""
+        """The keys that it keeps from the cluster's last state. It is falsy without any: no delete matters then."""
 
     def is_outdated(self, last: End) -> bool:
         """Return whether a key that it keeps is deleted as of `last`."""
@@ -103,10 +109,10 @@ T = TypeVar("T", bound=Prepared)
 
 @dataclass(frozen=True, slots=True)
 class Stopped:
-    """A cluster that takes no more puts."""
+    """The state of a cluster after steps 3 to 5. It takes no more puts, but may still take deletes."""
 
     last: End  # has every write that was acknowledged so far
-    has_quorum: bool  # its followers have not stopped
+    has_quorum: bool  # step 4 was skipped or has not ended the quorum, so only an alarm stops the writes
     corrupt_at: int | None = None  # its last revision, if it has a CORRUPT alarm
 
     @property
@@ -123,7 +129,7 @@ class Stopped:
 
     @property
     def end_option(self) -> str:
-        """The option that returns to the cluster's last write.
+        """The `--at` option that undoes the restore: it returns to the last write. Only for a stop with the archive.
 
         With a CORRUPT alarm it names the revision, because the time would bring that alarm back too.
         """
@@ -146,14 +152,14 @@ class WriteStopper:
     hold_off: str = "etcd-asg-agent hold off"  # the command that releases this cluster's hold, for advice
 
     def operators_hold(self) -> Hold | None:
-        """Return the current hold, or None. Raise Refused if it belongs to another run of this command."""
+        """Return the hold that an operator has set, or None. Raise Refused if another `recover` holds the cluster."""
         stored = self.holds.stored_hold()
         if stored.is_stop:
             raise Refused(f"another `recover` runs, or was killed. The cluster is {stored.hold}")
         return stored.hold
 
     def try_archive(self, generation: GenerationNumber, members: Membership) -> str | None:
-        """Try step 1, and return why it fails, or None. It changes nothing, and raises Refused beside another run."""
+        """Try step 1, and return why it fails, or None. Change nothing. Raise Refused during another run's stop."""
         self.operators_hold()
         self.say("checking that the log archive keeps up with the cluster")
         try:
@@ -177,8 +183,8 @@ class WriteStopper:
         `prepare` is step 6. `record_of` makes the record from the stopped cluster and the result of `prepare`.
 
         - `archives`: the stop waits for the log archive. Without it, the stop waits for a member.
-        - `is_point`: the command cannot do without the log archive, like `--at` and a planned move. It only changes the
-          messages, which otherwise offer to go on without a stop.
+        - `is_point`: the command cannot do without the log archive. That is so for `--at` and a planned move, and not
+          for `--from`. It changes only the hold's reason and the messages, which offer `--from` a way without a stop.
         """
         cluster = _Cluster(self, generation, members, archives, is_point)
 
@@ -217,8 +223,9 @@ class WriteStopper:
             self._say_still_stopped(record)
             raise
 
-        # The stop has *lasted* if the cluster has taken no write up to the record. A cluster that still has a quorum
-        # must also be fenced before the hold ends, or its leader's agent would disarm the alarm.
+        # `is_written` is False if another record has won this number. The stop has *lasted* if this record was written
+        # and nothing shows that the cluster went on before that. A cluster that still has a quorum must be fenced
+        # before the hold ends, whichever record has won. Otherwise its leader's agent would disarm the alarm.
         try:
             has_lasted = is_written and self._has_lasted(cluster, stopped, record)
             if stopped.has_quorum:
@@ -227,7 +234,7 @@ class WriteStopper:
             self._say_still_stopped(record)
             raise
 
-        # Step 9. The hold also ends if another record came first, or if the stop was broken. Those errors follow.
+        # Step 9. The hold ends even if another record came first, or the stop was broken. Both are raised afterwards.
         try:
             hold.release(record, has_lasted=has_lasted)
         except BaseException:
@@ -243,8 +250,10 @@ class WriteStopper:
 
     def _has_lasted(self, cluster: _Cluster, stopped: Stopped, record: GenerationRecord) -> bool:
         """Return whether the stop lasted until this record was written. If not, stop the puts again."""
-        if record.move is not None:  # keeps agents of release 0.1.0 from recovering past the fence
+        # A move's record is the old site's fence. Agents of release 0.1.0 would recover past it without this guard.
+        if record.move is not None:
             self.holds.guard_move(record.number)
+        # `has_held_for` is False if another command has overwritten the hold, so that agents may have ended the stop.
         if self.holds.stored_hold().has_held_for(record) and not cluster.has_gone_on(stopped):
             return True
         cluster.alarm_again()
@@ -362,7 +371,8 @@ class _OwnHold:
     def _ended(self, completed: str) -> StoredHold:
         """Return the document that follows this run's hold: the operator's earlier hold, or a release.
 
-        `completed` is the nonce of the last record whose stop has lasted. Other commands check a stop by it.
+        `completed` is the nonce of the last record whose stop has lasted, or "". This run and a `hold off` may both
+        write the record. The one that finds the hold ended learns from that nonce that the stop was not broken.
         """
         stamp = self._stamp("`recover` has ended")
         before = self.before and replace(self.before, since=self.before.since or stamp.since)  # hold.json needs a time
@@ -378,12 +388,12 @@ class _Cluster:
 
     on: WriteStopper  # the stopper that it works for, which has the clients
     generation: GenerationNumber
-    members: Membership
+    members: Membership  # as read for the plan; `members.via` is the client URL that answered then
     archives: bool  # False: the last entry is awaited in a member, and not in the log archive
     is_point: bool  # False: the command is `recover --from`, which can do without the log archive
 
     def say_other_way(self) -> None:
-        """Name the way past a failed stop. A plain repeat would plan the same stop, and may fail in the same way."""
+        """Tell the operator of `--from` how to restore without a stop. A plain repeat may fail in the same way."""
         if not self.is_point:
             self.on.say(WITHOUT_A_STOP)
 
@@ -407,7 +417,7 @@ class _Cluster:
         raise Unavailable(UnknownReason.TIMEOUT, f"{why}: run `snapshot take`, then this command again")
 
     def stop(self, hold: _OwnHold, series: Series | None) -> Stopped:
-        """Carry out steps 3 to 5. The archive must stay in this series: a new one may have no snapshot yet."""
+        """Carry out steps 3 to 5. The archive must stay in `series`, from step 1: a new one may have no snapshot."""
         on = self.on
 
         # Step 3. The archive catches up while the cluster still has its quorum.
@@ -455,7 +465,10 @@ class _Cluster:
         raise Unavailable(UnknownReason.FAILED, f"{why}: {FREE_THE_LOCKS}")
 
     def require_stopped(self, stopped: Stopped) -> None:
-        """Raise CallError if the cluster may have taken a write that `stopped` rules out."""
+        """Raise CallError if the stop may have been broken. This is the last check before step 7.
+
+        With a quorum, some voter must confirm the alarm. `has_gone_on` alone would pass if no voter answers.
+        """
         if stopped.has_quorum and not any(status.refuses_puts_for_recovery for status in self._voters()):
             raise Unavailable(UnknownReason.FAILED, "the alarm that stops writes is gone: run this command again")
         if self.has_gone_on(stopped):
@@ -464,8 +477,8 @@ class _Cluster:
     def has_gone_on(self, stopped: Stopped) -> bool:
         """Return whether the cluster shows that its stop was broken.
 
-        With a quorum, that is a leader without the alarm. Without one, it is any entry after the last: an agent that
-        cannot read the hold restarts its voter, which may complete a quorum again.
+        If the cluster kept its quorum, the sign is a leader without the alarm. Otherwise it is any entry after
+        `stopped.last`: an agent that cannot read the hold restarts its voter, which may complete a quorum again.
         """
         voters = self._voters()
         if stopped.has_quorum:
@@ -473,7 +486,7 @@ class _Cluster:
         return max(_index_of(self._end() or stopped.last), _committed(voters)) > _index_of(stopped.last)
 
     def alarm_again(self) -> None:
-        """Stop the puts of a cluster that has gone on, if it answers. Its agents then read the records at once."""
+        """Raise the alarm again after a broken stop, if a leader answers. The agents then read the records at once."""
         for url, status in self._answers().items():
             if status.leads:
                 with suppress(CallError):
@@ -494,7 +507,10 @@ class _Cluster:
         raise self._not_archived(committed)
 
     def _await_end_of_quorum(self, last_leader: MemberId | None) -> End | None:
-        """Return what has the last entry that will ever be committed, or None if a leader outlasts the wait."""
+        """Wait until the followers have stopped, and a chunk or a member has the last committed entry. Return it.
+
+        Return None if the cluster still has a leader at the timeout. `last_leader` is the leader before step 4.
+        """
         answering = list[MemberStatus]()
         for _ in self._polls():
             last = self._end()
@@ -515,7 +531,9 @@ class _Cluster:
         raise self._not_archived(final_index)
 
     def _final_index(self, answering: Sequence[MemberStatus], last_leader: MemberId | None) -> int | Unknown:
-        """Return the commit index once it can no longer grow, or else why it can. Only the last leader is sure of it.
+        """Return the commit index once it can no longer grow, or else an Unknown that says why that is not sure.
+
+        The last leader must answer, because a follower may not have learnt of the last commit.
 
         Silent followers prove nothing: etcd closes its client port first, and takes part in raft for some more seconds.
         So the leader must have stepped down, too.
@@ -529,7 +547,8 @@ class _Cluster:
     def await_fencing(self) -> bool:
         """Wait until the old members have no quorum. Return whether they refused puts until then.
 
-        An older agent reads the record only once in `head_interval`, and disarms the alarm if the hold ends earlier.
+        The hold must last until then. An agent of an older release reads the record only once in `head_interval`, and
+        would disarm the alarm if the hold ended earlier.
         """
         self.on.say(f"the record is written; waiting for the agents to stop generation {self.generation}")
         took_puts = False
@@ -615,6 +634,7 @@ class _Cluster:
 
 
 def _index_of(end: End) -> int:
+    """Return the raft index of the last entry that the chunk has, or that the member has applied."""
     return end.end.index if isinstance(end, ChunkHeader) else end.status.applied_index
 
 

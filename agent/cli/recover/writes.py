@@ -1,4 +1,12 @@
-"""Writes what `recover` changes in the bucket: exclusions, or the next record."""
+"""Writes what `recover` changes in the bucket: exclusions, or the next record.
+
+This is the command's last step, after the operator has confirmed the plan. Neither write can be taken back.
+A plan without a source goes to `write_exclusions`, and the agents then recover by themselves. For a plan with a source,
+`next_record` makes the record and `write_record` writes it.
+
+Retention may delete the source snapshot until a written record names it. So the snapshot is looked up before the write,
+when the command can still refuse, and again after it, so that the operator learns of a generation that cannot start.
+"""
 
 from __future__ import annotations
 
@@ -37,8 +45,15 @@ def write_record(
     locks: Locks,
     record: GenerationRecord,
 ) -> tuple[str, ...]:
-    """Write the record, after stopping the cluster if the plan says so. Return notes, such as how to undo it."""
+    """Write the record, after stopping the cluster if the plan says so. Return notes, such as how to undo it.
+
+    `locks` has the keys that keep their present values. They are merged into a copy of the source snapshot, and
+    `in_record` makes the record name that copy instead. If no keys are kept, it leaves the record as it is.
+    """
     bucket = stopper.holds
+
+    # `plan.stops` is the member list of the cluster whose writes are stopped first. Without a stop, the caller has
+    # already merged the kept keys.
     if plan.stops is None:
         record = locks.in_record(record)
         _require_stored_source(bucket, record)
@@ -47,10 +62,12 @@ def write_record(
         _require_source_in_time(bucket, record)
         return () if plan.undo is None else plan.undo.notes(record.created_at)
 
+    # A stop replaces a running generation, so that generation has a record, and the plan has a way back to it.
     assert report.head is not None
     assert plan.undo is not None
 
-    # With a stop, the record is completed only once the cluster's last state is known.
+    # With a stop, the kept keys are merged only once the cluster's last state is known. The stopper calls `prepare` for
+    # that merge, and then `with_kept` for the record to write.
     def with_kept(stopped: Stopped, kept: Locks) -> GenerationRecord:
         completed = kept.in_record(record)
         _require_stored_source(bucket, completed)
@@ -62,6 +79,7 @@ def write_record(
     )
 
     _require_source_in_time(bucket, kept.in_record(record))
+    # If the stop has archived the last write, the undo is a `recover --at` to that write.
     notes = (by_archive(stopped.end_option),) if plan.archives else plan.undo.notes(record.created_at)
     return (*notes, f"it kept its quorum, and such a cluster {DELETES_GO_ON}") if stopped.takes_deletes else notes
 
@@ -74,10 +92,10 @@ def _require_stored_source(bucket: S3Bucket, record: GenerationRecord) -> None:
 
 
 def _require_source_in_time(bucket: S3Bucket, record: GenerationRecord) -> None:
-    """Raise Refused if the source snapshot has expired between the last check and the record's write.
+    """Raise Refused if the source snapshot was deleted between `_require_stored_source` and the record's write.
 
-    A read that fails proves no expiry, and is ignored. An imported snapshot is not checked, because with `--from-copy`
-    that read would delay the old site's fence.
+    The record cannot be taken back, so this only tells the operator. A read that fails proves no deletion, and is
+    ignored. An imported snapshot is not checked, because with `--from-copy` that read would delay the old site's fence.
     """
     name = source_snapshot_of(record)
     if name is not None and name.generation != IMPORTED_GENERATION and try_read(partial(bucket.manifest, name)) is None:
@@ -88,7 +106,7 @@ def _require_source_in_time(bucket: S3Bucket, record: GenerationRecord) -> None:
 
 
 def write_exclusions(clients: Wiring, plan: RecoveryPlan) -> tuple[str, ...]:
-    """Write the plan's exclusions, and return their keys."""
+    """Write the plan's exclusions. Return their keys in the bucket, also of those that existed already."""
     for exclusion in plan.exclusions:
         if clients.bucket.exclude(plan.generation, exclusion):  # otherwise it already exists
             changed("recover", f"`recover` excluded {exclusion.instance}: {exclusion.why or 'no reason given'}")
@@ -96,13 +114,18 @@ def write_exclusions(clients: Wiring, plan: RecoveryPlan) -> tuple[str, ...]:
 
 
 def next_record(report: RecoveryReport, plan: RecoveryPlan, source: Source, request: Request) -> GenerationRecord:
-    """Return the next generation's record. It names the source snapshot only if that is stored."""
+    """Return the next generation's record, with the evidence for it. Kept keys are added later, in `write_record`.
+
+    The caller has uploaded the source. `source.stored` is None only for an empty source, which can do without a
+    snapshot. The record then names none.
+    """
     snapshot = None
     cause = Cause("operator", _evidence(report, request))
     if source.stored is not None:
         name = source.stored.name
         digest = source.stored.sha256
         snapshot = SourceSnapshot(name.manifest_key, name.revision, digest, "operator", plan.bump_revision)
+        # If the snapshot is a replay, the record says how far that replay got, and any doubt about its result.
         if (replayed := source.stored.replayed) is not None:
             doubt = replayed.doubt or None
             cause = cause.noting(
@@ -115,8 +138,8 @@ def next_record(report: RecoveryReport, plan: RecoveryPlan, source: Source, requ
 
 def _evidence(report: RecoveryReport, request: Request) -> dict[str, Any]:
     """Return the facts that the operator saw, for the generation record."""
-    life, why = liveness_of(report)
-    judged = report.verdict
+    life, why = liveness_of(report)  # whether the old cluster is alive, and what shows that
+    judged = report.verdict  # `Lost` if the proof of loss holds, and else what blocks that proof
     details = {
         "life": life.value,
         "because": why,

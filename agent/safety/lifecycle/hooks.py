@@ -1,4 +1,14 @@
-"""Safety checks for completing a lifecycle hook: of a launch, a termination or a root volume replacement."""
+"""Safety checks for completing a lifecycle hook: of a launch, a termination or a root volume replacement.
+
+While a hook waits, Auto Scaling leaves the instance alone. Each kind of hook guards against another loss:
+
+- After a launching hook, the group may terminate the next voter, or stop this instance in a warm pool.
+- After a terminating hook, the instance ends, and its disk with it, unless that is a kept volume.
+- After the hook of a root volume replacement, the instance reboots, so its vote is missing for a while.
+
+`is_saved` means that no quorum answers and a snapshot has the whole local raft log. Beside a quorum, a member leaves by
+its removal instead, after which its data is fenced.
+"""
 
 from __future__ import annotations
 
@@ -17,6 +27,7 @@ from agent.safety.volumes.departure import outlives_instance
 
 def check_hook(action: CompleteHook | LetRootBeReplaced, observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Check the completion of one of this instance's own hooks. Auto Scaling then goes on, which cannot be undone."""
+    # `LetRootBeReplaced` keeps the member. The rest of this function is about `CompleteHook`.
     if not isinstance(action, CompleteHook):
         return _check_reboot(observed, memory)
 
@@ -33,10 +44,12 @@ def check_hook(action: CompleteHook | LetRootBeReplaced, observed: Observation, 
 def _check_launch(observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Check a launching hook, after which the instance either enters service or is stopped in a warm pool.
 
-    For service, it must be a member or be unable to join: an instance refresh terminates the next voter afterwards.
-    For the warm pool, it must have no data that is still needed.
+    An instance that enters service must be a member, because an instance refresh terminates the next voter afterwards.
+    The exception is an instance that cannot join, because another learner has the only slot.
+    An instance that goes to the warm pool need not be a member, but must have no data that is still needed.
     """
     # IMDS says where the instance goes. If IMDS does not answer, the group's last listing can show that it stays.
+    # Each condition below passes at once for the destination that it is not about.
     leaves = seen.auto_scaling_terminates(observed)  # also true on the way to a warm pool
     stays = ~leaves if leaves.is_known else _is_listed_as_entering_service(observed, memory)
     is_member = seen.some_member(observed, lambda member: member.name == observed.me.instance)
@@ -47,7 +60,8 @@ def _check_launch(observed: Observation, memory: Memory) -> tuple[str, ...]:
 
 
 def _is_listed_as_entering_service(observed: Observation, memory: Memory) -> bool:
-    listing, _ = memory.ec2.last_described
+    """Return whether the last listing shows a launch into service. A launch into a warm pool has another state."""
+    listing, _ = memory.ec2.last_described  # the listing counts however old it is, so its time is dropped
     return listing is not None and listing.lifecycle_of(observed.me.instance) == "Pending:Wait"
 
 
@@ -60,6 +74,7 @@ def _is_learner_slot_taken(observed: Observation) -> Truth:
 
 def _check_termination(observed: Observation) -> tuple[str, ...]:
     """Complete a terminating hook only if the data on this disk is not needed, or outlives the instance."""
+    # A kept volume outlives the instance. etcd must have stopped in both cases: on an empty disk, it may be starting.
     empty_or_kept = (~seen.has_data(observed) | outlives_instance(observed)) & seen.etcd_has_stopped(observed)
     return failing(
         auto_scaling_is_terminating_this_instance=seen.auto_scaling_terminates(observed),
@@ -70,7 +85,7 @@ def _check_termination(observed: Observation) -> tuple[str, ...]:
 def _check_reboot(observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Check the hook before a root volume replacement, in which the member stays and its instance reboots.
 
-    Its data must be on another volume, and all other voters must be up meanwhile.
+    Its data must be on another volume than the root volume, and all other voters must be up during the reboot.
     """
     has_own_voter = seen.some_member(observed, lambda member: is_own_voter(member, observed, memory))
 
@@ -79,7 +94,8 @@ def _check_reboot(observed: Observation, memory: Memory) -> tuple[str, ...]:
         met = seen.voters(
             observed, lambda voters: every(is_own_voter(voter, observed, memory) | condition(voter) for voter in voters)
         )
-        return met | (not has_own_voter.proven)  # an unknown member list passes here, and fails the first condition
+        # An unknown member list passes here. It fails `a_quorum_returned_the_member_list` instead.
+        return met | (not has_own_voter.proven)
 
     return failing(
         a_quorum_returned_the_member_list=seen.members(observed, lambda members: len(members) > 0),

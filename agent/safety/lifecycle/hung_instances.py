@@ -1,13 +1,20 @@
 """Safety checks for completing a launching hook without a member, after which the group terminates an instance.
 
 A group that launches first terminates an unhealthy instance only once its replacement is in service. But the
-replacement cannot become a member while that instance hangs. So its agent completes the hook without one
-(`agent.decide.lifecycle.hung_instances`). The action names the hung instances, but the group chooses which instance
-goes. These checks require that it cannot choose a *survivor*, one with needed data, and that the hung ones can be
-spared.
+replacement cannot become a member while that instance hangs. So the replacement's agent completes its launching hook
+without a member (`agent.decide.lifecycle.hung_instances`). These checks run on that replacement.
+
+The action names the hung instances, but the group chooses which instance goes. So the checks require two things:
+
+- The group has no reason to choose a *survivor*, an instance with needed data (`check_let_group_replace`).
+- The hung instances can be spared. With a quorum, the other voters suffice (`check_quorum_remains`). Without one, they
+  have shown no sign of life for the grace, and a source for the recovery remains (`_check_without_a_quorum`).
+
+`action.hung` has the unhealthy instances that may have data. It is empty if the unhealthy instance is known to have
+none, and is only in the way of a kept volume. The conditions on the grace and on overdue backups then pass.
 
 `action.grace` is the setting `autoscaling.hung_grace`: how long instances must hang before their disks are given up
-without a quorum. Zero means never. None means `KEPT_VOLUME_GRACE` if all have kept volumes, and else never.
+without a quorum. Zero means never. None means `KEPT_VOLUME_GRACE` if all hung ones have kept volumes, and else never.
 """
 
 from __future__ import annotations
@@ -42,9 +49,10 @@ def check_let_group_replace(action: LetGroupReplace, observed: Observation, memo
     if not isinstance(fleet, Fleet) or isinstance(settings, Unknown) or memory.ec2.groups_read_at != observed.now:
         return ("the fleet, its groups or their settings were not read in this round",)
 
-    # 1. Which instances have needed data? With a quorum, those whose members work. Without one, all that report data.
-    #    `may_end` has those that the group may terminate all the same, because their agents run: instances that are
-    #    terminating already and, without a quorum, hung ones that have woken up and are still listed as unhealthy.
+    # 1. `needed` has the instances with needed data. With a quorum, those are the instances whose members work.
+    #    Without a quorum, they are all that report data.
+    #    `may_end` has the instances that the group may terminate even if they are needed, because their agents run and
+    #    can delay that. They are terminating already or, without a quorum, have woken up from a hang (`_given_up`).
     terminating = {instance.id for instance in fleet.live if instance.lifecycle in ("Terminating", "Terminating:Wait")}
     if isinstance(observed.membership, Membership):
         needed = {member.name for member in observed.membership.members if applies_commits(member.id, observed).proven}
@@ -62,6 +70,7 @@ def check_let_group_replace(action: LetGroupReplace, observed: Observation, memo
     survivors = [instance for instance in fleet.instances if instance.id in at_risk and instance.group is not None]
 
     # 3. The group must have no reason to take a survivor: by its health, a refresh, a health check or a scale-in.
+    #    The hold must be from this round, so an unknown one fails. A hold tag on any instance counts.
     groups_without_refresh = {group.name for group in settings.groups if group.refreshes == ()}
     unhealthy = {instance.id for instance in fleet.live if instance.healthy is False}
     has_hold_tag = any(tag_holds(instance.hold, observed, memory) for instance in fleet.live)
@@ -88,9 +97,10 @@ def check_quorum_remains(instances: tuple[InstanceId, ...], observed: Observatio
 
 
 def _given_up(action: LetGroupReplace, fleet: Fleet, reports: list[Report]) -> set[InstanceId]:
-    """Return the unhealthy instances in service to which the grace applies.
+    """Return the unhealthy instances in service that the settings would give up if they hung.
 
-    That includes a member that has woken up: its group still lists it as unhealthy, and may terminate it.
+    The caller looks here for a member that has woken up from a hang. Its group still lists it as unhealthy, and may
+    terminate it. That is accepted only if the settings would have accepted it during the hang.
     """
     unhealthy = {
         instance.id for instance in fleet.live if instance.healthy is False and instance.lifecycle == "InService"
@@ -123,7 +133,8 @@ def _check_without_a_quorum(
 ) -> tuple[str, ...]:
     """Require that only the hung instances could bring the quorum back, and that they may be given up.
 
-    Their termination can then delete a majority of the disks.
+    This is the dangerous case, because their termination can delete a majority of the disks. `reports` are the recent
+    reports of the other instances. `observed.reports` also has old ones, and those of the hung instances.
     """
     record = observed.head
     if (
@@ -133,7 +144,7 @@ def _check_without_a_quorum(
     ):
         return ("the newest generation, the reports or the kept volumes are unknown",)
 
-    # 1. The loss would be proven but for the hung instances: every other one has reported, or is excluded.
+    # 1. Only the hung instances block the proof of loss: every other instance has reported, or is excluded.
     with_data = [report for report in reports if report.data is not ReportedData.NONE]
     reporting = {report.instance for report in reports}
     staying = [instance for instance in fleet.live if not instance.terminating_or_in_warm_pool]
@@ -145,7 +156,8 @@ def _check_without_a_quorum(
         every_other_instance_reports=every(_is_excluded(instance.id, observed) for instance in silent),
     )
 
-    # 2. The grace is switched on, and has passed without a report from a hung instance.
+    # 2. The grace is switched on, and has passed without a report from a hung instance. An instance that this agent
+    #    has not yet seen as unhealthy counts as unhealthy for no time.
     with_kept_volume = {entry.instance for entry in observed.volumes if entry.is_in_use(record.generation)}
     all_are_kept = with_kept_volume.issuperset(action.hung)
     default_grace = KEPT_VOLUME_GRACE if all_are_kept else timedelta(0)
@@ -159,7 +171,8 @@ def _check_without_a_quorum(
     )
 
     # 3. Their backups have ceased too. Members that are only cut off from this instance would still store some.
-    #    The rule went either by the snapshots or by the log archive, and the condition for the other one passes.
+    #    The rule has judged that by the log archive if that is in use, and else by the snapshots. The action has the
+    #    interval of only that kind of backup, and the condition for the other kind passes.
     failures += failing(
         a_snapshot_is_overdue_if_nothing_else_shows_life=_missed_a_snapshot(action, observed),
         no_snapshot_has_left_the_archive_behind=_archive_kept_up(action, observed),
@@ -176,7 +189,7 @@ def _check_without_a_quorum(
 def _missed_a_snapshot(action: LetGroupReplace, observed: Observation) -> Truth | bool:
     """Return whether no snapshot was stored for a whole interval.
 
-    Only a rule that went by the snapshots, because the log archive is not in use, sets `action.snapshot_interval`.
+    It passes if the log archive is in use, because the action then has no `snapshot_interval`.
     """
     if not action.hung or action.snapshot_interval is None:
         return True
@@ -185,10 +198,12 @@ def _missed_a_snapshot(action: LetGroupReplace, observed: Observation) -> Truth 
 
 
 def _archive_kept_up(action: LetGroupReplace, observed: Observation) -> Truth | bool:
-    """Return whether the log archive worked until the end. A rule that went by its chunks sets `archive_interval`.
+    """Return whether the log archive worked until the outage, so that its lack of new chunks shows a hang.
 
-    An archive that had broken earlier has no new chunks either, although the members may serve. A snapshot shows that:
-    it was stored well after the last chunk, and has entries that the archive lacks.
+    An archive that broke earlier has no new chunks either, although the members may serve. The sign of that is a
+    snapshot that was stored well after the last chunk, and has entries that the archive lacks.
+
+    It passes if the log archive is not in use, because the action then has no `archive_interval`.
     """
     if not action.hung or action.archive_interval is None:
         return True
@@ -197,6 +212,7 @@ def _archive_kept_up(action: LetGroupReplace, observed: Observation) -> Truth | 
     margin_seconds = 3 * action.archive_interval.total_seconds() + RECENT_SECONDS
 
     def kept_up(archive: ArchiveEnd) -> Truth:
+        # Either no snapshot is younger than the last chunk by more than the margin, or the newest has nothing new.
         least_age_seconds = archive.newest.age_seconds - margin_seconds
         none_came_later = given(
             observed.snapshots, lambda listed: all(snapshot.age_seconds >= least_age_seconds for snapshot in listed)
@@ -211,6 +227,7 @@ def _shows_no_later_entry(manifest: Manifest, archive: ArchiveEnd) -> bool:
     # A rescue or a replay is made during the outage, so its late date shows no running member.
     if not manifest.is_of_a_running_member:
         return True
+    # The snapshot ends at the last chunk's index, as in an idle cluster, or before it. An unknown header fails.
     last = archive.header
     return last is not None and (manifest.raft_index == last.end.index or manifest.end < last.end)
 
@@ -225,12 +242,16 @@ def _is_leaderless(report: Report) -> bool:
 
 
 def _has_its_quorum(report: Report, with_data: list[Report]) -> bool:
-    """Return whether a majority of the voters in this report's member list has data that is not parked."""
+    """Return whether the reporting instances could elect a leader by this report's member list.
+
+    They could if a majority of its voters has data. Parked data does not count: it starts only beside a quorum.
+    """
     voters = {member.id for member in report.members if not member.is_learner}
     return 2 * len(voters & {other.member_id for other in with_data if not other.parked}) > len(voters)
 
 
 def _has_a_usable_log(report: Report) -> bool:
+    """Return whether a rescue could make a source from this member's raft log."""
     has_entries = report.position is not None and report.position.last_index > 0
     return report.data is ReportedData.INTACT and not report.trouble and has_entries
 
@@ -240,8 +261,9 @@ def _has_verified_snapshot(observed: Observation) -> bool:
     if not isinstance(observed.manifest, Manifest) or not isinstance(observed.disk, Disk):
         return False
     manifest = observed.manifest
+    # Only an etcd that is known to be too old counts against the snapshot, as in the check of a recovery's record.
     is_too_old = given(observed.etcd_version, lambda version: not is_new_enough(version, manifest, observed))
-    return manifest.sha256 in observed.disk.seeds and not is_too_old.proven
+    return manifest.sha256 in observed.disk.seeds and not is_too_old.proven  # `seeds`: the verified files on this disk
 
 
 def _checks_only_the_instance(settings: AwsSettings, fleet: Fleet) -> bool:

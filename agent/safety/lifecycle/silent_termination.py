@@ -1,6 +1,9 @@
 """The safety check for completing the terminating hook of another instance, which then ends with its disk.
 
-An instance whose agent is silent cannot complete its own hook. Its member's vote would be missing until that times out.
+An instance that is stopped or hangs cannot complete its own hook. Its member's vote would be missing until the hook
+times out. So another agent may complete the hook. That loses no write if the group has already decided on the
+termination, and the other voters are a quorum that works. Without a quorum this check always objects: a silent majority
+may only be cut off, and its hooks then protect its writes.
 """
 
 from __future__ import annotations
@@ -19,6 +22,7 @@ from agent.safety.truth import exists, failing, given
 
 def check_complete_hook_of(action: CompleteHookOf, observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Require that the group is ending this silent instance anyway, and that voters which stay are a quorum."""
+    # The lifecycle states must be of this round. They come from the groups, which are not read in every round.
     fleet = observed.fleet
     if not isinstance(fleet, Fleet) or memory.ec2.groups_read_at != observed.now:
         return ("the fleet or its groups were not read in this round",)
@@ -33,13 +37,17 @@ def check_complete_hook_of(action: CompleteHookOf, observed: Observation, memory
         its_terminating_hook_waits=(action.instance, action.group) in waiting,
         the_instance_has_this_member=seen.member(action.member, observed, lambda entry: entry.name == action.instance),
         its_etcd_is_silent=not isinstance(observed.answers.of.get(action.member), MemberStatus),
+        # An agent that answers may be saving data, and completes the hook itself.
         its_agent_is_silent=exists(observed.silent_agents, lambda silent: action.instance in silent),
         voters_that_stay_are_a_quorum=seen.voters(observed, lambda voters: _a_quorum_stays(voters, fleet, observed)),
         its_group_retains_no_instance=action.group not in retaining,
+        # The ledger has the last entry of each kept volume. A volume that is not retired is meant to outlast the hook.
         it_has_no_kept_volume=given(
             observed.volumes, lambda ledger: all(entry.retired for entry in ledger if entry.instance == action.instance)
         ),
-        # The hold and the handover must both be from this round: an operator may just have set one.
+        # An operator may just have set a hold or begun a handover, so this round must have read both. `observed.hold`
+        # is None only if it was read and there is none. A hold tag on any instance counts, because an operator may be
+        # examining the silent instance's disk.
         this_round_has_read_no_hold=observed.hold is None and not isinstance(observed.handover, Unknown),
         no_instance_has_a_hold_tag=not any(tag_holds(instance.hold, observed, memory) for instance in fleet.live),
         no_handover_is_open=has_only_managed_members & (not has_open_handover(observed, memory)),
@@ -49,7 +57,8 @@ def check_complete_hook_of(action: CompleteHookOf, observed: Observation, memory
 def _a_quorum_stays(voters: list[Member], fleet: Fleet, observed: Observation) -> bool:
     """Return whether the voters that work and stay are a majority of all voters.
 
-    The silent voter counts among all, because its instance ends before its member is removed.
+    A voter stays if its instance runs, and is neither terminating nor listed as unhealthy. The silent voter counts
+    among all voters, because its instance ends before its member is removed.
     """
     running = (instance for instance in fleet.instances if instance.state is InstanceState.RUNNING)
     staying = {

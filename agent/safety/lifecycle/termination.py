@@ -1,4 +1,12 @@
-"""Safety checks for stopping the last voter, and for asking the group to replace this instance."""
+"""Safety checks for stopping the last voter, and for asking the group to replace this instance.
+
+A terminating voter normally leaves by its removal, and the other voters have its writes. The only voter cannot do that.
+Its agent stops etcd and saves the raft log in a snapshot. That stop ends the cluster's service, so
+`check_stop_last_voter` allows it only if no other instance can take over in time.
+
+An agent asks for a replacement by marking its own instance unhealthy, or by abandoning its launch. The group then
+terminates the instance, so `check_replacement` requires that the cluster can do without its disk.
+"""
 
 from __future__ import annotations
 
@@ -20,6 +28,7 @@ def check_stop_last_voter(observed: Observation, memory: Memory) -> tuple[str, .
     only_this_instance = [observed.me.instance]
 
     # Shortly before AWS reclaims a spot instance, saving the log comes first, even if a learner is catching up.
+    # So only the voters count here, while below a learner forbids the stop too.
     if _is_reclaimed_soon(observed, memory).proven:
         is_only_voter = seen.voters(observed, lambda voters: [voter.name for voter in voters] == only_this_instance)
         return failing(no_other_voter_exists=is_only_voter)
@@ -42,7 +51,8 @@ def _is_only_instance_replacing_root(observed: Observation, memory: Memory) -> T
 
 def _is_reclaimed_soon(observed: Observation, memory: Memory) -> Truth:
     """Return whether AWS reclaims this spot instance so soon that the only voter may stop to save its log."""
-    # The rule stops 45 s before the end, and up to 100 s for a database of more than 1 GB. These limits are wider.
+    # The rule stops etcd 45 s before the end, and up to 100 s before it if the database has more than 1 GB.
+    # These limits are wider, so that they reject only a stop that is clearly too early.
     limit = timedelta(seconds=110 if memory.etcd.db_size_bytes > 10**9 else 60)
     is_due_by_clock = exists(observed.spot, lambda notice: notice.at - observed.wall <= limit)
 
@@ -50,13 +60,15 @@ def _is_reclaimed_soon(observed: Observation, memory: Memory) -> Truth:
     # once it is 60 s old, at most 60 s are left.
     first_seen = memory.lifecycle.spot_since or observed.now
     is_due_by_age = observed.now - first_seen >= timedelta(minutes=2) - limit
+    # `is_reclaimed` excludes a notice that only stops the instance or hibernates it, which keeps its disk.
     return seen.is_reclaimed(observed) & (is_due_by_clock | is_due_by_age)
 
 
 def check_replacement(observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Require that the cluster does not need this disk, because Auto Scaling terminates the instance with it."""
-    # An instance without data loses nothing. It asks for its replacement in two cases: its disk fails, or it has an
-    # empty kept volume while a recovery waits for another, which only a new instance can attach.
+    # An instance without data loses nothing. It asks for its replacement in two cases. Either its disk fails, or its
+    # kept volume is empty while a recovery waits for another kept volume, which only a new instance can attach.
+    # etcd must be stopped, because an etcd that is starting may be about to write data.
     is_kept = given(observed.disk, lambda disk: disk.volume is not None)
     if ((is_kept | disk_fails(observed)) & ~seen.has_data(observed)).proven:
         return failing(etcd_is_not_starting=seen.etcd_has_stopped(observed))
@@ -65,7 +77,7 @@ def check_replacement(observed: Observation, memory: Memory) -> tuple[str, ...]:
     if is_failed_and_superfluous(observed, memory).proven:
         return ()
 
-    # Any other member needs a quorum without it.
+    # In any other case, etcd must be stopped, and the other voters must be a quorum without this member.
     can_spare = seen.identity(
         observed, lambda own: given(observed.membership, lambda listed: _can_spare(own, listed, observed))
     )

@@ -1,5 +1,8 @@
 """Safety checks for writing the identity file, for fencing its data, and for what follows a fence.
 
+`StampIdentity` replaces the identity file. With the stage `FENCED` it fences the data, and with any other stage it is a
+step of a start or a join. After a fence, the agent stops etcd and moves the data to the quarantine.
+
 Fenced data never serves again. A wrong fence costs a member, and the same mistake on every instance costs the quorum.
 """
 
@@ -25,7 +28,7 @@ def check_stamp_identity(action: StampIdentity, observed: Observation, memory: M
         return ("the disk is unknown",)
 
     # A fence needs one of three reasons, which are tried in this order:
-    # - The instance is about to end, and its data is saved.
+    # - The instance is about to end (`action.ends`), and its data is saved.
     # - The data is on a retired kept volume, or is an unneeded clone of a kept volume.
     # - The cluster has changed: there is a newer generation, or a quorum does without this member.
     identity = action.identity
@@ -36,7 +39,8 @@ def check_stamp_identity(action: StampIdentity, observed: Observation, memory: M
             return ()
         return _check_fence(observed.disk.identity, observed, memory)
 
-    # Any other write is a step of a start or a join. It must not let existing data pass for an empty or another disk.
+    # Any other write is a step of a start or a join. Existing data must keep its nonce and generation, or it could pass
+    # for another disk. If this agent has read any record, a file may change its generation only to the newest one.
     before = observed.disk.identity
     same_identity = before is not None and (identity.nonce, identity.generation) == (before.nonce, before.generation)
     is_newest = memory.bucket.head is None or identity.generation == memory.bucket.head.generation
@@ -49,15 +53,18 @@ def check_stamp_identity(action: StampIdentity, observed: Observation, memory: M
 
 
 def _check_fence(before: Identity | None, observed: Observation, memory: Memory) -> tuple[str, ...]:
-    """Fence only data of an older generation, or of a member that the cluster has removed or can do without."""
+    """Fence only data of an older generation, or of a member that the cluster has removed or can do without.
+
+    `before` is the identity file that is on the disk now.
+    """
     if before is None:
         return ("there is no identity file to fence",)
 
     # Only a record that was read counts. Otherwise a failure of S3 could fence every member.
     is_replaced = exists(observed.head, lambda head: head.generation > before.generation)
 
-    # A terminating instance may have removed its own member. It may then get no member list any more, so the memory of
-    # that removal counts instead.
+    # A terminating instance may have removed its own member. Its etcd then gives no member list any more, so the
+    # agent's memory of that removal counts instead.
     is_removed = before.member_id in memory.cluster.removed
     has_exited = seen.etcd_has_stopped(observed) | _had_time_to_exit(observed, memory)
     has_left = seen.is_terminating(observed) & is_removed & has_exited
@@ -68,24 +75,27 @@ def _check_fence(before: Identity | None, observed: Observation, memory: Memory)
 
 def _is_unneeded_by_quorum(identity: Identity, listed: Membership, observed: Observation, memory: Memory) -> Truth:
     """Return whether this quorum does without the disk: its member is unlisted or a learner, or the disk is a clone."""
-    # 1. Find the member's entries. Until its ID is recorded, they are found by the instance.
+    # 1. Find this disk's member in the quorum's list. Until the identity file has its ID, the instance's name finds it.
     if identity.member_id is None:
         entries = [member for member in listed.members if member.name == identity.instance]
-        # An initial member has no name before its first start, and its restored data must not look unlisted. That holds
-        # only on the instance that the record names: on any other, this data could never start as that member.
+        # An initial member has no name before its first start, so it would look unlisted and lose its restored data.
+        # `is_own_voter` finds it by the peer URL in the record. Data from another instance gets no such protection,
+        # because it could never start here as that member.
         if identity.instance == observed.me.instance:
             entries += [member for member in listed.members if is_own_voter(member, observed, memory)]
     else:
         entries = [member for member in listed.members if member.id == identity.member_id]
 
     # 2. An etcd that may run is fenced only if its own cluster has removed it, and it does not exit by itself.
+    #    Another cluster's list proves no removal. A file that has no cluster ID yet cannot be compared, and passes.
     absent = not entries and identity.cluster_id in (None, listed.cluster_id)
     if not seen.etcd_has_stopped(observed).proven:
         return truth(absent and _lingers_without_working(observed, memory))
 
-    # 3. etcd is stopped. A learner may go too, because no quorum counts on it. So may data from another instance, in
-    #    two cases. If its member answers, that member runs elsewhere and this disk is a clone. If this instance is
-    #    terminating, the data is about to be deleted anyway, and this quorum has answered without it.
+    # 3. etcd is stopped. Besides an unlisted member, a learner may be fenced, because no quorum counts on it. So may
+    #    data that another instance wrote, in two cases. If its member answers, that member runs elsewhere and this disk
+    #    is a clone. If this instance is terminating, the data is about to be deleted anyway, and this quorum has
+    #    answered without it.
     is_learner = bool(entries) and all(member.is_learner for member in entries)
     answers = some(seen.answers(member.id, observed) for member in entries)
     is_clone = (identity.instance != observed.me.instance) & (answers | seen.is_terminating(observed))
@@ -103,9 +113,10 @@ def _lingers_without_working(observed: Observation, memory: Memory) -> bool:
 
 
 def _had_time_to_exit(observed: Observation, memory: Memory) -> bool:
-    """Return whether the member list has been unchanged for 30 s. A removed etcd that still runs then will not exit.
+    """Return whether the member list has been unchanged for 30 s, so that any removal is at least that old.
 
-    Stopping a removed leader sooner could keep the others from learning that its removal is committed.
+    A removed etcd normally exits by itself, and one that still runs after 30 s will not. Stopping a removed leader
+    sooner could keep the others from learning that its removal is committed.
     """
     return observed.now - (memory.cluster.members_since or observed.now) >= timedelta(seconds=30)
 
@@ -121,5 +132,6 @@ def _check_fence_before_termination(observed: Observation) -> tuple[str, ...]:
 
 def check_stop_or_quarantine(action: Action, observed: Observation) -> tuple[str, ...]:
     """Stop or quarantine only fenced data, and never move data while etcd runs."""
+    # The stop is what ends a fenced etcd, so only the quarantine requires that etcd has stopped already.
     stopped = seen.etcd_has_stopped(observed) | isinstance(action, StopEtcd)
     return failing(the_identity_file_is_fenced=seen.is_fenced(observed), etcd_has_stopped=stopped)
