@@ -1,8 +1,9 @@
 """Finds Auto Scaling groups that carry the cluster's tags and run no agent, such as web servers tagged by mistake.
 
-The desired capacity of such a group does not count. This is decided once, if the first cluster cannot form otherwise,
-and stored in every generation record. If an agent later appears in one of the recorded groups, those groups were only
-slow to boot. All of them then count again.
+A first cluster needs reports from a majority of the fleet's desired capacity, which such a group can make impossible.
+So its capacity is *left out* of the count. This is decided once, if the first cluster cannot form otherwise, and stored
+in every generation record. If an agent later appears in one of the recorded groups, those groups were only slow to
+boot. All of them then count again.
 
 A group whose agents use another bucket or prefix files no reports here either. If each side left the other out, two
 clusters would form. So a group is left out only if none of its instances accepts a connection on the agent's port, and
@@ -30,16 +31,19 @@ def agentless_groups_in(record: GenerationRecord | Unknown | None) -> list[str]:
 
 def with_agentless_groups(observed: Observation, memory: Memory, policy: Policy) -> Observation:
     """Return the observation with the agentless groups marked in its fleet."""
+    # A fleet of one group has no agentless group, because this agent runs in it.
     fleet = observed.fleet
     if not isinstance(fleet, Fleet) or len(fleet.groups) < 2:
         return observed
 
     # A group seems agentless if it has had time to boot, and no agent of it has reported or accepts a connection.
+    # `agent_ports` has the instances that accept one. If it could not be read, `_cannot_form` leaves no group out.
     known_agents = _instances_with_an_agent(observed, memory)
     listening = frozenset() if isinstance(observed.agent_ports, Unknown) else observed.agent_ports
     groups_with_agent = {instance.group for instance in fleet.instances if instance.id in known_agents | listening}
     seem_agentless = _long_running_groups(fleet, observed, policy) - groups_with_agent
 
+    # `head` is None if the bucket has no record yet, and Unknown if this round has not read it.
     if observed.head is None:
         # Leave groups out only as a last resort: one may just boot slowly, and the cluster would lack its voters.
         agentless = seem_agentless if _cannot_form(fleet, known_agents, observed, memory, policy) else set()
@@ -83,13 +87,15 @@ def _long_running_groups(fleet: Fleet, observed: Observation, policy: Policy) ->
 def _cannot_form(fleet: Fleet, agents: set[str], observed: Observation, memory: Memory, policy: Policy) -> bool:
     """Return whether `founding_grace` is over, and the instances with an agent are no majority of the total capacity.
 
-    If a group's capacity is not a number of instances (`uncounted`), there can be no such majority.
+    `agents` are the instances with an agent. If a group's capacity is not a number of instances (`uncounted`), there
+    can be no such majority. While a needed fact is unknown the answer is False, so that no group is left out.
     """
     since = memory.bucket.no_generation_since
     if isinstance(observed.reports, Unknown) or since is None or observed.now - since < policy.founding_grace:
         return False
 
-    # If trying the agents' ports failed, any group may have agents. NOT_ASKED only means that there is no such client.
+    # If trying the agents' ports failed, any group may have agents. NOT_ASKED is no failure: the loop was built without
+    # a client for other agents, and the reports alone decide.
     if isinstance(observed.agent_ports, Unknown) and observed.agent_ports != NOT_ASKED:
         return False
 

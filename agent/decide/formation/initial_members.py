@@ -3,6 +3,8 @@
 An initial member that never starts is a permanently missing vote. So an instance is left out if it cannot start etcd,
 or has settings that do not fit the others'. A smaller cluster that serves can grow later.
 
+The settings that must fit are the TLS modes and the client port (`SharedSettings`).
+
 Throughout, `present` has the candidates with their reports, and `before` is the record of the generation that is being
 replaced, or None for the first cluster.
 """
@@ -36,7 +38,9 @@ def left_out(reports: Collection[Report], before: GenerationRecord | None) -> di
     """
     reasons = {report.instance: report.cannot_start for report in reports if report.cannot_start}
     candidates = [report for report in reports if not report.cannot_start]
-    accepted: dict[SharedSettings, InstanceId] = {}  # with the first instance that has these settings
+
+    # Go from the most preferred instance down. Accept each whose settings fit those of all instances accepted so far.
+    accepted: dict[SharedSettings, InstanceId] = {}  # the first instance with these settings, to name in a message
     for report in _by_preference(candidates, before):
         settings = _settings(report)
         conflicts = [
@@ -55,6 +59,7 @@ def _by_preference(reports: Collection[Report], before: GenerationRecord | None)
     """Sort the reports so that the settings that clients most likely use come first.
 
     Preferred are, in this order: the previous cluster's TLS mode, instances with data, and settings with few conflicts.
+    The instance ID breaks a tie, so that all agents get the same order.
     """
     # The members' peer URLs show the previous TLS mode. Those in the record count only if no report has a member list,
     # because the mode may have changed since the record was written.
@@ -69,6 +74,7 @@ def _by_preference(reports: Collection[Report], before: GenerationRecord | None)
     }
 
     def rank(report: Report) -> tuple[bool, bool, int, str]:
+        # False sorts first. For the first cluster there is usually no previous mode, so this is True for all alike.
         changes_tls_mode = tls_modes_of(report.peer_url) not in previous_tls_modes
         has_no_data = report.data is ReportedData.NONE
         return changes_tls_mode, has_no_data, conflict_count[settings[report.instance]], report.instance

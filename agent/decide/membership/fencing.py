@@ -1,8 +1,12 @@
 """Fences a member that must not serve its data: mark the identity file, stop etcd, move the data to quarantine.
 
+Each step is a rule of its own, in a round of its own. Two rules set the mark, `fence_older_generation` and
+`fence_removed_member`. `stop_fenced_etcd` and `quarantine_fenced_data` then act on any fenced disk, whichever rule has
+marked it.
+
 The mark comes first and is decisive: a `fenced` identity never starts again, whatever happens between the steps.
-Fencing needs proof, either a newer generation record or a quorum's member list without this member. An unreadable
-bucket never causes it.
+The two rules need proof, either a newer generation record or a quorum's member list without this member. An unreadable
+bucket never causes a mark.
 
 A running etcd exits by itself when a peer that it knows reports its removal. If all those peers have been replaced, it
 would wait for a leader forever, so the agent stops it. The same holds for an etcd whose disk hangs.
@@ -47,13 +51,16 @@ def fence_removed_member(s: Situation) -> Decision | None:
     membership = s.observed.membership
     if identity is None or identity.stage is Stage.FENCED or not s.holds_data:
         return None
+    # A running etcd normally exits by itself after its removal, so it gets the time to do so.
     if s.running and not _missed_its_removal(s):
         return None
 
-    # Only the member list of this data's own cluster is proof. A new member may not have recorded its cluster ID yet.
+    # `membership` is known only if a quorum has confirmed it, and is proof only if it is of this data's own cluster.
+    # A new member may not have recorded its cluster ID yet, so the one in `formed.json` stands in.
     cluster_id = identity.cluster_id or (s.memory.bucket.formed and s.memory.bucket.formed.cluster_id)
     if isinstance(membership, Unknown) or membership.cluster_id != cluster_id:
         return None
+    # `own_entry` finds this disk's member by its ID or, until the identity file has that, by its instance.
     if s.own_entry(membership) is not None:
         return None
 
@@ -69,8 +76,8 @@ def _missed_its_removal(s: Situation) -> bool:
     since = s.memory.cluster.members_since
     local = s.observed.local
 
-    # An etcd whose disk hangs still names a leader. So it must also have applied `due_index`, which was committed
-    # seconds ago.
+    # An etcd whose disk hangs still names a leader. So it follows only if it also `works`: it must have applied
+    # `due_index`, which the cluster committed seconds ago.
     due_index = s.memory.health.due_index
     follows = isinstance(local, MemberStatus) and local.sees_a_leader and local.with_due(due_index).works
     return not follows and since is not None and s.observed.now - since >= EXIT_GRACE
@@ -82,13 +89,16 @@ def stop_fenced_etcd(s: Situation) -> Decision | None:
         return None
     stop = StopEtcd(StopReason.FENCED)
 
-    # In a hung sync etcd outlasts SIGKILL, and would keep the hook waiting for days. So complete the hook after a
-    # failed stop, and then try the stop again. Retire the volume first, or the replacement would take it and hang too.
+    # An etcd that hangs in a disk sync outlasts SIGKILL, and would keep the terminating hook waiting for days.
+    # So complete the hook if the last of these two actions was a failed stop. The next round then tries the stop again.
     last = s.memory.attempts.last(StopEtcd | CompleteHook)
     has_failed = last is not None and last.action == stop and not last.done
+    # Completing the hook is final, so it needs this round's answer of IMDS, and no hold.
+    # It must be a real termination, not a return to the warm pool.
     may_end = s.imds_reports_termination and not s.in_warm_pool and reason_to_pause(s.observed, s.memory) is None
     if has_failed and may_end and hook_is_due(s):
         completion = do(CompleteHook(Transition.TERMINATING), "this disk is fenced, and its etcd cannot be stopped")
+        # Retire a kept volume first, or the replacement would take it and hang too. A later round completes the hook.
         return retire_own_volume(s) or completion
 
     return do(stop, "this disk is fenced and its etcd still runs")
@@ -103,8 +113,8 @@ def quarantine_fenced_data(s: Situation) -> Decision | None:
         return None
 
     # The folder's name marks the data of a crashing etcd as broken. `crash_loop` and `failed_join` count such folders,
-    # so that a failing instance does not join again and again. Only sound data that was written on this kept volume may
-    # expire later (`agent.decide.volumes.copy_expiry`).
+    # so that a failing instance does not join again and again. The folder may expire later only if its data is not
+    # broken, and was written on this very kept volume (`is_kept`). `agent.decide.volumes.copy_expiry` decides when.
     why = f"fenced: member {s.identity.member_id or 'unknown'} of generation {s.identity.generation}"
     crashing = s.memory.etcd.quick_exits >= CRASH_LOOP_EXITS
     is_kept = s.disk.volume is not None and s.identity.volume == s.disk.volume

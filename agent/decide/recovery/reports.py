@@ -8,6 +8,16 @@ from these reports, and the proof of a loss (`loss`) and the choice of a source 
   serve that generation again. So data that has lost its identity file is still reported: its etcd may be running, or
   the file may return.
 - An initial member that may still start reports `InitialSlot.OPEN`, because its start can restore the quorum.
+
+`file_report` is the rule. It builds one of two kinds of report, `_report_without_generation` or
+`_report_on_generation`, and writes it if it has changed or is due for renewal. A report describes the data from:
+
+    s.observed.survey    what etcd's files say: a `DataInspection`, or `Damaged`. `_files` gives the readable part
+    s.observed.local     the running etcd's answer to Status, called `status` here
+    s.identity           the identity file, or None if the disk has none
+
+In a report, `seat` says whether the instance may still start as an initial member, and `sight` whether its agent sees a
+leader. `trouble` says why its raft log cannot be a source, and `cannot_start` why it cannot be an initial member.
 """
 
 from __future__ import annotations
@@ -63,19 +73,22 @@ def file_report(s: Situation) -> Decision | None:
     This rule precedes the contradiction alerts on purpose. If the bucket was emptied, only a report of data keeps the
     other agents from forming a second cluster, so it must be written before the operator is alerted.
 
-    The report is renewed even if the other reports cannot be read. After a failed write this rule skips one round: a
-    bucket that rejects writes must not keep etcd from being restarted.
+    Return None if no report is needed or due. The report is renewed even if the other reports cannot be read.
     """
+    # The loop asks for the reports only in rounds in which this agent's own may be needed. After a failed write, the
+    # later rules get one round: otherwise a bucket that rejects writes would keep them from ever restarting etcd.
     if s.observed.reports == NOT_ASKED or s.memory.attempts.just_failed(FileReport):
         return None
 
     filed = () if isinstance(s.observed.reports, Unknown) else s.observed.reports
 
-    # The bucket has no generation at all, or lacks the one on this disk.
+    # The bucket has answered that it has no record at all.
     if s.observed.head is None:
         because = "there is no generation yet: reporting this instance's state"
         return _file_if_due(s, FIRST_GENERATION, _report_without_generation(s), because, filed)
 
+    # The bucket's newest record is older than this disk's generation. `s.record` is `head` or, if this round has not
+    # read that, the remembered record.
     record = s.record
     if record is not None and lacks_own_generation(s.observed, s.memory):
         because = "the bucket lacks this disk's generation: reporting this instance's state"
@@ -85,8 +98,9 @@ def file_report(s: Situation) -> Decision | None:
     if record is None or not s.without_a_cluster:
         return None
 
-    # An older agent on this instance may have reported the claim as spent, and a proof may rely on that. That report is
-    # the only sign of it, so it must not be overwritten with an open slot. Nor while it cannot be read (Unknown).
+    # An older agent on this instance may have reported the claim as spent, and a proof of loss may rely on that. Only
+    # that old report keeps the member from starting, so a report of an open slot must not overwrite it. If the old
+    # report cannot be read, the answer is Unknown, and nothing is written either.
     report = _report_on_generation(s, record)
     if report.seat is InitialSlot.OPEN and was_reported_as_spent(s) is not False:
         return None
@@ -98,7 +112,10 @@ def file_report(s: Situation) -> Decision | None:
 def _file_if_due(
     s: Situation, generation: GenerationNumber, report: Report, because: str, filed: Sequence[FiledReport]
 ) -> Decision | None:
-    """Write the report unless an equivalent one is recent. Memory counts too, because the listing may lag."""
+    """Return the decision to write the report, or None if an equivalent one is younger than `report_interval`.
+
+    `filed` has the reports in the bucket. They may lag behind this agent's last write, so its memory counts too.
+    """
     interval = s.policy.report_interval
     recent = (earlier.report for earlier in filed if earlier.age_seconds < interval.total_seconds())
     is_listed = any(earlier.instance == report.instance and _is_equivalent(earlier, report) for earlier in recent)
@@ -134,16 +151,17 @@ def _report_without_generation(s: Situation) -> Report:
     identity = s.identity
 
     # When a fleet scales to zero, the last member saves its log in the bucket, and its data goes to quarantine. If the
-    # bucket is then emptied, that is the only copy. As damaged data it never serves, but keeps an empty cluster from
-    # forming.
+    # bucket is then emptied, the quarantine has the only copy. A report of damaged data keeps an empty cluster from
+    # forming, and does not claim that this data can serve. `quarantined` is the generation of that data.
     if identity is None and not s.holds_data and s.disk.quarantined is not None:
         where = "its data is only in quarantine/"
         return replace(report, data=ReportedData.DAMAGED, generation=s.disk.quarantined, trouble=where)
 
-    # The generation of a cluster with another name would be taken for one of this cluster.
+    # Without an identity file of this cluster, name no generation: another cluster's number would pass for this one's.
     if identity is None or identity.cluster != s.policy.cluster:
         return report
 
+    # This kind of report describes the data from the files alone, so the helpers get None for etcd's status.
     files = _files(s)
     return replace(
         report,
@@ -161,7 +179,10 @@ def _report_without_generation(s: Situation) -> Report:
 
 
 def _base_report(s: Situation, data: ReportedData) -> Report:
-    """Return a report with the fields by which initial members are chosen."""
+    """Return a report with the fields that both kinds share: those by which initial members are chosen.
+
+    `installation` describes this instance's programs and disk space. `recover` warns of its `problem`.
+    """
     policy = s.policy
     report = Report(s.me.instance, s.me.peer_url, s.me.boot_id, data, cannot_start=_why_cannot_start(s))
     if isinstance(installation := s.observed.installation, Installation):
@@ -174,7 +195,7 @@ def _base_report(s: Situation, data: ReportedData) -> Report:
 def _restore_problems(s: Situation) -> Iterator[str]:
     """Yield what would keep this instance from restoring a snapshot. The caller skips an empty text.
 
-    `recover` could see the same at this agent's `/view`, but may have no route to it.
+    This agent's `/view` shows the same problems. The report repeats them, because `recover` may have no route to it.
     """
     # A role can be allowed to write and not to read, as with a KMS key that it may not decrypt with.
     for fact in (s.observed.reports, s.observed.snapshots):
@@ -185,7 +206,10 @@ def _restore_problems(s: Situation) -> Iterator[str]:
 
 
 def _why_cannot_start(s: Situation) -> str:
-    """Return why etcd cannot start here, or "". A text that changed in each round would make each round report."""
+    """Return why etcd cannot start here, or "". Such an instance is not chosen as an initial member.
+
+    The text must not change from round to round, or each round would write a report.
+    """
     if s.holds_data and s.identity is None:
         return NO_IDENTITY
     if s.policy.issues_certificates and s.observed.issued is None:
@@ -196,10 +220,10 @@ def _why_cannot_start(s: Situation) -> str:
 
 
 def _awaited(s: Situation) -> tuple[InstanceId, ...]:
-    """Return the instances that may have data, and have no fresh report. While the reports are unknown, none has one.
+    """Return the instances that may have data, and have no fresh report. If the reports are unknown, all lack one.
 
-    This agent knows of these instances from earlier listings and reports. Its own report names them, so that an agent
-    that starts later, and never saw them listed, waits for them too.
+    This agent knows of these instances from earlier listings and reports (`expected`). Its own report names them, so
+    that an agent that starts later, and never saw them listed, waits for them too.
     """
     fresh = fresh_reports(known_or(s.observed.reports, ()), s.policy.report_max_age)
     silent = awaited(s.memory.recovery.expected, (s.me.instance, *(report.instance for report in fresh)))
@@ -228,13 +252,14 @@ def _report_on_generation(s: Situation, record: GenerationRecord) -> Report:
         never_started=has_withdrawn(s, record),
         roll_call=_answered_roll_call(s),
     )
+
     if data is ReportedData.NONE:
         return without_data
 
     report = _with_data(without_data, s, record)
     if identity is None:
-        # Only an operator can use this log or give it up. A report of data without a member list blocks the proof,
-        # also in agents of older releases.
+        # Without an identity file, only an operator can use this log or give it up. So leave the member lists out:
+        # a report of data without them blocks the proof of loss, also in agents of older releases.
         return replace(report, members=(), restart_members=())
     return report
 
@@ -256,6 +281,7 @@ def _with_data(report: Report, s: Situation, record: GenerationRecord) -> Report
         members=members,
         restart_members=restart_members,
         trouble=_rescue_problem(s),
+        # Parked data is certain not to start without a quorum, so a proof counts it as a source but not as a vote.
         parked=is_parked(s),
         # etcd keeps exiting on damage, although the inspection could read its raft log.
         bad_database=isinstance(s.observed.survey, DataInspection) and bool(s.memory.etcd.damage),
@@ -273,7 +299,11 @@ def _files(s: Situation) -> DataInspection | None:
 
 
 def _data_state(s: Situation, record: GenerationRecord) -> ReportedData:
-    """Return what the disk holds of this generation. Fenced data and data of another generation count as none."""
+    """Return what the disk holds of this generation. Fenced data and data of another generation count as none.
+
+    DAMAGED means that etcd cannot start from the data. So the data of a running etcd is INTACT even if its files are
+    damaged, and the report's `trouble` then names the damage.
+    """
     if not s.holds_data or not _may_be_of(s, record):
         return ReportedData.NONE
     return ReportedData.DAMAGED if isinstance(s.observed.survey, Damaged) and not s.running else ReportedData.INTACT
@@ -285,6 +315,7 @@ def _may_be_of(s: Situation, record: GenerationRecord) -> bool:
         return s.identity.generation == record.generation and s.identity.stage is not Stage.FENCED
 
     # The identity file may have been deleted under a serving member. Only another cluster ID rules that data out.
+    # If either ID is unknown, report the data: a wrong NONE could let a recovery begin while this member can vote.
     files = s.observed.survey
     formed = s.memory.bucket.formed
     return not isinstance(files, DataInspection) or formed is None or files.cluster_id == formed.cluster_id
@@ -294,6 +325,7 @@ def _initial_slot(s: Situation, record: GenerationRecord) -> InitialSlot:
     """Return whether this instance may still start as an initial member. A claim that the disk cannot use is spent."""
     if s.me.instance not in record.founders:
         return InitialSlot.NONE
+    # There is no claim yet, or it was not read. A proof of loss waits for an open slot.
     if not isinstance(s.observed.claim, Claim):
         return InitialSlot.OPEN
 
@@ -304,7 +336,10 @@ def _initial_slot(s: Situation, record: GenerationRecord) -> InitialSlot:
 
 
 def _leader_view(s: Situation) -> LeaderView:
-    """Return whether a leader is seen. Unknown while etcd runs without data: it is still starting."""
+    """Return whether the local etcd, or any member that answers, sees a leader, and else how long none has.
+
+    The view is UNKNOWN if that could not be read, or if etcd runs without data, which means that it is still starting.
+    """
     if isinstance(s.observed.leader_seen, Unknown) or (s.running and not s.holds_data):
         return LeaderView.UNKNOWN
     if s.observed.leader_seen:
@@ -316,17 +351,22 @@ def _leader_view(s: Situation) -> LeaderView:
 
 def _answered_roll_call(s: Situation) -> str:
     """Return the digest of the roll call that this report answers, or "" (see `agent.model.memory.roll_call`)."""
-    # An answer must describe a state from after the roll call was read. A round reads the local state before the
-    # bucket, so the roll call must be from an earlier round.
+    # In a roll call, each agent reports a digest of the fleet and the reports, to show that it still saw no leader
+    # after it had read them. A round reads the local state before the bucket, so the digest must be an earlier round's.
     recovery = s.memory.recovery
     is_earlier = recovery.roll_call_since is not None and recovery.roll_call_since < s.observed.now
 
-    # A roll call cuts the grace period short. An operator who has set a longer one than the default wants that time.
+    # A complete roll call lets a recovery begin before `leaderless_grace` is over. An operator who has set a longer
+    # grace than the default wants that time, so the agent then answers none.
     return recovery.roll_call if is_earlier and s.policy.leaderless_grace <= DEFAULT_GRACE else ""
 
 
 def _position(status: MemberStatus | None, files: DataInspection | None) -> LogPosition | None:
-    """Return the log position from etcd's files, with the newer commit index of a running etcd."""
+    """Return the log position from etcd's files, or None without them: Status does not show where the log ends.
+
+    A running etcd adds its newer commit index, and whether it has committed entries left to apply (`pending_changes`).
+    Those could still change its member list, so the proof of loss waits for them.
+    """
     if status is None or files is None:
         return None if files is None else files.position
     committed = max(status.committed_index, files.position.committed_index)
@@ -344,6 +384,7 @@ def _members(s: Situation, status: MemberStatus | None, files: DataInspection | 
 
     A learner does not serve its list. Without a leader it gets no changes either, so its files are current.
     """
+    # `own_list` is the running etcd's answer, which no quorum has confirmed.
     if status is not None and not status.is_learner:
         return () if isinstance(s.observed.own_list, Unknown) else s.observed.own_list
     return () if files is None else _with_local_name(s, files.members)
@@ -352,8 +393,9 @@ def _members(s: Situation, status: MemberStatus | None, files: DataInspection | 
 def _member_lists(s: Situation, status: MemberStatus | None, files: DataInspection | None) -> tuple[Entries, Entries]:
     """Return the applied member list and, if the files have one with different voters, that list too.
 
-    A running etcd can hold an election under either list in its files: now, or after a restart. A report has room for
-    two lists. If there are three it has none, which blocks the proof of loss.
+    A running etcd can hold an election under either list in its files: now, or after a restart. So a proof of loss must
+    rule out a quorum under each. A report has room for two lists. If there are three, both results are empty, which
+    blocks the proof.
     """
     members = _members(s, status, files)
     # In the files, `restart_members` is empty unless its voters differ from those of `members`.
@@ -380,7 +422,10 @@ def _voters(members: Entries) -> set[MemberId]:
 
 
 def _rescue_problem(s: Situation) -> str:
-    """Return why this data cannot be rescued here, or "". The text must not change from round to round."""
+    """Return why this data cannot be rescued here, or "". The text must not change from round to round.
+
+    `rescue_trouble` is set once a rescue on this instance has failed for good.
+    """
     if isinstance(s.observed.survey, Damaged):
         return s.observed.survey.why
     return NO_IDENTITY if s.identity is None else s.memory.recovery.rescue_trouble
@@ -392,6 +437,7 @@ def was_reported_as_spent(s: Situation) -> bool | Unknown:
     An older agent takes a raised claim for another disk's, and reports it as spent. A proof of loss may rely on that
     report, so the member must not start on that claim afterwards, even under a newer agent.
     """
+    # Only a raised claim is affected. While a quorum answers (`membership`), the generation is not lost.
     claim = s.observed.claim
     if not isinstance(claim, Claim) or not claim.raised or isinstance(s.observed.membership, Membership):
         return False

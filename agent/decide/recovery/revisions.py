@@ -25,12 +25,16 @@ from agent.model.observation import Observation
 IMPLAUSIBLE = 1 << 62
 """A revision has 63 bits. A stray object with a higher number than this must not make every restore overflow."""
 
+# The warnings for a restore whose revisions may not exceed all earlier ones.
 RESTART_WATCHERS = "restart watching clients, or they may silently miss writes"
 NOT_RAISED = f"revisions are not raised: {RESTART_WATCHERS}"
 
 
 def generations_without_snapshot(head: GenerationRecord, listed: Iterable[ListedSnapshot]) -> list[GenerationNumber]:
-    """Return the generations before `head` that have no snapshot. Only their records show their revisions."""
+    """Return the generations before `head` that have no snapshot. Only their records show their revisions.
+
+    The loop and `recover` read those records into `earlier_records`, for `revision_bump`.
+    """
     saved = {snapshot.name.generation for snapshot in listed}
     return [GenerationNumber(number) for number in range(FIRST_GENERATION, head.generation) if number not in saved]
 
@@ -42,14 +46,16 @@ def revision_bump(
     step: int,
     answers: Iterable[MemberStatus],
 ) -> int:
-    """Return what the restore of this new generation adds to its source's revision. A `step` of 0 adds nothing.
+    """Return what the restore of the new `generation` adds to its source's revision.
 
-    `answers` are the members' statuses. With a source at revision 900, a report of revision 1,000 and a step of 10**9,
-    the result is 100 + 10**9.
+    `step` is the setting `snapshots.bump_revision`, where 0 switches the bump off. `answers` are the members' statuses.
+    With a source at revision 900, a report of revision 1,000 and a step of 10**9, the result is 100 + 10**9.
     """
     if not step:
         return 0
 
+    # Find the highest known revision. An unknown fact adds none, so the caller must wait for those that it needs.
+    # `chunk` is the header of the log archive's newest readable chunk.
     listed = known_or(observed.snapshots, ())
     records = known_records(observed)
     chunk = observed.log_archive.header if isinstance(observed.log_archive, ArchiveEnd) else None

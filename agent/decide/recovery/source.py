@@ -4,6 +4,10 @@ Surviving members come first, because a raft log has writes that no snapshot has
 higher last term wins, then the longer log. The log must also have every entry that any member knows to be committed,
 because an uncommitted branch can have a later term. The current term is no guide: a member that was partitioned for an
 hour has the highest term and the shortest log.
+
+The logs are known from the agents' reports. A report's `position` has its log's `end`, which is the term and index of
+the last entry, and its commit index. A log is *usable* if its data is intact, and its report names no `trouble`, which
+is a reason why it cannot be rescued. `with_data` always means the reports of the surviving members.
 """
 
 from __future__ import annotations
@@ -22,9 +26,10 @@ def best_survivor(reports: Iterable[Report]) -> Report | None:
 
 
 def best_survivors(reports: Iterable[Report]) -> list[Report]:
-    """Return the reports whose usable raft logs are equal and the most complete, in the order of their turns.
+    """Return the reports of the most complete usable raft logs, which all have the same end. Empty if there is none.
 
-    The ranking must not depend on anything that a rescue changes, or two equal members would wait for each other.
+    Their agents take turns to rescue their logs, in this order. The ranking must not depend on anything that a rescue
+    changes, such as whether etcd runs, or two equal members would wait for each other.
     """
     # A learner that never received data has an empty log. It is skipped, because etcd would serve an empty database.
     usable = [report for report in reports if report.data is ReportedData.INTACT and not report.trouble]
@@ -52,6 +57,7 @@ def has_every_write(with_data: Sequence[Report]) -> bool:
     may lack entries that its member acknowledged after the cloning.
     """
     best = best_survivor(with_data)
+    # Damaged data always has a `trouble`, so it needs no test of its own.
     usable = {report.member_id for report in with_data if report.position and not report.trouble and not report.is_copy}
     voters = set() if best is None else {member.id for member in best.members if not member.is_learner}
     return 2 * len(usable & voters) > len(voters)
@@ -64,6 +70,9 @@ def holds_all_of(manifest: Manifest, survivor: Report) -> bool:
     by entries that it appended as a leader without followers. So the ends are compared by term first. A snapshot that
     ends in term 8 at index 900 beats a log that ends in term 7 at index 950: the leader of term 8 began with every
     committed entry, so the rest of that log was never committed.
+
+    `survivor` must have a position. If the snapshot's cluster ID is unknown, the answer is False: terms and indexes
+    can be compared only within one cluster.
     """
     assert survivor.position is not None
     same_cluster = manifest.cluster_id is not None and manifest.cluster_id == survivor.cluster_id
@@ -82,7 +91,7 @@ def holds_all_of(manifest: Manifest, survivor: Report) -> bool:
 
 
 def what_to_do_about(later: Iterable[ListedSnapshot]) -> Advice:
-    """Return the advice for snapshots of a later generation than the newest record's, whose own record is lost."""
+    """Return the advice for the `later` snapshots: their generation is newer than any record, so its record is lost."""
     # `--records` writes the lost record again. If no later snapshot is valid, the operator must name a source instead.
     is_sound = any(snapshot.sound for snapshot in later)
     command = f"etcd-asg-agent recover {'--records' if is_sound else '--from SOURCE'}"

@@ -1,6 +1,14 @@
 """Chooses what a lost generation is recovered from, out of the facts that every agent and command can read.
 
-The rule (`next_generation`) adds turns and tasks. `recover` and `status` put the same choice into words.
+The recovery rule (`next_generation`) carries the choice out, with turns and tasks. `recover` and `status` use the same
+choice to tell the operator what the agents will do. `choose` takes the first of these that applies:
+
+1. A wait or an alert, if the newest valid snapshot cannot be determined, or a needed kept volume cannot be rescued.
+2. `Rescue` of the best surviving raft log, unless that snapshot has all of its writes.
+3. `Restore` of that snapshot.
+4. `BeginEmpty`, if the generation provably had no data. Otherwise an alert.
+
+Throughout, `record` is the lost generation's record. Nothing here checks that the generation is lost.
 """
 
 from __future__ import annotations
@@ -70,8 +78,10 @@ class BeginEmpty:
 class Choice:
     """The source of a recovery. If a replay is due it comes first, and the agents then choose again with its result."""
 
-    replay: Reach | Unknown | None  # how far a replay can lead; None: it can add nothing
-    source: Rescue | Restore | BeginEmpty | actions.Decision  # the best without a replay; a Decision if none is usable
+    # How far a replay of the log archive can lead. None: it can add nothing. Unknown: the archive's end was not read.
+    replay: Reach | Unknown | None
+    # The best source without a replay. A Decision is what to do instead: wait, alert, or mark a snapshot as bad.
+    source: Rescue | Restore | BeginEmpty | actions.Decision
 
 
 def choose(
@@ -88,6 +98,7 @@ def choose(
     `by_turns` picks one of several equally good raft logs. It is called with the newest snapshot, whose size sets the
     length of a turn. Without it, the first log is picked.
     """
+    # Even a rescue waits until the newest snapshot is known, because that snapshot may have more writes than any log.
     newest = snapshot_to_restore(observed, record)
     if isinstance(newest, actions.Decision):
         return Choice(None, newest)
@@ -110,6 +121,7 @@ def _without_source(
     observed: Observation, record: GenerationRecord, with_data: Sequence[Report]
 ) -> BeginEmpty | actions.Decision:
     """Return BeginEmpty if the generation provably had no data. Otherwise alert, or wait until that is known."""
+    # A surviving member's data rules out an empty start, even if that data cannot be used.
     had_no_data = False if with_data else never_served(observed, record)
     if isinstance(had_no_data, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"generation lost, and which of its members have started is {had_no_data}")
@@ -120,7 +132,7 @@ def _without_source(
     steps = (ADD_AN_INSTANCE,) if _has_only_excluded_instances(observed) else FIND_A_SOURCE
 
     # The snapshot that the lost generation began from may just have been deleted. Restoring it is advised only if the
-    # generation never formed: otherwise that snapshot lacks the generation's writes.
+    # generation never formed (`formed` is None): otherwise that snapshot lacks the generation's writes.
     source = source_snapshot_of(record)
     is_bad = any(snapshot.name == source and snapshot.bad for snapshot in known_or(observed.snapshots, ()))
     if source is not None and observed.formed is None and not is_bad:
@@ -131,7 +143,7 @@ def _without_source(
 
 
 def _has_only_excluded_instances(observed: Observation) -> bool:
-    """Return whether the group has all the instances that it wants, and each is excluded."""
+    """Return whether the group has all the instances that it wants, and each is excluded. This only selects advice."""
     fleet = known_or(observed.fleet, None)
     excluded = excluded_ids(known_or(observed.exclusions, ()), observed)
     return (
@@ -148,11 +160,12 @@ def _doubt_about_the_claims(observed: Observation, record: GenerationRecord) -> 
     and S3 expires objects in no order, so the record can outlast its claims.
     """
     rules = observed.bucket_rules
+    # A failed read may succeed in a later round, so wait. A denied one needs an operator, so it leads to the alert.
     if isinstance(rules, Unknown):
         doubt = f"the bucket's lifecycle rules are {rules}"
         if rules.why is not UnknownReason.DENIED:
             return wait(Blocker.UNKNOWN_FACT, f"generation lost, and {doubt}")
-    elif rules.records is None:  # no rule expires them
+    elif rules.records is None:  # `records` is the lifecycle rule that can expire records and claims
         return None
     else:
         doubt = str(rules.records)
@@ -179,6 +192,7 @@ def snapshot_to_restore(observed: Observation, record: GenerationRecord) -> Mani
     if name is None:
         return None
 
+    # The loop reads one manifest in a round, which should be this snapshot's. None means that it is not in the bucket.
     manifest = observed.manifest
     if manifest is None:
         return wait(Blocker.UNKNOWN_FACT, f"the manifest of the newest snapshot, {name}, is missing")
@@ -200,11 +214,13 @@ def snapshot_to_restore(observed: Observation, record: GenerationRecord) -> Mani
 
 def _snapshot_supersedes(fresh: Sequence[Report], newest: Manifest | None, survivor: Report) -> bool:
     """Return whether to restore the snapshot instead of rescuing this member's raft log."""
-    # A log `stands_in_for` a snapshot that ends with the same entry, if no instance's etcd can read that snapshot.
+    # Keep to the log if there is no snapshot, or if the snapshot lacks some of its entries. Do so too if both end with
+    # the same entry, but no instance's etcd can read the snapshot (`stands_in_for`).
     if newest is None or not holds_all_of(newest, survivor) or stands_in_for(fresh, newest, survivor):
         return False
 
-    # A snapshot of this very log is the result of its rescue. That stays the choice, and its agent writes the record.
+    # A snapshot of this very log is the result of its rescue, and does not supersede it. The choice stays `Rescue`,
+    # whose last step is that the log's own agent writes the next record.
     return newest.rescued is None or not same_log(newest.rescued, rescued_from(survivor))
 
 

@@ -1,4 +1,8 @@
-"""Messages about a recovery task: its progress, and the alert for a cause that only an operator can fix."""
+"""Messages about a recovery's task, such as a rescue or a fetch: its progress, and the alert if it keeps failing.
+
+A failed task is retried after a backoff. The rules call `alert_if_stuck` during that backoff, in place of a plain wait,
+so an alert does not end the retries.
+"""
 
 from __future__ import annotations
 
@@ -25,17 +29,17 @@ def describe_progress(work: TaskRunning) -> str:
 
 
 def alert_if_stuck(s: Situation, *way_out: Step) -> Decision | None:
-    """Return an alert if the last task failed and an operator is needed, and else None. The retries go on meanwhile.
+    """Return an alert if the last task failed and an operator is needed, and else None.
 
-    `way_out` tells the operator how to do without the data. A failed restore test does not count, because it is no step
-    of a recovery.
+    `way_out` has the steps by which the operator can give up the data that the task needs.
     """
+    # `trouble` is the cause of the task's failure. A restore test does not count, because it is no step of a recovery.
     work = s.observed.work
     if not isinstance(work, TaskEnded) or work.trouble is None or isinstance(work.task, RestoreTest):
         return None
 
-    # The first failure of a kind of task never alerts, whatever its cause. For example, a temporary etcd that was
-    # killed looks like a lack of memory, and yet the retry may succeed seconds later.
+    # The first failure of a kind of task (`awaits_retry`) never alerts, whatever its cause. For example, a temporary
+    # etcd that was killed looks like a lack of memory, and yet the retry may succeed seconds later.
     tasks = s.memory.tasks
     if tasks.awaits_retry:
         return None

@@ -11,6 +11,9 @@ A source that is better than the chosen one is passed over only on proof that no
 
 Every other failure is retried, and alerts. An operator can then give the source up with `recover`.
 Nothing is named if a majority of the voters' logs is usable: the best of those has every write.
+
+This module only describes a choice that has been made. Throughout, `record` is the lost generation's record, `lost` is
+the proof of its loss with the surviving members' reports, and `source` is the manifest of the chosen snapshot.
 """
 
 from __future__ import annotations
@@ -36,8 +39,8 @@ MOST_NAMED = 12
 def evidence(s: Situation, record: GenerationRecord, lost: Lost, source: Manifest | None) -> dict[str, Any]:
     """Return what the next record says about its sources: what was passed over, and how far the archive reached.
 
-    `source` is the manifest of the chosen snapshot, or None if the next generation begins empty. The result is the
-    stored form of a `Provenance`, in which a field that is None is left out.
+    `source` is None if the next generation begins empty. The result is the stored form of a `Provenance`: `added_to`
+    adds its fields to a dictionary, and leaves out those that are None.
     """
     no_write_is_lost = has_every_write(lost.with_data)
     passed_over = [] if no_write_is_lost else _disks_and_snapshots(s, record, lost, source)
@@ -47,7 +50,8 @@ def evidence(s: Situation, record: GenerationRecord, lost: Lost, source: Manifes
     of_lost_generation = source if source is not None and source.name.generation == record.generation else None
     doubt = None if of_lost_generation is None else of_lost_generation.doubt or None
 
-    # Without a log archive, the record notes only whether the operator had switched it off.
+    # Without a log archive, the record notes only whether the operator had switched it off (an interval of 0).
+    # If not, the field is None instead of False, so that it is left out.
     archive = s.observed.log_archive
     if not isinstance(archive, ArchiveEnd):
         was_off = None if s.policy.archive_interval else True
@@ -78,17 +82,18 @@ def _reach(archive: ArchiveEnd) -> dict[str, Any]:
 def _why_the_replay_stopped(
     s: Situation, archive: ArchiveEnd, record: GenerationRecord, source: Manifest | None
 ) -> str:
-    """Return why the source may lack entries of the log archive, or "" if it has all."""
+    """Return why the source may lack entries of the log archive, or "" if it has all, or no reason is known."""
     if source is None or source.name.generation != record.generation:
         return f"generation {record.generation} has no valid snapshot to replay it on"
 
-    # The source has everything if the chunk with the highest number (`newest`) is also the last readable one (`last`),
-    # and the source reaches its end.
+    # `newest` is the chunk with the highest number. `last` is the header of the newest readable chunk, or None if the
+    # archive's end cannot be read. The source has everything if both are of one chunk, and it reaches that chunk's end.
     last = archive.last
     if last is not None and last.number == archive.newest.number and last.end <= source.end:
         return ""
 
-    # A replay that stopped early says why in its manifest. One that failed for good is known only to its own agent.
+    # A replay that stopped early says why in its manifest. One that failed for good stored no snapshot, so only its own
+    # agent knows why. `own` is this agent's last replay that succeeded or failed for good.
     manifests = [s.observed.manifest]
     own = s.memory.recovery.replay
     if own is not None and isinstance(own.task, ReplayArchive) and own.task.end.generation == record.generation:
@@ -96,6 +101,7 @@ def _why_the_replay_stopped(
             return own.trouble.detail
         manifests.append(own.manifest)
 
+    # The first reason wins. A replay's own statement comes before what the archive's end shows.
     stopped = [
         manifest.replayed.stopped for manifest in manifests if isinstance(manifest, Manifest) and manifest.replayed
     ]
@@ -136,6 +142,7 @@ def _logs(lost: Lost, source: Manifest | None) -> Iterator[str]:
 
 def _snapshots(s: Situation, record: GenerationRecord, source: Manifest | None) -> Iterator[str]:
     """Yield the unusable snapshots that are newer than the source, newest first: a long list is cut at its end."""
+    # Only the lost generation's history counts: its own snapshots, its source, and the snapshots before that source.
     reached = (0, 0) if source is None else (source.name.generation, source.name.revision)
     for snapshot in sorted(known_or(s.observed.snapshots, ()), key=lambda snapshot: snapshot.name, reverse=True):
         name = snapshot.name

@@ -1,4 +1,9 @@
-"""Alerts the operator when a recovery with kept volumes cannot get at the raft log that it needs."""
+"""Alerts the operator when a recovery with kept volumes cannot get at the raft log that it needs.
+
+There are three independent cases. Each function returns its alert, or None if its case does not apply.
+They judge by the agents' reports, in which `position` says where a raft log ends, and `trouble` why it cannot be
+rescued. A log without trouble is *usable*.
+"""
 
 from __future__ import annotations
 
@@ -24,17 +29,20 @@ def alert_on_unrescued_volume(
     """Alert instead of using a shorter log, when an intact kept volume cannot be rescued on its present instance.
 
     The cause may be that instance, such as its etcd version, so the volume's writes need not be lost.
-    `survivor` has the best usable log, and `newest` is the newest snapshot.
+    `with_data` has the surviving members' reports, and `survivor` is the one with the best usable log, if any.
+    `newest` is the newest valid snapshot, if any.
     """
     # A cloned volume (`is_copy`) does not count as usable: it may lack what its member acknowledged after the cloning.
     intact = [report for report in with_data if report.data is ReportedData.INTACT]
     usable = {report.member_id for report in intact if not report.trouble and not report.is_copy}
 
     for report in intact:
+        # Look only at kept volumes that cannot be rescued, and whose log is known, so that it can be compared.
         if report.volume is None or not report.trouble or report.position is None:
             continue
 
-        # The volume is not needed if another source has its writes. A quorum of usable logs has every write.
+        # The volume is not needed if the best log ends no earlier, or if the snapshot has its writes. Nor is it if a
+        # quorum of its voters has usable logs, because one of those has every committed write.
         voters = {member.id for member in report.members if not member.is_learner}
         is_in_best_log = (
             survivor is not None and survivor.position is not None and survivor.position.end >= report.position.end
@@ -56,8 +64,9 @@ def alert_on_unrescued_volume(
 def alert_on_older_agent(observed: Observation, record: GenerationRecord, survivor: Report) -> Decision | None:
     """Alert when the best log belongs to an agent of release 0.1.0, in a generation with kept volumes.
 
-    That release knows no kept volumes, so newer agents block its proof of loss: they store an object among the
-    exclusions that it cannot parse. Without a proof, that agent would never begin its rescue.
+    `survivor` is the report of that log. That release knows no kept volumes, so it could prove a loss without waiting
+    for them. Newer agents prevent that: they store an object among the exclusions that it cannot parse. But without
+    a proof, that agent never begins its rescue, and the other agents would wait for it for ever.
     """
     has_kept_volumes = any(entry.generation == record.generation for entry in known_or(observed.volumes, ()))
     is_old_agent = not survivor.tls_mode  # that release does not report this field, and later ones always do
@@ -72,14 +81,17 @@ def alert_on_older_agent(observed: Observation, record: GenerationRecord, surviv
 def alert_on_parked_handover(s: Situation) -> Decision | None:
     """Alert when an open handover blocks the recovery, and so many members are parked that no quorum can return.
 
-    Parked members wait for a quorum, so this outage would never end. Every quorum includes a parked member, so their
-    volumes have every acknowledged write, and the operator can exclude the unmanaged members without a loss.
+    During a handover, members without an agent (`UNMANAGED`) file no reports, so no loss can be proven until the
+    operator excludes them. Parked members start only once a quorum answers, so this outage would never end.
+    If every quorum includes a parked member, the parked volumes have every acknowledged write. The exclusion then
+    loses nothing.
     """
     if s.handover is None or not s.handover.is_open:
         return None
     if UNMANAGED in excluded_ids(known_or(s.observed.exclusions, ()), s.observed):
         return None
 
+    # Count only the data that is known to have all that its member acknowledged. A cloned volume (`is_copy`) may not.
     reports = fresh_reports(known_or(s.observed.reports, ()), s.policy.report_max_age)
     intact = [
         report for report in reports if report.data is ReportedData.INTACT and report.members and not report.is_copy

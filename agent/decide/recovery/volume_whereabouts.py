@@ -14,9 +14,14 @@ An instance attaches a volume only at its boot, and only in the volume's zone. S
     free otherwise                                      launch one there, unless the group will probably launch one
     deleted, broken, or missing from two answers        exclude it, once no other volume needs a step
 
-A volume is *free* if a new instance could attach it. One that EC2 has not described counts as free once the instance
-that used it last has ended. A volume is *leaving* while a terminating instance still reports it, and is about to detach
-it. If the group is full, a leaving volume gets the same steps as a free one.
+A volume is *missing* if the ledger has it in use in the newest generation, no fresh report names it, and it is not
+excluded. Its *last user* is the instance in its last ledger entry (`entry.instance`).
+A volume is *free* if a new instance could attach it. One that EC2 has not described counts as free unless its last
+user is live and does not report. A volume is *leaving* while a terminating instance still reports it, and is about to
+detach it. If the group is full, a leaving volume gets the same steps as a free one.
+
+`awaited_volumes` has the procedure. `_Search.place_of` finds a volume's row in the table above, and
+`_Search.steps_to_find_instances` chooses among the three rows for a free volume.
 
 No exclusion is advised while a report names a leader: `recover` refuses it, and the quorum may return without a loss.
 """
@@ -53,13 +58,16 @@ class AwaitedVolumes:
     """What `status` and the alert say about the volumes that a recovery waits for."""
 
     places: tuple[str, ...] = ()  # each volume and where it is, then the other instances that have not reported
-    advice: Advice = ()  # none: nothing is known that an operator could do for a volume
+    advice: Advice = ()  # empty: nothing is known that an operator could do for a volume
     silent: tuple[InstanceId, ...] = ()  # the running members that have one of the volumes, and file no report
     leaving: tuple[VolumeId, ...] = ()  # the volumes of terminating instances, if there is advice
 
 
 def awaited_volumes(observed: Observation, memory: Memory, policy: Policy) -> AwaitedVolumes:
-    """Return the kept volumes that the recovery waits for. Steps that keep data come before any that gives some up."""
+    """Return the kept volumes that the recovery waits for. Steps that keep data come before any that gives some up.
+
+    The result is empty if no volume is awaited, if EC2 has never answered, or if the ledger was not read.
+    """
     fleet = memory.ec2.known_fleet
     if fleet is None or not known_or(observed.volumes, ()):
         return AwaitedVolumes()
@@ -80,7 +88,8 @@ def awaited_volumes(observed: Observation, memory: Memory, policy: Policy) -> Aw
     if saving_steps:
         places += [_Place(entry, f"about to leave {search.holder_of(entry)}") for entry in leaving]
 
-    # 3. Add the steps that give data up. Beside a reported leader, a check of the disks takes their place.
+    # 3. Add the steps that give data up. If a report names a leader, the quorum may return without a loss. So the
+    #    operator is then told to check the disks instead.
     advice = _with_exclusions(saving_steps, places)
     if advice and search.a_leader_is_reported:
         advice = (*steps_beside_a_leader(search.reports.values()), *saving_steps)
@@ -103,6 +112,7 @@ def awaited_volumes(observed: Observation, memory: Memory, policy: Policy) -> Aw
 def _with_exclusions(saving_steps: Advice, places: Sequence[_Place]) -> Advice:
     """Return the steps that keep data, followed by those that give volumes up."""
     # A volume that looks free may be in a zone that is lost for good. EC2 does not say so, and only the operator knows.
+    # So the exclusion is offered as the last step, with that condition.
     free = [place.entry.volume for place in places if place.is_free]
     if saving_steps and free:
         return (*saving_steps, exclusion_if_gone(free))
@@ -122,7 +132,7 @@ def exclusion_if_gone(volumes: Sequence[str]) -> Step:
 
 
 def is_overdue(observed: Observation, memory: Memory, policy: Policy) -> bool:
-    """Return whether the group has had its time to launch an instance for each volume."""
+    """Return whether the quorum has been gone for `volume_wait`, the group's time to launch an instance per volume."""
     return observed.now - (memory.cluster.no_quorum_since or observed.now) >= policy.volume_wait
 
 
@@ -133,7 +143,7 @@ class _Place:
     entry: VolumeEntry  # the volume's last entry in the ledger
     where: str  # in words
     step: Step | None = None  # what an operator must do about this place, if anything
-    is_free: bool = False
+    is_free: bool = False  # a new instance could attach it; at most one of the three flags is set
     is_lost: bool = False  # deleted or failed
     is_silent: bool = False  # it is on the running instance that used it last, which files no report
 
@@ -142,14 +152,18 @@ class _Place:
 
 
 class _Search:
-    """The last known facts about the fleet, its reports and the volumes."""
+    """Finds the volumes' places and steps, from the last known facts about the fleet, its reports and the volumes.
+
+    An instance is `live` until it is shutting down or terminated, so a stopped one is live, but not `UP`.
+    """
 
     def __init__(self, observed: Observation, memory: Memory, policy: Policy, fleet: FleetDescription) -> None:
         self.observed = observed
         self.memory = memory
         self.policy = policy
         self.fleet = fleet
-        # EC2's last answer about the awaited volumes. None: EC2 has no such volume. It is empty after a failed read.
+        # EC2's last answer about the awaited volumes. A value of None means that EC2 has no such volume.
+        # After a failed read the mapping is empty.
         self.described = memory.recovery.ebs
 
         fresh = fresh_reports(known_or(observed.reports, ()), policy.report_max_age)
@@ -167,11 +181,13 @@ class _Search:
     def missing_soon(self) -> tuple[VolumeEntry, ...]:
         """Return the volumes that will be missing once the terminating instances have gone.
 
-        Return none if the group is expected to launch instances, which would take those volumes.
+        The result includes those that are missing already. It is empty if the group is expected to launch instances,
+        which would take the volumes.
         """
         if isinstance(self.observed.reports, Unknown) or self._group_will_launch:
             return ()
 
+        # Ask `missing_volumes` again, without the reports of the ending instances that have data and name no leader.
         ending = {instance.id for instance in self.fleet.instances if not instance.live or self._will_detach(instance)}
         leaderless = (report for report in self.reports.values() if report.sight is not LeaderView.LEADER)
         ending_with_data = ending & {report.instance for report in leaderless if report.data is not ReportedData.NONE}
@@ -181,8 +197,8 @@ class _Search:
     def _will_detach(self, instance: Instance) -> bool:
         """Return whether this terminating instance is still expected to detach its volume by itself.
 
-        The limit covers the grace without a leader and the detaching, with a margin. An agent that takes longer is
-        waiting for an operator, and keeps its volume.
+        The agent first waits `leaderless_grace`, and then has `HANDOVER_TIMEOUT` to detach. A second such timeout is
+        the margin. An agent that takes longer is waiting for an operator, and keeps its volume.
         """
         since = self.memory.ec2.began_to_terminate.get(instance.id)
         if since is None:
@@ -231,7 +247,8 @@ class _Search:
             return self._on(entry, holder)
 
         # EC2 takes a while to release the volume of a terminated instance, and to list a new instance. So the volume
-        # is stuck only if its instance ended minutes ago, or if one outside the fleet has it when the wait is overdue.
+        # is stuck only if its instance ended minutes ago (`UNKNOWN_FOR`), or if an instance outside the fleet still has
+        # it after `volume_wait`. Until then it counts as free.
         ended_for = self.observed.now - self.memory.ec2.ended_since.get(name, self.observed.now)
         is_outside_the_fleet = holder is None and name != entry.instance
         if ended_for >= UNKNOWN_FOR or (is_outside_the_fleet and self._is_overdue):
@@ -242,12 +259,14 @@ class _Search:
 
     def _on(self, entry: VolumeEntry, holder: Instance) -> _Place:
         """Return the place of a volume on a live instance that does not report it."""
+        # No agent completes a dead instance's terminating hook, so it keeps the volume until the hook times out.
         is_dead = holder.healthy is False or holder.state not in UP
         if is_dead and holder.group_terminates:
             release = terminate(holder.id, effect=f"that releases {entry.volume}, with its data")
             return _Place(entry, f"on {holder.id}, which cannot complete its terminating hook", release)
         if holder.state not in UP:
             return _Place(entry, f"on {holder.id}, which is stopped", start(holder.id))
+        # The last user may still run its member, so it gets no step. Any other holder gets the time to boot.
         if holder.id == entry.instance and holder.id not in self.reports:
             return _Place(entry, f"on {holder.id}, which does not report", is_silent=True)
         step = None if self._is_booting(holder) else _repair_boot(holder, entry)
@@ -259,6 +278,7 @@ class _Search:
         `last_users` are the instances that had the missing volumes last.
         """
         # The candidates are the instances that have no volume with needed data. Those that may still attach come first.
+        # `in_use` has the ledger's volumes of all generations, but only those of the newest (`_is_current`) count.
         in_use = [entry for entry in known_or(self.observed.volumes, ()) if not entry.retired]
         described = (volume for volume in self.described.values() if volume)
         attached = {attachment.instance for volume in described for attachment in volume.attachments}
@@ -266,7 +286,8 @@ class _Search:
         candidates = [instance for instance in self.fleet.staying_with_agent if instance.id not in with_a_volume]
         candidates.sort(key=lambda instance: not self._may_take(instance))
 
-        # Give each volume a candidate of its own. One that is still booting needs no step.
+        # Give each volume a candidate of its own. Without a candidate, an instance must be launched. An empty one must
+        # be replaced. One that may still attach the volume needs no step while it boots, and a repair afterwards.
         for entry in free:
             in_zone = (candidate for candidate in candidates if candidate.zone == entry.zone)
             usable = (candidate for candidate in in_zone if self._may_take(candidate) or self._is_empty(candidate))
@@ -285,10 +306,10 @@ class _Search:
         return self.memory.bucket.head is not None and entry.is_in_use(self.memory.bucket.head.generation)
 
     def _may_take(self, instance: Instance) -> bool:
-        """Return whether the instance may not have attached a volume yet.
+        """Return whether the instance may still attach a volume, because nothing shows that it has a data disk.
 
-        An agent starts only once its instance has its disk, so any report rules that out. An instance that the
-        generation's documents name (`named_since`) has had a member. So it has a disk too, even if no kept volume.
+        An agent starts only once its instance has that disk, so any report, however old, shows one. An instance that
+        the generation's documents name (`named_since`) has had a member. So it has a disk too, even if no kept volume.
         """
         has_reported = any(filed.report.instance == instance.id for filed in known_or(self.observed.reports, ()))
         is_known = instance.id in self.memory.recovery.named_since or instance.id == self.observed.me.instance
@@ -310,6 +331,7 @@ class _Search:
         return report.data is ReportedData.NONE and report.seat is not InitialSlot.OPEN
 
     def _is_booting(self, instance: Instance) -> bool:
+        """Return whether the instance is so new that it may still be about to attach a volume and report."""
         return self.observed.wall - instance.launched_at < self.policy.volume_wait
 
     @property
@@ -319,6 +341,7 @@ class _Search:
     @property
     def _group_will_launch(self) -> bool:
         """Whether the group is expected to launch an instance without an operator. In doubt it is."""
+        # Only a complete listing is a `Fleet`. A partial answer of EC2 does not show whether the group is full.
         if not isinstance(self.fleet, Fleet) or not self.fleet.is_at_capacity:
             return True
 

@@ -1,7 +1,9 @@
 """The agents' part when `recover` stops a live cluster. `agent.cli.recover.write_stop` has the whole procedure.
 
-Followers stop their etcd, which ends the quorum. The leader keeps running: only it knows which entry was committed
-last, and its agent ships that entry to the log archive. When the hold ends, etcd is restarted as after any exit.
+`recover` sets a hold that names the generation to stop. Followers then stop their etcd, which ends the quorum and so
+the writes. The leader keeps running: only it knows which entry was committed last, and its agent ships that entry to
+the log archive. If the hold ends without a new record, etcd is restarted as after any exit. With a new record, the
+earlier fencing rules take the data out of service instead.
 """
 
 from __future__ import annotations
@@ -22,6 +24,7 @@ def stop_follower(s: Situation) -> Decision | None:
     # `stopped_by` gives the generation that the hold of `recover` stops. An operator's ordinary hold stops none.
     if s.identity is None or stopped_by(hold) != s.identity.generation:
         return None
+    # `sees_a_leader` is False for a learner, which has no part in the quorum, and so keeps running.
     if not isinstance(local, MemberStatus) or not local.sees_a_leader or local.leads:
         return None
     return do(StopEtcd(StopReason.HOLD), f"generation {s.identity.generation} must take no more writes: {hold}")
@@ -32,8 +35,8 @@ def stay_stopped(s: Situation) -> Decision | None:
     if s.running or not s.holds_data or not is_stopped(s):
         return None
 
-    # `recover` writes its record just before it releases the hold. So after the release, this generation may already
-    # be replaced, and must not restart before the agent has looked.
+    # The hold is over. But `recover` writes its record just before it releases the hold, so this generation may already
+    # be replaced. etcd must not restart until the agent has read the newest record again.
     hold = current_hold(s.observed, s.memory)
     if stopped_by(hold) is None:
         return wait(Blocker.UNKNOWN_FACT, "etcd stays stopped until it is known whether `recover` wrote a record")
@@ -41,5 +44,8 @@ def stay_stopped(s: Situation) -> Decision | None:
 
 
 def is_stopped(s: Situation) -> bool:
-    """Return whether a hold stops this disk's generation, or did and the newest record has not been read since."""
+    """Return whether a hold stops this disk's generation, or did and the newest record has not been read since.
+
+    `BucketMemory.after` keeps that generation in `stopped`. The result does not say whether etcd runs.
+    """
     return s.identity is not None and s.memory.bucket.stopped == s.identity.generation
