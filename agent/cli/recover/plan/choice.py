@@ -1,9 +1,20 @@
 """The planner of a manual recovery: it excludes instances, or starts the next generation from a given source.
 
-- Pure: a `RecoveryReport` goes in, and a `RecoveryPlan` or a `Refusal` comes out.
-- An operator's request does not override the facts. If the cluster answers, or may be serving where it cannot be
-  observed, the plan says so in `risk`. The caller must then warn the operator before carrying it out.
-- `plan_recovery` is the entry. What differs by the kind of source comes from `plan.source`, as `Terms`.
+It is pure: a `RecoveryReport` goes in, and a `RecoveryPlan` or a `Refusal` comes out. `plan_recovery` is the entry.
+
+- Without a source, the operator only gives up instances or volumes that the agents' proof of loss waits for. The agents
+  then choose the data, and write the next record (`_plan_exclusions`).
+- With a source, the command writes that record itself (`_plan_replacement`). What differs by the kind of source comes
+  from `plan.source`, as `Terms`.
+
+An operator's request does not override the facts. If the cluster answers, or may be serving where it cannot be
+observed, the plan says so in `risk`. The caller must then warn the operator before carrying it out.
+
+Members without an agent read no record, so nothing fences them. Both kinds of plan need the operator to stop them, and
+to say so with `--exclude unmanaged`. That one name, `UNMANAGED`, stands for all of them.
+
+Of the `facts`, `filed` has all agents' reports, `fresh` those that are young enough to count, and `with_data` the fresh
+ones that show data. `answers` has the status of each member that has answered this machine.
 """
 
 from __future__ import annotations
@@ -82,7 +93,7 @@ class RecoveryPlan:
     archives: bool = False  # the stop of `stops` also waits until the log archive has the last write
 
     # For an exclusion.
-    left_out: frozenset[InstanceId] = frozenset()  # the instances to exclude that report data, also in an idle plan
+    left_out: frozenset[InstanceId] = frozenset()  # the instances from `--exclude` that report data; idle plans too
     awaits_more: bool = False  # after the exclusions, the loss is still not proven
 
     # For a saving: what the operator must do before a record can be written.
@@ -91,7 +102,7 @@ class RecoveryPlan:
     # What depends on the source.
     locks: Mapping[str, object] | None = None  # the locks that differ, for `--json`; None: they were not compared
     is_lossless: bool = False  # it is a planned move to a site without a live cluster, so no write is lost
-    terms: Terms = field(default_factory=Terms)
+    terms: Terms = field(default_factory=Terms)  # only a replacement sets them
 
     @property
     def consequences(self) -> tuple[str, ...]:
@@ -107,7 +118,7 @@ class RecoveryPlan:
 
     @property
     def needs_snapshot(self) -> bool:
-        """Whether the source must be in the bucket. An empty one is restored only to raise the revisions."""
+        """Whether the source must be stored in the bucket. An empty source needs a snapshot only to raise revisions."""
         return self.source is not None and (not self.source.is_empty or self.bump_revision > 0)
 
 
@@ -133,8 +144,8 @@ def plan_recovery(
 def _ledger_refusal(invalid: Unknown) -> Refusal:
     """Return the refusal for an invalid ledger, which may be the only trace of a generation.
 
-    No number is then safe for the next generation. One that was used before would not fence the disks that have it.
-    And to skip numbers does not help, because running agents look only for the next one.
+    No number is then safe for the next generation. If a number were used again, the disks that already have that
+    generation's data would not be fenced. To skip numbers does not help, because running agents look only for the next.
     """
     return Refusal(
         f"the ledger of kept volumes cannot be read ({invalid.detail}), so it is unknown which generations have run, "
@@ -151,15 +162,16 @@ def why_a_source_is_needed(facts: RecoveryReport) -> str:
     """
     save_first = f". {advice}" if (advice := advice_in_handover(facts)) else ""
     sources = "name a source, with --from MANIFEST, PATH, URL or empty"
-    if facts.unrecorded_snapshot is not None:
+    if facts.unrecorded_snapshot is not None:  # a generation has snapshots, but its record is lost
         way = f"run `recover --records` to keep the log archive too, or {sources}"
-    elif facts.head is None:
+    elif facts.head is None:  # without a record, the agents have no generation to recover
         way = "; ".join((*suggestions.unseen_data_warnings(facts), sources))
-    elif isinstance(chosen := agents_choice(facts), NotProven):
+    elif isinstance(chosen := agents_choice(facts), NotProven):  # the agents still wait for the proof of loss
         way = f"{suggestions.how_to_end_the_wait(facts)}. To do without that, and lose what it would keep, {sources}"
     elif isinstance(chosen.source, BeginEmpty):
         way = f"the cluster never had any, and the agents form it again without this command. To import data, {sources}"
     elif best_snapshot(facts.head, facts.listed) is None or unrecorded(facts.head, facts.listed):
+        # The agents only alert: they have no snapshot to restore, or a bad one shows a generation without a record.
         way = sources
     else:
         way = f"the agents recover from the bucket without this command. Only to use other data, {sources}"
@@ -168,7 +180,10 @@ def why_a_source_is_needed(facts: RecoveryReport) -> str:
 
 
 def _is_known(facts: RecoveryReport, name: InstanceId) -> bool:
-    """Return whether this names a known instance, volume or member. A member that never started has only its ID."""
+    """Return whether `--exclude` names a known instance, kept volume or member, so that a typing error is refused.
+
+    A member that never started has no name, and is known only by its ID.
+    """
     initial = facts.head.founders if facts.head is not None else {}
     entries = [entry for filed in facts.filed for members in member_lists_of(filed.report) for entry in members]
     entries += facts.observed.manifest.members if isinstance(facts.observed.manifest, Manifest) else ()
@@ -206,14 +221,15 @@ def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> R
     if state is Liveness.SERVES:
         return Refusal(f"generation {facts.head.generation} is serving ({why}): there is nothing to recover")
 
-    # 1. To exclude the members without an agent, this machine must be able to notice if they still run.
+    # 1. The members without an agent can be excluded only from a machine that would notice if they still ran.
+    # `new` leaves out the exclusions that are already in force.
     new = tuple(exclusion for exclusion in exclude if exclusion.instance not in facts.excluded_ids)
     if UNMANAGED in (exclusion.instance for exclusion in new) and (unseen := _unmanaged_unseen(facts, None)):
         return Refusal(unseen)
 
-    # 2. Once the loss is proven, the agents recover without an exclusion, so the plan is idle. An exclusion is then
-    # written only to give up a disk whose rescue fails, or for older agents, whose proof waits for more instances.
-    # If any of the named disks may still be rescued, none is excluded.
+    # 2. Once the loss is proven, the agents recover without an exclusion, so the plan is usually idle. An exclusion
+    # still has two uses: it gives up a disk whose rescue fails, or it ends the wait of older agents, whose proof also
+    # waits for former members. But if any named disk may still be rescued, the plan excludes nothing at all.
     with_data = frozenset(report.instance for report in facts.with_data)
     excluded_with_data = with_data & {exclusion.instance for exclusion in new}
     if state is Liveness.LOST:
@@ -235,8 +251,9 @@ def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> R
             f"members without an agent answer at {answering}: stop them for good, and then exclude them{save_first}"
         )
 
-    # 4. An exclusion lapses once a raft log is reported that is longer than its `known_to`. Write none that has lapsed
-    # already, or that will lapse with the next report of a member that answers.
+    # 4. An exclusion lapses once a raft log is reported that is longer than its `known_to`, because there has been a
+    # leader since then. Write no exclusion that has lapsed already, or that will lapse with the next report of a member
+    # that answers.
     after = facts.with_exclusions(new)
     if not after.excluded_ids.issuperset(exclusion.instance for exclusion in new):
         return Refusal("a longer raft log has been reported since: run this command again and check its output")
@@ -268,7 +285,8 @@ def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> R
 def _data_to_keep(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> tuple[str, ...]:
     """Return a warning for each disk to exclude whose rescue may still work.
 
-    Its instance may have returned with its data since the operator looked.
+    Its instance may have returned with its data since the operator looked. A rescue is known to fail if the report
+    states `trouble` with the data, or if the instance's agent itself advises the exclusion (`failing_rescues`).
     """
     names = {exclusion.instance for exclusion in exclude}
     return tuple(
@@ -283,7 +301,7 @@ def _data_to_keep(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> tupl
 
 
 def _unreported_beyond(facts: RecoveryReport, index: int) -> set[InstanceId]:
-    """Return the fleet's instances without a fresh report whose member answers with a longer raft log."""
+    """Return the fleet's instances without a fresh report whose member answers with a committed index above `index`."""
     ahead = {name for name, status in facts.answers.items() if status.committed_index > index}
     return set(filter(facts.fleet.mentions, ahead)) - {report.instance for report in facts.fresh}
 
@@ -334,7 +352,10 @@ def _why_excluded_may_serve(facts: RecoveryReport, exclude: tuple[Exclusion, ...
 
 
 def next_generation_number(facts: RecoveryReport, imported: Imported | None = None) -> GenerationNumber:
-    """Return a number above every known one. Without any record, that includes the number of the imported data."""
+    """Return a number above every known generation's.
+
+    If the bucket has no record, the imported data may be the only trace of its generation. So its number counts then.
+    """
     own = imported.generation if imported is not None and facts.head is None else None
     return GenerationNumber(max(facts.highest_generation, own or 0) + 1)
 
@@ -346,7 +367,8 @@ def _plan_replacement(
     number = next_generation_number(facts, source.imported)
     terms = terms_of(facts, source, number, exclude)
 
-    # 1. Can this source be used at all? Members without an agent must stop first, but their data can be saved before.
+    # 1. Can this source be used at all? Members without an agent must stop before a record is written. If the source is
+    # a running member, the plan then only saves its snapshot, in place of a refusal.
     if why := terms.bucket_obstacle:
         return Refusal(why)
     if why := _why_unmanaged_members_forbid_it(facts, source, exclude):
@@ -354,21 +376,22 @@ def _plan_replacement(
     if why := terms.obstacle:
         return Refusal(why)
 
-    # 2. Can the next generation start? Only then is it worth saying that another way would lose less.
+    # 2. Can the next generation start? Only then is the plan refused because another command would lose less.
     members = _initial_members(facts, exclude | facts.excluded_ids)
     if isinstance(members, Refusal):
         return members
     if why := why_agents_would_not_follow(facts, members) or terms.better_way:
         return Refusal(why)
 
-    # 3. What does it replace?
+    # 3. Does it replace a cluster, and may that cluster be alive? Generation 1 replaces none, so it has no undo.
     liveness, why_alive = liveness_of(facts)
     risk_here = why_alive if liveness in (Liveness.SERVES, Liveness.UNKNOWN) else ""
     replaces = terms.has_old_members and number > 1
     way_back = undo.of_a_replacement(facts, source.place, exclude) if replaces else None
 
     # 4. Raise the revisions above all that a client may have seen. `revision_bump` knows only this site's revisions.
-    # With a bucket copy, the old site may have got further than the source, so that distance is added.
+    # With a bucket copy, the old site may have got further than the source, so that distance is added. The very first
+    # cluster has had no client, and a step of 0 raises nothing.
     step = 0 if terms.is_first else _revision_step(facts, source, tool_bumps, members)
     if bump := revision_bump(facts.observed, number, source.revision, step, facts.answers.values()):
         bump += max(0, terms.revision_elsewhere - source.revision)
@@ -395,16 +418,19 @@ def _plan_replacement(
         serves=liveness is Liveness.SERVES,
         source=source,
         stops=terms.stops,
-        archives=terms.stops is not None,  # only `--at` has a stop so far; `plan.stop` adds that of `--from`
+        # Only the terms of `--at` have a stop, and it always waits for the log archive. For `--from`, `stop.with_stop`
+        # sets `stops` and `archives` afterwards.
+        archives=terms.stops is not None,
         is_lossless=terms.is_lossless and not risk_here,
         terms=terms,
     )
 
 
 def _revision_step(facts: RecoveryReport, source: Source, tool_bumps: bool | None, members: Collection[str]) -> int:
-    """Return `snapshots.bump_revision`, or 0 if an initial member cannot bump.
+    """Return the setting `snapshots.bump_revision`, or 0 if an initial member's restore tool cannot bump revisions.
 
-    If neither their versions nor the tool can be checked, the etcd of the newest snapshot or the source stands in.
+    If neither the members' versions nor the tool can be checked, the etcd versions of the newest snapshot and of the
+    source are judged instead. A version that is unknown counts as a current one, which can bump.
     """
     versions = [version for name, version in facts.etcd_versions.items() if name in members]
     if tool_bumps is None and not versions:
@@ -413,7 +439,7 @@ def _revision_step(facts: RecoveryReport, source: Source, tool_bumps: bool | Non
 
 
 def _plan_saving(facts: RecoveryReport, source: Source, number: GenerationNumber) -> RecoveryPlan | None:
-    """Plan only to store the snapshot of a running member, or return None for any other source.
+    """Plan only to store the snapshot of a running member. Return None for any other source, or if it is stored.
 
     Members without an agent must be stopped before a record is written, but a stopped member gives no snapshot. So the
     operator saves it first, stops the members, and runs `recover` again with the saved snapshot.
@@ -425,7 +451,8 @@ def _plan_saving(facts: RecoveryReport, source: Source, number: GenerationNumber
     name = source.manifest.name
     running_at = _answering_unmanaged(facts, source)
 
-    # To stop the members for good cannot be undone. So that advice gets a condition if better data may exist.
+    # To stop the members for good cannot be undone. So the advice to stop them gets a condition if unread data may be
+    # better than this snapshot, or if the cluster still serves.
     stop = f"stop every member without an agent for good{f' (etcd runs at {running_at})' if running_at else ''}"
     unread = tuple(better_data.unread_sources(facts)) if imports.is_comparable(facts, imported) else ()
     if unread:
@@ -459,6 +486,8 @@ def _why_unmanaged_members_forbid_it(
     No record stops such a member, so the next generation would be a second cluster beside it. They must be excluded,
     and none may be seen to run.
     """
+    # Such members can exist in two ways: this cluster is in a handover, or the source was imported from a cluster that
+    # has them.
     imported = source.imported
     in_handover = facts.has_unmanaged_members
     if not in_handover and (imported is None or not imported.unmanaged):
@@ -481,7 +510,10 @@ def _why_unmanaged_members_forbid_it(
 
 
 def unmanaged_to_check(facts: RecoveryReport, source: Source | None) -> dict[str, ClientUrl | None]:
-    """Return the members without an agent, of a handover and of the source, each with its client URL if it is known."""
+    """Return the members without an agent, of a handover and of the source, each with its client URL if it is known.
+
+    The key is the name for a message: that URL, or else the member's name.
+    """
     named = named_members(facts.head, known_or(facts.observed.handover, None)) if facts.has_unmanaged_members else ()
     urls = () if source is None or source.imported is None else source.imported.unmanaged
     return {member.client_url or member.name: member.client_url for member in named} | {url: url for url in urls}
@@ -493,8 +525,8 @@ def _unmanaged_unseen(facts: RecoveryReport, source: Source | None) -> str:
     Their security group may admit only the fleet. So outside the fleet, silence proves nothing: only a refused
     connection shows that no etcd runs. If one of them answers, the result is "" too, and the caller refuses for that.
     """
-    why = facts.unreachable
-    elsewhere = facts.elsewhere
+    why = facts.unreachable  # not "" if this machine cannot ask the members at all
+    elsewhere = facts.elsewhere  # not None if this machine is outside the fleet
     if not why and elsewhere is not None:
         unheard = sorted(
             name for name, url in unmanaged_to_check(facts, source).items() if url not in elsewhere.refusing
@@ -510,6 +542,7 @@ def _answering_unmanaged(facts: RecoveryReport, source: Source | None = None) ->
 
     An open port counts too, because an etcd that has started without a quorum only accepts connections.
     """
+    # A member that answers, but is no instance of the fleet, has no agent. Its key in `answers` is its client URL.
     urls: set[str] = {name for name in facts.answers if not facts.fleet.mentions(name)}
     urls.update(facts.unmanaged_up, () if source is None else source.still_running)
     return ", ".join(sorted(urls))
@@ -535,8 +568,8 @@ def _initial_members(facts: RecoveryReport, without: frozenset[InstanceId]) -> d
     if not urls:
         return Refusal(f"no instance can start etcd: {'; '.join(f'{name}: {why}' for name, why in unable.items())}")
 
-    # 3. Prefer the instances with a fresh report, whose agents are known to run. Only those are used if they make up
-    # the desired capacity, and are at least one.
+    # 3. Prefer the instances with a fresh report, whose agents are known to run. The others are dropped if the
+    # reporting ones make up the desired capacity. With a desired capacity of 0, at least one must report.
     reporting = {instance: url for instance, url in urls.items() if instance.id in reported}
     enough = len(reporting) >= max(1, min(len(urls), facts.fleet.desired_capacity))
 
@@ -573,6 +606,7 @@ def _outage(facts: RecoveryReport, *, may_serve: bool) -> tuple[str, ...]:
 
 
 def _quarantine(terms: Terms) -> str:
+    """Return the line on what happens to the old members' data."""
     kept = "" if terms.may_delete else "; nothing is deleted"
     return f"each agent moves its member's present data to quarantine/ below etcd.data_root{kept}"
 
@@ -581,6 +615,7 @@ def _replacement_warnings(
     facts: RecoveryReport, source: Source, members: Mapping[InstanceId, PeerUrl]
 ) -> Iterator[str]:
     """Warn of newer data that the source may lack, initial members without a report, and a doubtful snapshot."""
+    # Data that the source may lack.
     yield from moved_warning(facts.head)
     imported = source.imported
     if imported is not None:
@@ -592,6 +627,8 @@ def _replacement_warnings(
 
     yield from suggestions.unseen_data_warnings(facts)
     yield from _record_warnings(facts)
+    # Agents write no reports while their cluster serves. So a missing report is suspicious only if the cluster does
+    # not serve, and some other agent reports.
     unreported = sorted(set(members) - {report.instance for report in facts.fresh})
     if unreported and facts.fresh and liveness_of(facts)[0] is not Liveness.SERVES:
         yield f"no recent report from {', '.join(unreported)}: check that their agents are running"
@@ -610,7 +647,11 @@ def _replacement_warnings(
 
 
 def _record_warnings(facts: RecoveryReport) -> Iterator[str]:
-    """Name the way that loses less while the records are lost or invalid."""
+    """Warn of lost or invalid records and documents, and name the way that loses less.
+
+    `facts.invalid` has the newest records if they cannot be parsed. `facts.invalid_documents` has the other objects
+    that cannot, such as a report.
+    """
     if isinstance(facts.observed.membership, Membership) and facts.head is None and not facts.invalid:
         yield own_data.serves(facts.observed.membership.via, lacks_records=True)
     if facts.has_unrecorded_generation and not facts.invalid:
@@ -639,7 +680,7 @@ def unknown_revisions(observed: Observation, *, newest_answers: bool) -> Iterato
         filed.report.generation or 0 for filed in known_or(observed.reports, ()) if filed.report.revision
     }
     for record in known_records(observed):
-        if record.seed is None:
+        if record.seed is None:  # it has no source snapshot: it began empty, was adopted, or was recorded again
             lacks_revision = record.cause.kind in (ADOPTED, REWRITTEN) and not record.known_revision
         else:
             lacks_revision = not record.seed.revision and record.provenance.source != "empty"

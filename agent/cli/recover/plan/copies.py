@@ -1,13 +1,19 @@
 """The parts of a manual recovery's plan for a source in a copy of another site's bucket. Pure.
 
-S3 replicates objects late and in any order, and no write to a copy is conditional. So a copy decides nothing:
+`recover --from-copy` begins a generation at *this site* from a bucket copy. The *old site* is the one whose bucket was
+copied. It may still serve, so the command usually fences it: it writes a last record into the old site's own bucket.
+`Copy` has what was read, and the functions return the plan's refusal, risk, consequences and warnings.
+
+S3 replicates objects late and in any order, and no write to a copy is conditional. So the copy's newest record alone
+does not say which data to restore:
 
 - A snapshot counts once its data and its manifest have arrived, and its log archive up to the first missing chunk.
 - A generation's snapshot shows that it ran, even if its record has not arrived.
 - A record without any snapshot is passed over, with a warning.
 
-In this module, `source` is the manifest of the state to restore. `BackupStates` always sets its `replayed`, also
-without a replay, because that field says which snapshot of the old site the state comes from, and of which time it is.
+In this module, `source` is the manifest of the state to restore. Its own name is that of a new import. Its `replayed`
+says which snapshot of the old site the state comes from (`base`), and of which time it is (`at`). `BackupStates` always
+sets that field, and gives it chunk 0 if nothing was replayed.
 """
 
 from __future__ import annotations
@@ -64,6 +70,7 @@ class LastData:
         return cls(generation_of(head, source.replayed.base), source.name.revision, source.replayed.at)
 
     def is_after(self, other: LastData) -> bool:
+        """Return whether this reaches further. A chunk's revision is only a lower bound, so its time counts too."""
         if self.generation != other.generation:
             return self.generation > other.generation
         return self.revision > other.revision or (self.is_chunk and self.at > other.at)
@@ -83,18 +90,19 @@ class Copy:
 
     # What the backups have.
     head: GenerationRecord | None  # the newest record, not counting one that only fences the old site
-    listed: tuple[ListedSnapshot, ...]
+    listed: tuple[ListedSnapshot, ...]  # their snapshots
 
     # Whether the old site's clients can connect here.
     new_tls: ClientTls
     old_tls: ClientTls | None = None  # None: its published settings cannot be read
 
     # Where later writes may be.
-    move: Move | None = None  # set if the old site's fence is already written, or decided in its hold
+    move: Move | None = None  # where the old site has moved to, if its fence is written, or decided in its hold
     old_reaches: LastData | Unknown | None = None  # how far the old site's own bucket reaches; None: it shows nothing
     unfenced: OldSite | None = None
     """The site that the old site was itself restored from, unless that one is known to be fenced or excluded."""
 
+    # The operator's request, and this site.
     is_past: bool = False  # the copy is read with `--as-of`
     doubts: tuple[str, ...] = ()  # why the backups may be incomplete
     hold: Hold | None = None  # the hold in this site's bucket
@@ -121,9 +129,11 @@ class Copy:
 def newest_snapshot(head: GenerationRecord | None, listed: Sequence[ListedSnapshot]) -> SnapshotName | None:
     """Return the best snapshot that has arrived, or None.
 
-    If the newest generation has no snapshot of its own yet, the best one is its source. A later snapshot of the
-    generation before would bring back what the recovery has undone, so it is used only if the source is missing too.
+    If the newest generation has no snapshot of its own yet, the best one is the snapshot that it began from. A later
+    snapshot of the generation before would bring back what that recovery has undone. So such a snapshot is used only if
+    the one that the generation began from is missing too.
     """
+    # An import counts only as a generation's source: an operator may have uploaded it, and never used it.
     own = next((snapshot for snapshot in newest_first(listed) if snapshot.name.generation != IMPORTED_GENERATION), None)
     source = None if head is None else source_snapshot_of(head)
     head_has_none = head is not None and (own is None or own.name.generation < head.generation)
@@ -142,7 +152,8 @@ def generation_of(head: GenerationRecord | None, name: SnapshotName) -> Generati
 
 def why_refused(copy: Copy, source: Manifest, own: Sequence[ListedSnapshot]) -> str | None:
     """Return why this copy must not be restored here, or None. `own` are the snapshots in this site's bucket."""
-    # The new generation's number must be above the copy's, and a new site skips all numbers up to there.
+    # The new generation's number must be above the copy's, so this site skips all numbers up to there. Each skipped
+    # number raises the revisions by a step, which is why their count has a limit.
     if copy.highest_generation > MOST_SKIPPED:
         return (
             f"{copy.name} shows generation {copy.highest_generation}, which is forged: add --as-of, with a time before"
@@ -150,6 +161,7 @@ def why_refused(copy: Copy, source: Manifest, own: Sequence[ListedSnapshot]) -> 
 
     # With a wrong --region, a healthy cluster would be replaced by its own lagging copy. So refuse if the cluster's
     # own bucket still has the copy's snapshot, or a later one. Snapshot names sort in the order of history.
+    # With `--as-of`, the operator goes back on purpose, and later snapshots are to be expected.
     assert source.replayed is not None
     newer = next((snapshot.name for snapshot in newest_first(own) if snapshot.name >= source.replayed.base), None)
     if copy.way is OldSiteIs.THIS_ONE and newer is not None and not copy.is_past:
@@ -171,11 +183,13 @@ def risk(copy: Copy) -> str:
 
 
 def age(source: Manifest, now: datetime) -> timedelta:
+    """Return how old the state to restore is. It is 0 if the old site's clock was ahead of this machine's."""
     assert source.replayed is not None
     return max(now - source.replayed.at, timedelta(0))
 
 
 def describe_state(source: Manifest, now: datetime) -> str:
+    """Return the revision, the generation and the time of the state to restore, in words."""
     assert source.replayed is not None
     generation = source.replayed.base.generation
     at = source.replayed.at
@@ -216,7 +230,7 @@ def _certificates(copy: Copy) -> Iterator[str]:
             yield "this site has no TLS: clients that use certificates will NOT connect"
     elif old is not None and old.mode == "off":
         yield f"the old site has no TLS, so its clients have no certificates: {NEW_CERTIFICATES}"
-    elif old is not None and old.authorities and old.authorities <= new.authorities:
+    elif old is not None and old.authorities and old.authorities <= new.authorities:  # this site has all the old CAs
         yield "clients' certificates go on working, if this site's server certificates have the names that they use"
     elif both_have_published or has_own_authority:
         yield f"clients' certificates will NOT work, because this site has another CA: {NEW_CERTIFICATES}"
@@ -234,6 +248,7 @@ def warnings(copy: Copy, source: Manifest) -> Iterator[str]:
     if copy.way is OldSiteIs.EXCLUDED:
         yield f"with --exclude {OLD_SITE}, nothing stops the old site: if it returns, BOTH SITES SERVE"
 
+    # The copy may lag behind the old site's own bucket.
     reaches = copy.old_reaches
     if isinstance(reaches, Unknown):
         advice = "While that lasts it may have MORE than the copy, and may not be fenced: run this command again then"
@@ -249,6 +264,7 @@ def _record_warnings(copy: Copy) -> Iterator[str]:
     """Warn if the copy's records and snapshots do not fit each other, or show that the cluster has moved elsewhere."""
     newest = newest_snapshot(copy.head, copy.listed)
     head = copy.head
+    # `generation` is the one that the newest snapshot is a state of. Without any such snapshot it is 0.
     generation = IMPORTED_GENERATION if newest is None else generation_of(head, newest)
     if copy.move is not None and copy.move.to != copy.here and copy.way is not OldSiteIs.STOPPED:
         yield f"this cluster has ALREADY MOVED to {copy.move.to}: the copy has no write from there, nor is that fenced"
@@ -256,8 +272,9 @@ def _record_warnings(copy: Copy) -> Iterator[str]:
         why = "it is late, or older than the replication (docs/tasks/second-site.md#older-objects)"
         yield f"the copy lacks the record of generation {generation}: {why}"
 
-    # Warn if the copy shows a higher number than the restored generation's. But a record may stand in for an earlier
-    # generation, as record 5 may for generation 3 (`records.invalid_records`). Its number is no generation's then.
+    # Warn if the copy shows a later generation than that one. A record's key can have a higher number than its
+    # generation: if record 3 is invalid, `recover --records` files generation 3 again as record 4. No generation 4 has
+    # run then, so that number is accounted for.
     accounted_for = generation
     if head is not None and head.generation <= generation:
         accounted_for = max(generation, head.number)
@@ -267,6 +284,7 @@ def _record_warnings(copy: Copy) -> Iterator[str]:
 
 
 def as_json(copy: Copy, now: datetime, source: Manifest) -> dict[str, object]:
+    """Return the state to restore and its site, for `--json`."""
     assert source.replayed is not None
     return {
         "revision": source.name.revision,

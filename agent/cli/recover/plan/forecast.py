@@ -1,6 +1,13 @@
 """Puts into words what the agents will do about a lost generation, for an operator who may not need to act. Pure.
 
-It calls the agents' own `source_choice.choose`, so that the forecast and their decision follow the same rule.
+It calls the agents' own `source_choice.choose`, so that the forecast and their decision follow the same rule. The
+resulting `Choice` has two parts:
+
+- `replay` is a `Reach` if the log archive may add to the newest snapshot. The agents then replay it first.
+- `source` is the best data without a replay: a surviving member's raft log (`Rescue`), a stored snapshot (`Restore`) or
+  nothing (`BeginEmpty`). If none is usable, it is the `Decision` that the agents make instead, such as an alert.
+
+An *archived* snapshot is one in a storage class such as Glacier. It has nothing to do with the log archive.
 """
 
 from __future__ import annotations
@@ -34,13 +41,13 @@ def agents_choice(facts: RecoveryReport) -> Choice | NotProven:
     if isinstance(verdict, NotProven):
         return verdict
     assert facts.head is not None, "its loss is proven"
-    # With the log archive switched off, the agents do not replay the chunks that are left.
+    # With the log archive switched off (an interval of 0), the agents do not replay the chunks that are left.
     observed = facts.observed if facts.policy.archive_interval else replace(facts.observed, log_archive=None)
     return choose(replace(observed, snapshots=facts.listed), facts.head, verdict.with_data, facts.fresh)
 
 
 def describe_outlook(facts: RecoveryReport) -> tuple[str, ...]:
-    """Describe what the agents do next, and then what may change that."""
+    """Return the lines on what the agents do next, followed by warnings of what may change that."""
     choice = agents_choice(facts)
     if isinstance(choice, NotProven):
         lines = [f"the agents still wait for {'; '.join(map(str, one_for_each(choice)))}"]
@@ -56,7 +63,7 @@ def _describe(facts: RecoveryReport, choice: Choice) -> str:
     reach = choice.replay
     if not isinstance(reach, Reach):
         return _describe_source(facts, choice)
-    if reach.expected is not None:
+    if reach.expected is not None:  # the last chunk's header shows no gap after the snapshot
         replay = f"the agents replay the log archive {reach_of(reach.expected)}, and begin the next generation from it"
         return f"{replay}: what was written later is lost"
 
@@ -69,15 +76,18 @@ def _describe(facts: RecoveryReport, choice: Choice) -> str:
 
 
 def _describe_source(facts: RecoveryReport, choice: Choice) -> str:
+    """Describe the source that the agents use if no replay adds to it, and what is lost with it."""
     assert facts.head is not None
     match choice.source:
         case Rescue(survivor):
+            # An agent of release 0.1.0 never begins its rescue in a generation with kept volumes. The others alert.
             if (stuck := alert_on_older_agent(facts.observed, facts.head, survivor)) is not None:
                 return _describe_obstacle(facts, stuck)
             assert survivor.position is not None
             log = f"its log, to term {survivor.position.last_term}, index {survivor.position.last_index}"
             return f"{BEGIN} from {survivor.instance}: nothing is lost that reached {log}"
         case Restore(snapshot, outdated_disk):
+            # `outdated_disk` is the best surviving member, if there is one. The snapshot was preferred to its raft log.
             if outdated_disk is not None:
                 return f"{BEGIN} from {snapshot.name}, which has all that {outdated_disk.instance} has"
             age = timedelta(seconds=next(listed.age_seconds for listed in facts.listed if listed.name == snapshot.name))
@@ -99,17 +109,18 @@ def _describe_obstacle(facts: RecoveryReport, blocked: Decision) -> str:
         case AlertOperator(hint):
             return f"the agents wait: {blocked.because}; {hint}"
         case MarkBad():
-            older = candidates(facts.head, facts.listed)[1:]  # the first one is the snapshot to mark
+            older = candidates(facts.head, facts.listed)[1:]  # best first, so [0] is the snapshot to mark as bad
             then = f"the next snapshot is {older[0].name}" if older else "there is no other snapshot"
             return f"{blocked.because}; the agents mark it as bad, and choose again: {then}"
-        case _:  # a read has failed here, which may work for the agents
+        case _:  # a read has failed on this machine; the same read may work for the agents
             return f"it is unknown what the agents recover from: {blocked.because}"
 
 
 def _awaited(facts: RecoveryReport, choice: Choice) -> ListedSnapshot | None:
     """Return the snapshot that the agents wait for because it is in a storage class such as Glacier, or None.
 
-    They may need it as the base of a replay, as the source itself, or only for its manifest.
+    They may need it as the base of a replay, as the source itself, or only for its manifest. If the manifest cannot
+    be read, the choice is no `Restore`, but a decision to alert or to wait for S3.
     """
     if isinstance(choice.replay, Reach):
         return awaited_snapshot(choice.replay.base, facts.listed)
@@ -132,7 +143,7 @@ def _describe_wait(facts: RecoveryReport, archived: ListedSnapshot) -> Iterator[
 
 def _newer_etcd(facts: RecoveryReport, choice: Choice) -> Iterator[str]:
     """Warn if the agents need a snapshot that no instance is known to be able to read."""
-    # Only a stored snapshot's version is checked. "" is newer than no version, so it gives no warning.
+    # Only a stored snapshot's version is checked. For any other source `needed` is "", which never counts as newer.
     needed = choice.source.snapshot.etcd_version if isinstance(choice.source, Restore) else ""
     if facts.etcd_versions and all(is_newer_minor(needed, installed) for installed in facts.etcd_versions.values()):
         yield f"that may need etcd {needed} or later, which no instance has: the agents then alert"

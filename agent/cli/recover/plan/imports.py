@@ -2,6 +2,12 @@
 
 Imported data is a data directory, a file or a running member that `--from` names. Revisions and raft indexes are
 comparable only within a generation. So data that is not known to be of the newest generation replaces all of it.
+
+An import of the newest generation is compared with the *holdings*: that generation's best data on a disk, in a running
+member, in the log archive and in a snapshot. Each `Holding` has the option of `recover` that would restore it instead.
+
+The second half has the advice for a handover. The agents cannot read the disks of members without an agent, so only an
+import saves the writes that those members alone have. `--exclude unmanaged` says that they are stopped for good.
 """
 
 from __future__ import annotations
@@ -21,6 +27,7 @@ from agent.model.ids import ClusterId, GenerationNumber, MemberId
 from agent.model.known import known_or
 from agent.model.units import counted
 
+# How a message names each kind of import. {} is its path or URL.
 KINDS = {
     ImportKind.DATA_DIRECTORY: "the data directory {}, with its whole raft log",
     ImportKind.DATABASE: "the bare database {}",
@@ -28,6 +35,7 @@ KINDS = {
     ImportKind.MEMBER: "a snapshot of the member at {}",
 }
 
+# The warning for each kind of import that may lack its own member's last writes.
 LACKS = {
     ImportKind.DATABASE: (
         "a bare database lacks the end of the raft log, often the last acknowledged writes, and has no digest that "
@@ -39,6 +47,7 @@ LACKS = {
     ),
 }
 
+# The advice if no member without an agent answers. "Them" are the writes that only those members have.
 FROM_THEIR_FILES = (
     f"`recover --from PATH --exclude {UNMANAGED}` keeps them, with the most complete member's data "
     "directory, or its file from `etcdctl snapshot save`"
@@ -51,15 +60,18 @@ def generation_of(
     """Return the generation that imported data is of, or None if that is unknown or it is another cluster's.
 
     The arguments are what the data shows. A bare database names no `cluster`, so the IDs of its `members` decide.
+    `identity` is the identity file beside the data, or None if it has none.
     """
     head = facts.head
     formed = facts.observed.formed
+    # `formed` has the newest generation's cluster ID. A match with that cluster counts for more than the identity file.
     if head is not None and isinstance(formed, Formed):
         if cluster == formed.cluster_id or (cluster is None and _member_ids(facts, formed) & {*members}):
             return head.generation
-        # The identity file claims the newest generation's number, but the data has just failed to match that cluster.
+        # The identity file claims the newest generation's number, but the data is not of that generation's cluster.
         if identity is not None and identity.generation == head.generation:
             return None
+    # Otherwise the identity file is believed, if it has this cluster's name.
     return identity.generation if identity is not None and identity.cluster == facts.policy.cluster else None
 
 
@@ -81,11 +93,12 @@ def describe(imported: Imported, revision: int) -> str:
 
 
 def import_warnings(facts: RecoveryReport, imported: Imported, revision: int) -> Iterator[str]:
-    """Warn of what this kind of data lacks, and of each known source that has more."""
+    """Warn of what this kind of data lacks, and of each holding that has more. `revision` is the import's."""
     if facts.head is not None:
         known = sorted(holdings(facts), key=lambda holding: -holding.revision)
         if imported.generation == facts.head.generation:
             yield from _warn_of_later_data(known, imported.end, revision)
+            # Term 0 marks a database of etcd 3.4. A disk whose revision is no higher may still have a longer raft log.
             if not imported.end.term and (disk := usable_survivor(facts)) is not None:
                 why = "a database of etcd 3.4 can be compared only by its revision"
                 yield f"the raft log of {disk.instance} may have later writes that it has not applied: {why}"
@@ -108,7 +121,8 @@ def _warn_of_later_data(known: list[Holding], end: LogEnd, revision: int) -> Ite
         else:
             more = f"later raft entries, to term {ahead.end.term}, index {ahead.end.index}, whose writes are LOST"
 
-        # The option for this holding may itself lose writes, which a third place has.
+        # The option that keeps this holding may itself lose writes, which another holding has. That cannot happen if
+        # the option lets the agents choose among all sources (`takes_the_best`).
         better = [] if ahead.takes_the_best else [other.what for other in known if ahead.is_behind(other)]
         but = f", but lose later ones that {better[0]} has" if better else ""
         way = "" if ahead.option is None else f": `recover {ahead.option}` would keep them{ahead.condition}{but}"
@@ -128,7 +142,11 @@ def _replaces_all(newest: GenerationNumber, imported: Imported, known: list[Hold
 
 
 def how_to_save_first(facts: RecoveryReport) -> str:
-    """Return how to keep the writes of the unmanaged members, before they are stopped."""
+    """Return how to keep the writes of the unmanaged members, before they are stopped.
+
+    The advice names the one with the highest revision, or their files if none answers.
+    """
+    # A member that answers, but is no instance of the fleet, has no agent. Its key in `answers` is its client URL.
     revisions = {name: status.revision for name, status in facts.answers.items() if not facts.fleet.mentions(name)}
     if not revisions:
         return FROM_THEIR_FILES
@@ -146,26 +164,28 @@ def step_after_saving(facts: RecoveryReport, name: SnapshotName, imported: Impor
     why = f"{best.what} has more than this snapshot"
     if best.place is Place.MEMBER:  # a stopped member gives no snapshot
         return f"run `etcd-asg-agent recover {best.option}` before you stop any member: {why}"
-    if best.takes_the_best:
+    if best.takes_the_best:  # without `--from`, the agents choose the best source themselves
         return f"{stop}, and run `etcd-asg-agent recover --exclude {UNMANAGED}`: {why}"
     return f"{stop}, and run `etcd-asg-agent recover {best.option}`{best.condition}: {why}"
 
 
 def is_comparable(facts: RecoveryReport, imported: Imported) -> bool:
-    """Return whether it makes sense to ask if the group has better data than the import.
+    """Return whether it makes sense to ask if the fleet's disks or the backups have better data than the import.
 
-    The import must be of the newest generation. And a cluster that serves is soon ahead of every snapshot anyway.
+    The import must be of the newest generation, or its revision cannot be compared. And the cluster must not be known
+    to serve, because a serving cluster is soon ahead of every snapshot.
     """
     is_own = facts.head is not None and imported.generation == facts.head.generation
     return is_own and liveness_of(facts)[0] is not Liveness.SERVES
 
 
 def _best_beyond(facts: RecoveryReport, imported: Imported, revision: int) -> Holding | None:
-    """Return the best source that has more than the import, or None."""
+    """Return the best holding that has more than the import, or None if there is none or they cannot be compared."""
     if not is_comparable(facts, imported):
         return None
 
-    # Advise only an option that recovers at once, which `--records` does not, and never the import's own source again.
+    # Advise only an option that recovers at once. None is no option, `--records` only writes lost records again, and
+    # the import's own source would give the same data again.
     useless = (None, "--records", f"--from {imported.source}")
     usable = (holding for holding in holdings(facts) if holding.option not in useless)
     more = [holding for holding in usable if holding.has_more_than(imported.end, revision)]
@@ -183,6 +203,7 @@ def exclusion_warnings(facts: RecoveryReport) -> Iterator[str]:
         f"disk or backup of the group has: {FROM_THEIR_FILES}"
     )
 
+    # An earlier run may have saved their writes as an import. The agents do not use it, so name the command that does.
     for manifest in facts.imports:
         if (
             facts.head is not None

@@ -13,7 +13,12 @@ There is one exception: Patroni's `config` names no holder, so if it was deleted
 A deleted `initialize` stays deleted, like any lock. Without that key, Patroni lets no replica take the lead before the
 primary has written its keys again.
 
-In this module, "then" is the state in the source, and "now" is the cluster's present state.
+In this module, "then" is the state in the source, and "now" is the cluster's present state. The steps are:
+
+1. `layout_of` finds the prefixes of Patroni and Kubernetes in both databases.
+2. A `Comparison` of the two says which keys are locks, and how they differ.
+3. If the operator wants to `Keep` keys, the caller *merges*: it writes a new database, with the kept keys as they are
+   now and all others as they were then. `is_faithful` checks the result.
 """
 
 from __future__ import annotations
@@ -30,11 +35,11 @@ CONFIG = b"config"
 INITIALIZE = b"initialize"
 LEADER = b"leader"
 SYSTEM_IDENTIFIER = re.compile(rb"\d{15,20}")
-"""PostgreSQL's system identifier. Patroni stores it in `initialize`, by which its clusters are recognised."""
+"""PostgreSQL's system identifier. A prefix counts as a Patroni cluster's if its key `initialize` has such a value."""
 
-KUBERNETES = b"/registry/"
+KUBERNETES = b"/registry/"  # the default of an API server's `--etcd-prefix`
 API_SERVER = re.compile(rb"(.*/)masterleases/[^/]+", re.DOTALL)
-"""The leased key of each API server. The group matches its `--etcd-prefix`, which can differ from `KUBERNETES`."""
+"""The leased key of each Kubernetes API server. Group 1 is its `--etcd-prefix`, which can differ from `KUBERNETES`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,12 +72,15 @@ class Layout:
 
 
 def shows_layout(key: bytes) -> bool:
-    """Return whether `layout_of` needs this key even if it has no lease."""
+    """Return whether `layout_of` needs this key even if it has no lease. A scan reads every leased key anyway."""
     return key.endswith(b"/" + INITIALIZE)
 
 
 def layout_of(*states: KeyStates) -> Layout:
-    """Return the layout that any of the databases shows. A mistake may have deleted a client's keys in one."""
+    """Return the prefixes that any of the databases shows.
+
+    One database is not enough: the mistake that the restore is to undo may have deleted all of a client's keys.
+    """
     pairs = [pair for state in states for pair in state.items()]
     patroni = {key for key, state in pairs if shows_layout(key) and SYSTEM_IDENTIFIER.fullmatch(state.value)}
     roots = {match[1] for key, state in pairs if state.lease and (match := API_SERVER.fullmatch(key))}
@@ -90,7 +98,7 @@ class Effect(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """A key that differs. None means that it does not exist."""
+    """A key that differs between the source and the present. A state of None means that it does not exist there."""
 
     key: bytes
     then: KeyState | None
@@ -98,8 +106,10 @@ class Change:
 
     @property
     def effect(self) -> Effect:
+        """What a restore would do to this key if it were not kept: it would go from `now` back to `then`."""
         if self.then is None or self.now is None:
             return Effect.VANISHES if self.then is None else Effect.RETURNS
+        # A lock has been taken again if it has another lease, or was deleted and created again.
         is_held_anew = (self.then.lease, self.then.create_revision) != (self.now.lease, self.now.create_revision)
         return Effect.CHANGES_HOLDER if is_held_anew and self.is_leased else Effect.CHANGES_VALUE
 
@@ -110,20 +120,24 @@ class Change:
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """The keys of the source and of the present that matter: those with a lease, and all that can be kept."""
+    """The keys that matter, in the source and in the present.
+
+    Both states have the keys with a lease in either database, those below `layout.whole`, and those of `--keep`.
+    """
 
     then: KeyStates
     now: KeyStates
     layout: Layout
 
     def locks(self) -> set[bytes]:
-        """Return the keys that are locks, by the table above."""
+        """Return the keys that are locks, by the table in the module's docstring."""
         whole = self.layout.whole
         events = self.layout.events
         pairs = (pair for states in (self.then, self.now) for pair in states.items())
         candidates = {
             key for key, state in pairs if key.startswith(whole) or (state.lease and not key.startswith(events))
         }
+        # The exception: a deleted `config` of Patroni is no lock, so that the restore brings it back.
         settings = {prefix + CONFIG for prefix in self.layout.patroni}
         return candidates - self.deleted(settings)
 
@@ -132,9 +146,11 @@ class Comparison:
         return {key for key in keys if key in self.then and key not in self.now and not self.then[key].lease}
 
     def held(self, keep: Keep) -> set[bytes]:
-        """Return the kept keys that exist now. If a client deletes one after the merge, the merge must be repeated.
+        """Return the kept keys that exist now.
 
-        Kubernetes' events do not count: they expire all the time, and will do so again after the restore.
+        A cluster whose writes are stopped may still take deletes. If one of these keys is deleted after the merge, the
+        new database would bring it back, so the merge must be repeated. Kubernetes' events do not count: they expire
+        all the time, and will do so again after the restore.
         """
         return {key for key in self.kept(keep) if key in self.now and not key.startswith(self.layout.events)}
 
@@ -143,7 +159,7 @@ class Comparison:
         return {key for states in (self.then, self.now) for key in states if key.startswith(prefixes)}
 
     def kept(self, keep: Keep) -> set[bytes]:
-        """Return the keys whose present state counts. One that the present lacks stays deleted."""
+        """Return the keys that the merge takes from the present. A key that the present lacks stays deleted."""
         return self.below(keep.prefixes) | (self.locks() if keep.locks else set())
 
     def changes(self, keys: Iterable[bytes]) -> list[Change]:
@@ -160,11 +176,14 @@ class Comparison:
 
 
 def _content(state: KeyState | None) -> KeyState | None:
-    """Return the state without its revision, so that a key that was written again with the same value is equal."""
+    """Return the state without `mod_revision`, so that a key that was written again with the same value is equal."""
     return None if state is None else state._replace(mod_revision=0)
 
 
 def is_faithful(copy: KeyStates, compared: Comparison, kept: set[bytes]) -> bool:
-    """Return whether the new database has the kept keys of the present, and the other keys of the source."""
+    """Return whether the merge has the kept keys of the present, and the other keys of the source.
+
+    `copy` has the merged database's keys, selected like those of `compared`. So only those keys are checked.
+    """
     keys = {*copy, *compared.then, *compared.now}
     return all(copy.get(key) == (compared.now if key in kept else compared.then).get(key) for key in keys)

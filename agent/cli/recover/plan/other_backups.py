@@ -1,10 +1,16 @@
 """The parts of the plan of `recover --as-of`, whose source is the bucket as it was at an earlier time. Pure.
 
+In this module, the *backups* are the bucket at that earlier time, which the operator trusts. The *live bucket* is the
+same bucket as it is now, and gets the new record.
+
 A compromised instance may have forged any object in the live bucket, and records there can never be deleted. The agents
 still follow the live bucket's newest record, so the next record must get a higher number than all that are there.
 
 So the plan trusts only the numbers in the live bucket's keys, and no document's content. A document there can add a
 warning or a refusal, but never chooses the data.
+
+Handovers need the same care. Their steps are numbered *entries* in the bucket. An entry that the backups lack may be
+forged, or may show real members without an agent, which no record can stop. Only the operator can tell which.
 """
 
 from __future__ import annotations
@@ -22,7 +28,7 @@ from agent.model.known import Unknown
 from agent.model.units import counted, timestamp
 
 CLEAR_NUMBERS = 100
-"""How many numbers, from the next generation's on, must be free of planted objects."""
+"""How many generation numbers, from the next one on, must have no objects in the live bucket yet (see `last_used`)."""
 
 MOST_SKIPPED = 1_000_000
 """The most generation numbers that a recovery skips. A record beyond that counts as forged.
@@ -31,10 +37,13 @@ Each skipped number raises revisions by `snapshots.bump_revision`, in this and e
 """
 
 MOST_REVISIONS = 1 << 60
-"""More revisions than a real cluster gains. A recovery that began so high would soon reach `revisions.IMPLAUSIBLE`."""
+"""More revisions than a real cluster gains, so a snapshot that claims them is forged.
+
+A generation that began so high would soon reach `revisions.IMPLAUSIBLE`, from which the revision bump ignores them.
+"""
 
 LAST_OF_SIX_DIGITS = 999_999
-"""Release 0.2.0 sorts the entries about handovers as text, so it finds none with a higher number."""
+"""Release 0.2.0 sorts the keys of handover entries as text, so it finds no entry with a higher number than this."""
 
 REMOVE_IT = (
     "the bucket's administrator must remove it first, as docs/reference/rare-cases.md#remove-a-forged-object says"
@@ -48,11 +57,12 @@ class LiveBucket:
     backups: str  # the name of those backups, for messages
     doubts: tuple[str, ...] = ()  # why the backups may be incomplete
     newest_record: int = 0  # the highest number in a record's key in the live bucket, also of a deleted record
-    traces: frozenset[int] = frozenset()  # the generations for which the live bucket has any other object
+    traces: frozenset[int] = frozenset()  # the generations with any other object or a ledger entry in the live bucket
     snapshots: tuple[SnapshotName, ...] = ()  # all in the live bucket
     revision_in_backups: int = 0  # the highest revision of the backups' snapshots
 
-    # Where the live bucket differs from the backups. None: it does not, or it has no such document.
+    # Where the live bucket differs from the backups. None: it does not, or it has no such document. Unknown: the live
+    # bucket's document cannot be read.
     other_head: GenerationRecord | Unknown | None = None  # its newest valid record
     other_handover: Handover | Unknown | None = None  # its last entry about a handover
 
@@ -64,8 +74,9 @@ class LiveBucket:
     def last_used(self, in_backups: int) -> int:
         """Return the number before the next generation's. `in_backups` is the highest number that the backups show.
 
-        A generation must not find a forged claim, report or chunk under its number. So such numbers are skipped: with
-        records up to 4 and planted objects under 5 and 50, the next generation is 51.
+        A generation must not find a forged claim, report or chunk under its number. So the next generation's number
+        is the first from which `CLEAR_NUMBERS` in a row have no objects. With records up to 4 and forged objects under
+        5 and 50, this returns 50. An object under 500 changes nothing, because it is too far ahead.
         """
         last = max(in_backups, self.newest_record)
         for trace in sorted(self.traces):
@@ -76,8 +87,8 @@ class LiveBucket:
     def impossible(self, number: GenerationNumber, now: datetime) -> list[SnapshotName]:
         """Return the snapshots of a generation, a time or a revision that has not been reached. They are forged.
 
-        `number` is the next generation's. A snapshot of a future generation stops automatic recoveries. Retention would
-        keep the other kinds in place of real snapshots.
+        `number` is the next generation's. The command deletes these snapshots. One of a future generation would stop
+        automatic recoveries, and retention would keep the other two kinds in place of real snapshots.
         """
         latest_time = now + CLEARLY_LATER  # a real snapshot's instance may have a clock that is a little ahead
         highest_revision = self.revision_in_backups + MOST_REVISIONS
@@ -95,6 +106,7 @@ def why_refused(live: LiveBucket, in_backups: int, excluded: Collection[str]) ->
     """
     if live.newest_record - in_backups > MOST_SKIPPED:
         return f"no generation can follow generations/{live.newest_record}.json, which is forged: {REMOVE_IT}"
+    # The live bucket's last entry can only be superseded by one with a higher number, and there is none above this.
     if live.other_handover is not None and live.handover_number >= MAX_UINT64:
         return f"no entry can follow generations/handover/{live.handover_number}.json, which is forged: {REMOVE_IT}"
     if UNMANAGED not in excluded and (why := _why_unmanaged_may_serve(live)):
@@ -108,7 +120,8 @@ def why_refused(live: LiveBucket, in_backups: int, excluded: Collection[str]) ->
 def _why_unmanaged_may_serve(live: LiveBucket) -> str:
     """Return what in the live bucket shows a later handover than the backups do, or "".
 
-    Its members are not probed: a forged URL could answer for ever, and so block the recovery.
+    The command does not ask that handover's members whether they run: a forged URL could answer for ever, and so block
+    the recovery. The operator's `--exclude unmanaged` decides instead.
     """
     entry = live.other_handover
     head = live.other_head
@@ -116,10 +129,12 @@ def _why_unmanaged_may_serve(live: LiveBucket) -> str:
         return f"a later entry about a handover is {entry}"
     if isinstance(head, Unknown):
         return f"the bucket's newest record, which may be an adoption's, is {head}"
-    if entry is not None and entry.is_open:  # also if a later record supersedes it, because that may be forged
+    # An open entry counts even if a later record says that its generation was replaced: that record may be forged.
+    if entry is not None and entry.is_open:
         members = entry.members
     elif head is not None and head.is_adopted and applying_to(head, entry) is None:
-        # An adoption's record without a later entry about its handover: only the record names the members.
+        # The newest record adopts a cluster, and the live bucket has no further entry about that handover. So the
+        # handover may be open, and only the record names the members.
         members = named_members(head, None)
     else:
         return ""
@@ -130,7 +145,7 @@ def _why_unmanaged_may_serve(live: LiveBucket) -> str:
 def consequences(live: LiveBucket, source: Manifest, number: GenerationNumber, now: datetime) -> Iterator[str]:
     """Yield what comes back, what is lost, and what the command changes in the live bucket."""
     replayed = source.replayed
-    assert replayed is not None
+    assert replayed is not None  # `BackupStates` always sets it, with chunk 0 if nothing was replayed
     state = f"revision {source.name.revision} of generation {replayed.base.generation}, as of {timestamp(replayed.at)}"
     yield f"COMES BACK: the data of {state}"
     yield f"that is {replayed.base}{' with the log archive' if replayed.chunk else ''}, from {live.backups}"

@@ -1,10 +1,17 @@
 """The parts of a manual recovery's plan that concern a point in time: what it undoes, and how writes stop. Pure.
 
-If a quorum answers, `recover --at` first stops that cluster and archives its last write, so that a second `--at` can
-undo the first. It refuses if the log archive could not bring that write back.
+`recover --at` replays the log archive up to a point, and begins the next generation from the result. `Reached` is that
+result, with its generation, revision and time.
+
+If a quorum answers, the command first stops that cluster's writes and archives the last one, so that a second `--at`
+can undo the first. It refuses if the log archive could not bring that write back. The stop has two steps: a NOSPACE
+alarm refuses puts, and then the agents stop their followers, which ends the quorum and with it the deletes.
 
 `stops` is the cluster to stop, or None if no quorum answers. Nothing is stopped then, and the plan warns if the cluster
 may be alive. But if the cluster may only be out of this machine's reach, the plan is refused (`why_not_from_here`).
+
+Two facts describe that reach. `facts.unreachable` is why this machine cannot ask the members at all, or "".
+`facts.elsewhere` is set on any machine outside the fleet, from which security groups may hide the members.
 """
 
 from __future__ import annotations
@@ -25,7 +32,10 @@ DELETES_GO_ON = "refuses puts, but takes deletes and lease revocations until it 
 
 
 def living_cluster(facts: RecoveryReport) -> Membership | None:
-    """Return the newest generation's members if a quorum of them answers this machine, or None."""
+    """Return the newest generation's members if a quorum of them answers this machine, or None.
+
+    A quorum counts only if it has the cluster ID that the bucket has for that generation (`formed`).
+    """
     members = facts.observed.membership
     formed = facts.observed.formed
     if not isinstance(members, Membership) or not isinstance(formed, Formed):
@@ -35,6 +45,8 @@ def living_cluster(facts: RecoveryReport) -> Membership | None:
 
 def why_refused(facts: RecoveryReport, reached: Reached, stops: Membership | None) -> str | None:
     """Return why the next generation must not begin at this point, or None."""
+    # etcd cannot read the data of a newer minor version. If no instance's version is known, the newest snapshot's is
+    # judged instead. If that is unknown too, nothing is refused.
     versions = facts.etcd_versions.values() or [facts.last_known_version]
     older = next((version for version in versions if is_newer_minor(reached.etcd_version, version)), None)
     if older is not None:
@@ -59,13 +71,14 @@ def why_writes_go_on_unseen(facts: RecoveryReport) -> str | None:
     state = liveness_of(facts)[0]
     why = facts.unreachable
 
-    # Even with a route, calls may fail only from here. No answer and no report fits a cluster that works, because the
-    # agents of a serving cluster write no reports.
+    # Even with a route, a security group may block only this machine's calls. If no member answers and no agent
+    # reports, the cluster may well work, because the agents of a serving cluster write no reports.
     looks_healthy = state is Liveness.SERVES or not (facts.answers or facts.fresh)
     if not why and facts.elsewhere is not None and looks_healthy:
         why = f"no quorum of it answers on this machine. {facts.elsewhere.way}"
 
-    # There is nothing to fear if this machine reaches the members, if a quorum answers, or if the cluster is down.
+    # No write is missed if this machine reaches the members (`why` is ""), if a quorum answers and so can be stopped,
+    # or if the cluster is known to be down.
     if not why or living_cluster(facts) or state not in (Liveness.SERVES, Liveness.UNKNOWN):
         return None
     return f"the cluster may be alive, and its writes may be lost for good unless it is stopped first, but {why}"
@@ -81,6 +94,7 @@ def why_the_end_is_not_kept(facts: RecoveryReport, revision: int) -> str | None:
             "the log archive is off or unreadable now, so the writes to undo would be lost for good. To go on anyway: "
             f"`snapshot take`, `snapshot take --at {revision}`, then `recover --from` with the latter"
         )
+    # A replay needs a valid snapshot that the log archive continues without a gap. `manifest` is the newest snapshot's.
     if not is_continued(known_or(facts.observed.manifest, None), facts.last_chunk, facts.listed):
         return (
             "the log archive does not continue the newest snapshot, so the writes to undo could not be reached again: "
@@ -93,6 +107,8 @@ def last_known_revision(facts: RecoveryReport, generation: GenerationNumber) -> 
     """Return the highest revision that this generation is known to have reached."""
     known = [filed.report.revision or 0 for filed in facts.filed if filed.report.generation == generation]
     known += [snapshot.name.revision for snapshot in newest_first(facts.listed, generation)]
+    # The log archive's end and the members' answers are known only for the newest generation. `current_chunk` is None
+    # if a rollback has undone that end.
     if facts.head is not None and facts.head.generation == generation:
         known += [] if facts.current_chunk is None else [facts.current_chunk.revision]
         known += [status.revision for status in facts.answers.values()] if living_cluster(facts) else []
@@ -109,7 +125,8 @@ def describe_return(facts: RecoveryReport, reached: Reached) -> Iterator[str]:
     at = timestamp(reached.at)
     state = f"revision {reached.revision} of generation {reached.generation}"
 
-    # `at` is the time of a chunk. A revision that was named may lie anywhere within that chunk, and so be older.
+    # `at` is the time of the last chunk that was replayed. If the operator has named a revision, it may lie anywhere
+    # within that chunk. It may then be older than `at`, so the texts say "archived by" and "or more".
     asked_for_revision = reached.asked == f"revision {reached.revision}"
     if asked_for_revision:
         yield f"COMES BACK: the data of {state}, which was archived by {at}"
@@ -147,14 +164,15 @@ def describe_return(facts: RecoveryReport, reached: Reached) -> Iterator[str]:
 def deletes_go_on(facts: RecoveryReport, stops: Membership) -> tuple[str, ...]:
     """Return a warning if the cluster may still take deletes during the stop, and otherwise nothing.
 
-    The stop's alarm refuses only puts. Deletes end only with the quorum, when the agents stop their followers.
+    The stop's NOSPACE alarm refuses only puts. Deletes end only with the quorum, when the agents stop their followers.
     """
-    if any(status.is_corrupt for status in facts.answers.values()):  # that alarm refuses deletes
+    if any(status.is_corrupt for status in facts.answers.values()):  # a CORRUPT alarm refuses deletes too
         return ()
-    if len(stops.voters) == 1:
+    if len(stops.voters) == 1:  # it has no follower to stop
         return (f"a single voter {DELETES_GO_ON}",)
 
-    # The leader keeps running. It has a quorum if enough followers do too: with three voters, one is enough.
+    # The leader keeps running, which is the 1 below. It keeps its quorum if enough followers are not stopped: with
+    # three voters, one is enough.
     doubtful = sorted(voter.name for voter in stops.voters if not _stops_its_follower(facts, voter.name))
     if len(doubtful) + 1 < quorum_of(len(stops.voters)):
         return ()
@@ -163,7 +181,10 @@ def deletes_go_on(facts: RecoveryReport, stops: Membership) -> tuple[str, ...]:
 
 
 def _stops_its_follower(facts: RecoveryReport, name: str) -> bool:
-    """Return whether this instance's agent is known to read the hold, and to stop its follower for it."""
+    """Return whether this instance's agent is known to read the hold, and to stop its follower for it.
+
+    The agent must have answered, be of release 0.3.0 or later (`is_recent`), and have shown no obstacle.
+    """
     agent = facts.agents.get(InstanceId(name))
     return is_recent(facts, name) and isinstance(agent, AgentCondition) and agent.obstacle is None
 
@@ -175,6 +196,7 @@ def point_warnings(facts: RecoveryReport, reached: Reached, stops: Membership | 
         yield from deletes_go_on(facts, stops)
     elif liveness_of(facts)[0] in (Liveness.SERVES, Liveness.UNKNOWN):
         yield "writes cannot be stopped from here: a cluster that serves goes on until its agents read the record"
+    # `why_refused` has the same reason, so this warning is shown only if the operator has accepted that loss.
     yield from filter(None, [why_writes_go_on_unseen(facts)])
 
 

@@ -1,7 +1,11 @@
 """Whether the present is newer than the source of a manual recovery, and how well it is known. Pure.
 
-The *present* is the last state of the cluster to replace. `recover` takes the locks that it keeps from there (see
-`locks/`). It is read from the log archive, a member or a snapshot. `present_revision` is the revision that was read.
+The *present* is the last state of the cluster to replace. A restore of older data would bring old locks back, so
+`recover` can keep the locks as they are in the present. The caller reads the present from the log archive, a member or
+a snapshot, and passes its revision as `present_revision`.
+
+Two snapshots must be told apart. `source` is what the operator wants to restore. The *seed* is the snapshot that the
+newest generation itself began from (`head.seed`).
 """
 
 from __future__ import annotations
@@ -17,31 +21,36 @@ from agent.model.ids import GenerationNumber
 from agent.model.units import duration
 
 LARGE_BYTES = 250_000_000
-"""To compare a larger database takes more than about ten seconds."""
+"""The database size above which a comparison of the locks takes more than about ten seconds."""
 
 
 def why_not_compared(facts: RecoveryReport, source: Source) -> str | None:
-    """Return why a run with `--yes` that keeps no keys should skip the comparison of the locks, or None."""
+    """Return why a run with `--yes` that keeps no keys should skip the comparison of the locks, or None.
+
+    In such a run the comparison would only add a warning, which must not delay the recovery.
+    """
     if living_cluster(facts) is None:
         return "no quorum answers"
     return "the database is large" if max(present_bytes(facts), source.size_bytes) > LARGE_BYTES else None
 
 
 def present_bytes(facts: RecoveryReport) -> int:
+    """Return the size of the largest database among the members that answer, or 0 if none does."""
     return max((status.db_size_bytes for status in facts.answers.values()), default=0)
 
 
 def seed_as_present(facts: RecoveryReport) -> SnapshotName | None:
-    """Return the newest generation's source snapshot if it can stand in for the present, or None.
+    """Return the newest generation's seed if it can stand in for the present, or None.
 
-    It can if that generation has no snapshot and no chunk of its own yet. But a source that an operator chose may have
-    older locks than the clients last saw, unless that recovery kept the locks.
+    It can if that generation has no snapshot and no chunk of its own yet: the seed is then its only stored state.
     """
     head = facts.head
     if head is None or head.seed is None or facts.last_chunk is not None or newest_snapshot(head, facts.listed):
         return None
+    # A seed that an operator chose may have older locks than the clients last saw, unless that recovery kept the locks.
     if head.seed.source == "operator" and not head.provenance.kept_locks:
         return None
+    # The seed must still be in the bucket.
     return next((snapshot.name for snapshot in facts.listed if snapshot.name.manifest_key == head.seed.manifest), None)
 
 
@@ -52,6 +61,7 @@ def generation_of_source(source: Source) -> GenerationNumber | None:
         return source.manifest.kept_from
     if source.imported is not None:
         return source.imported.generation
+    # `place` is the source's generation and revision. `IMPORTED_GENERATION` in it is no real generation.
     return None if source.place is None or source.place.generation == IMPORTED_GENERATION else source.place.generation
 
 
@@ -62,23 +72,25 @@ def goes_back(facts: RecoveryReport, source: Source, present_revision: int) -> b
     """
     assert facts.head is not None
     generation = generation_of_source(source)
-    # Data of unknown origin cannot be compared, and a live cluster goes on writing.
+    # Data of unknown origin cannot be compared, so it may be older. A live cluster goes on writing, so it is soon
+    # ahead of any source.
     if generation is None or living_cluster(facts) is not None:
         return True
-    # If the newest generation's source stands in for the present, it is not a state of that generation. So only the
-    # revisions are compared.
+    # If the seed stands in for the present, that present is from before the newest generation, and must not count as
+    # newer for that generation's number. So only the revisions are compared.
     if seed_as_present(facts) is not None:
         return source.revision < present_revision
     return (generation, source.revision) < (facts.head.generation, present_revision)
 
 
 def is_behind(facts: RecoveryReport, present_revision: int) -> bool:
-    """Return whether the newest generation is known to have later writes."""
+    """Return whether the newest generation is known to have later writes than the present that was read."""
     return facts.head is not None and present_revision < last_known_revision(facts, facts.head.generation)
 
 
 def doubts(facts: RecoveryReport, present_revision: int) -> Iterator[str]:
     """Warn if locks may have changed since the state that was read."""
+    # The command can stop the writes only of a cluster whose quorum answers it. Any other may serve on unseen.
     may_go_on = living_cluster(facts) is None and liveness_of(facts)[0] in (Liveness.SERVES, Liveness.UNKNOWN)
     if may_go_on or is_behind(facts, present_revision):
         later = "the cluster may still take writes" if may_go_on else "the cluster has later writes"
@@ -89,8 +101,8 @@ def doubts(facts: RecoveryReport, present_revision: int) -> Iterator[str]:
     if facts.head is None or living_cluster(facts) is not None or has_archive:
         return
 
-    # Without a snapshot of its own, the generation's source stands in. That is not stale if the generation has never
-    # formed, because no client could change a lock then.
+    # Without a snapshot of the generation's own, the seed stands in. The seed is not stale if the generation has never
+    # formed (`formed` is None), because no client could change a lock then.
     own = newest_snapshot(facts.head, facts.listed)
     seed = None if facts.observed.formed is None else seed_as_present(facts)
     newest = seed if own is None else own.name
