@@ -1,6 +1,10 @@
 """The facts that an operator needs before a manual recovery, including whether the cluster is alive. Pure.
 
 `reading` gathers them as a `RecoveryReport`. The plans call that value `facts`, to tell it from an agent's `Report`.
+`liveness_of` judges whether the cluster may still serve, and so whether replacing it may lose writes.
+
+Three sets of instances recur. `fleet.up` are pending or running. `fleet.live` also has the stopped ones, which can come
+back with their disks. `unlisted` are expected but missing from EC2's listing, so they may be running too.
 """
 
 from __future__ import annotations
@@ -44,7 +48,7 @@ class Obstacle:
 
     what: str
     fix: str  # what the operator can do about it
-    fences: bool = False  # the agent would still stop its old member
+    fences: bool = False  # despite this obstacle, the agent would stop its old member and fence its data
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,18 +57,24 @@ class AgentCondition:
 
     obstacle: Obstacle | None = None  # None: none is known
     always_fences: bool = False
-    """It fences also under a CORRUPT alarm, and with an etcd that it refuses to start. Since release 0.3.0, all do."""
+    """The agent fences its old member even under a CORRUPT alarm, or if it refuses to start the installed etcd.
+
+    All agents do since release 0.3.0.
+    """
     installation: Installation | None = None  # None: the agent is too old to describe it
 
 
 @dataclass(frozen=True, slots=True)
 class Elsewhere:
-    """What a plan must know of a machine outside the fleet. Security groups may hide members from it."""
+    """What a plan must know if the command runs outside the fleet, where security groups may hide the members."""
 
     way: str  # the sentence that names an instance to run the command on
     refusing: frozenset[ClientUrl] = frozenset()  # unmanaged members' URLs that refuse a connection: no etcd runs there
     accepts_loss: bool = False
-    """`--at` may go on without a stop of the writes. That needs `--replace-living-cluster`, and no `--cluster`."""
+    """The operator accepts that `--at` loses the writes that this machine cannot stop.
+
+    That is so with `--replace-living-cluster`, unless the cluster was named with `--cluster`.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +87,7 @@ class RecoveryReport:
     policy: Policy
 
     # Facts of `observed` that are never Unknown here: the command fails if the bucket or EC2 does not answer.
-    head: GenerationRecord | None
+    head: GenerationRecord | None  # the newest record; None: the bucket has none
     fleet: Fleet
     filed: tuple[FiledReport, ...]  # the agents' reports, fresh or not
     listed: tuple[ListedSnapshot, ...]  # the snapshots in the bucket
@@ -89,7 +99,7 @@ class RecoveryReport:
     listening: frozenset[InstanceId] = frozenset()  # client port is open; checked only if there is no generation
     client_urls: Mapping[InstanceId, ClientUrl] = field(default_factory=dict)  # at which the members answered
     agents: Mapping[InstanceId, AgentCondition | Unknown] = field(default_factory=dict)  # those that were asked
-    failing_rescues: frozenset[InstanceId] = frozenset()  # their agents were asked, and advise their own exclusion
+    failing_rescues: frozenset[InstanceId] = frozenset()  # their agents say that the rescue of their data fails
 
     # For a handover.
     unmanaged_up: frozenset[ClientUrl] = frozenset()  # the open client ports of members without an agent
@@ -97,7 +107,10 @@ class RecoveryReport:
 
     # What the bucket has, but cannot be parsed.
     invalid: Mapping[GenerationNumber, Unknown] = field(default_factory=dict)
-    """The newest records, if they are invalid. `head` then comes from `invalid_records.presumed_record`."""
+    """Why each of the newest records cannot be parsed, by its number. Empty if the newest record is valid.
+
+    Otherwise `head` is the record of the newest generation that is known to exist, and may be a made-up one.
+    """
     invalid_documents: tuple[Unknown, ...] = ()  # among the ledger, and `head`'s formed.json, exclusions and reports
 
     # The machine that runs the command.
@@ -105,10 +118,12 @@ class RecoveryReport:
     """Why this machine cannot ask the members, and where to run instead. Their silence then shows nothing."""
     elsewhere: Elsewhere | None = None  # None: on an instance of the fleet
 
-    # For a source in other backups.
+    # For a source in other backups. At most one of these is set.
     live: LiveBucket | None = None
-    """Set only for `--as-of`. The fields above then describe the bucket as it was, without reports, and this one
-    describes the bucket as it is."""
+    """The live bucket as it is now. It is set only for `--as-of`, so `live is not None` tests for that option.
+
+    The fields above then describe the bucket as it was at that time, and have no reports.
+    """
     copy: Copy | None = None  # set only for `--from-copy`
 
     # ---- reports -----------------------------------------------------------------------------------------------------
@@ -127,7 +142,10 @@ class RecoveryReport:
 
     @property
     def unrecorded_snapshot(self) -> SnapshotName | None:
-        """The newest valid snapshot of a generation whose record is lost."""
+        """The newest valid snapshot of a generation whose record is lost, or None.
+
+        It is also None while records are invalid: a snapshot after `head` may then belong to one of those.
+        """
         return None if self.invalid else newest_unrecorded(self.head, self.listed)
 
     @property
@@ -139,7 +157,8 @@ class RecoveryReport:
     def _newest_trace(self, read_later: Ledger = ()) -> tuple[int, str]:
         """Return the newest generation that a report, snapshot, ledger or valid record shows, and what shows it.
 
-        `read_later` has more ledger entries, which the caller has read after this report.
+        `read_later` has more ledger entries, which the caller has read after this report. An outdated report counts
+        too, because it still shows that its generation has existed.
         """
         ledger = (*known_or(self.observed.volumes, ()), *read_later)
         traces = (
@@ -157,14 +176,21 @@ class RecoveryReport:
 
     @property
     def highest_generation(self) -> int:
-        """The highest number that a generation or any record has had, even an invalid one. 0: none."""
+        """The highest generation number that is taken, so that a new generation must get a higher one. 0: none.
+
+        Every trace counts, as does the key of an invalid record. So do the numbers in a bucket copy and, with
+        `--as-of`, those in the live bucket.
+        """
         in_copy = 0 if self.copy is None else self.copy.highest_generation
         known = max(self._newest_trace()[0], self.newest_record, in_copy)
         return known if self.live is None else self.live.last_used(known)
 
     @property
     def newest_record(self) -> int:
-        """The number in the key of the newest record, valid or not. 0: none."""
+        """The number in the key of the newest record, valid or not. 0: none.
+
+        A record that `recover --records` has filed under a later key has a higher `number` than `generation`.
+        """
         return max((*self.invalid, 0 if self.head is None else self.head.number))
 
     @property
@@ -203,7 +229,7 @@ class RecoveryReport:
 
     @property
     def current_chunk(self) -> ChunkHeader | None:
-        """`last_chunk`, unless a rollback has undone it."""
+        """`last_chunk`, or None if a rollback of the disks has abandoned the history that this chunk belongs to."""
         archive = self.observed.log_archive
         newest = self.observed.manifest
         if isinstance(archive, ArchiveEnd) and isinstance(newest, Manifest):
@@ -228,7 +254,7 @@ class RecoveryReport:
     def last_known_version(self) -> str:
         """The version of etcd in the newest snapshot's manifest, or "".
 
-        It may rule a step out, but proves nothing of an instance.
+        The plans use it if no instance's own version is known. It is only a hint: an instance may have another etcd.
         """
         return self.observed.manifest.etcd_version if isinstance(self.observed.manifest, Manifest) else ""
 
@@ -247,8 +273,9 @@ class RecoveryReport:
 
     @property
     def awaited_by_older_agents(self) -> set[str]:
-        """What blocks the proof of an agent up to release 0.5.0, which also waits for former members."""
-        # Only the member list in `served_manifest` lets the proof drop those. So without it, the proof is the old one.
+        """The names that block the proof of an agent up to release 0.5.0, which also waits for former members."""
+        # The proof recognises a former member only by the member list in `served_manifest`, the newest snapshot that
+        # a serving member took. So without that manifest, the proof is that of the older agents.
         verdict = replace(self, observed=replace(self.observed, served_manifest=None)).verdict
         return {blocked.name for blocked in verdict.blockers} if isinstance(verdict, NotProven) else set()
 
@@ -284,7 +311,10 @@ class Liveness(StrEnum):
 
 
 def liveness_of(facts: RecoveryReport) -> tuple[Liveness, str]:
-    """Return whether the newest generation is serving, with a one-line reason."""
+    """Return whether the newest generation is serving, and a one-line reason.
+
+    Silence alone never shows that a cluster is down. Each doubt gives `UNKNOWN`, which the plans treat as a risk.
+    """
     # 1. Any sign of a leader decides.
     if isinstance(facts.observed.membership, Membership):
         return Liveness.SERVES, f"a quorum answers at {facts.observed.membership.via}"
@@ -295,7 +325,7 @@ def liveness_of(facts: RecoveryReport) -> tuple[Liveness, str]:
         return Liveness.SERVES, f"a leader is seen by {', '.join(sorted(with_leader))}"
 
     # 2. Without trusted reports and valid documents of this site, nothing can be proven.
-    if facts.live is not None:
+    if facts.live is not None:  # `--as-of`
         return Liveness.UNKNOWN, "no quorum answers, but the bucket's reports are not trusted to prove a loss"
     if facts.invalid:
         return Liveness.UNKNOWN, f"record {max(facts.invalid)} is invalid, so the agents report nothing"
@@ -309,12 +339,13 @@ def liveness_of(facts: RecoveryReport) -> tuple[Liveness, str]:
     # 3. The loss may be proven. If it is not, every instance must have shown that it has no leader.
     if isinstance(facts.verdict, Lost):
         return Liveness.LOST, "it is proven that it can never have a leader again"
-    if "location" in facts.observed.failed_reads():  # the field `Observation.location`
+    if "location" in facts.observed.failed_reads():  # the generation's account and region could not be read
         return (
             Liveness.UNKNOWN,
             f"its account and region are {facts.observed.location}: it may be serving in a different one",
         )
 
+    # Members without an agent write no reports. So they count as silent, under the one name `UNMANAGED`.
     missing = (silent(facts) | ({UNMANAGED} if facts.has_unmanaged_members else set())) - facts.excluded_ids
     if missing:
         names = ", ".join(sorted(missing))
@@ -325,6 +356,7 @@ def liveness_of(facts: RecoveryReport) -> tuple[Liveness, str]:
 
 def _state_without_record(facts: RecoveryReport) -> tuple[Liveness, str]:
     """Return the liveness and its reason when no generation is recorded. Data or a running etcd makes it unknown."""
+    # A report counts here however old it is.
     with_data = sorted({filed.report.instance for filed in facts.filed if filed.report.data is not ReportedData.NONE})
     if with_data:
         names = ", ".join(with_data)
@@ -345,7 +377,10 @@ def _state_without_record(facts: RecoveryReport) -> tuple[Liveness, str]:
 
 
 def silent(facts: RecoveryReport) -> set[InstanceId]:
-    """Return the instances that may be up, unless their etcd answers or their report shows that they see no leader."""
+    """Return the instances that may be serving unseen.
+
+    Those are the ones that may be up, whose etcd has not answered, and whose report does not rule out a leader.
+    """
     # A report of a whole `timing.leaderless_grace` without a leader always counts.
     known = {report.instance for report in facts.fresh if report.sight is LeaderView.LONG_LEADERLESS}
 

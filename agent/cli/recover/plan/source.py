@@ -2,6 +2,12 @@
 
 There is one planner, `plan.choice`, for all kinds of source: a snapshot, an import, a point in time, nothing at all,
 the bucket as it was, and a bucket copy. `Source` describes the data, and `Terms` has all that differs in their plans.
+
+The planner gets the `Terms` from `terms_of`. It does so twice: for the plan that the operator confirms, and again on
+fresh facts before the record is written.
+
+`facts.live` is set only with `--as-of`. It describes the bucket as it is now, while the other facts describe the bucket
+as it was. `facts.copy` is set only with `--from-copy`.
 """
 
 from __future__ import annotations
@@ -50,8 +56,8 @@ class Terms:
 
     # For the revision bump.
     is_first: bool = False  # it is the first cluster, so no client has seen a revision
-    revision_elsewhere: int = 0  # the highest revision that another site's clients have seen
-    has_unread_revisions: bool = False  # a later, untrusted generation may have reached higher revisions
+    revision_elsewhere: int = 0  # the highest revision that a bucket copy shows; the bump must exceed it too
+    has_unread_revisions: bool = False  # with `--as-of`: a later generation may have reached higher revisions
 
     # What happens at this site.
     has_old_members: bool = True  # a cluster may have run here, whose members quarantine their data
@@ -60,14 +66,19 @@ class Terms:
     # For a bucket copy.
     is_new_site: bool = False  # the copy is another site's, so a cluster that runs here is only a standby
     fences: bool = False  # the old site is fenced, which cannot be undone
-    is_lossless: bool = False  # it is a planned move
-    is_move_ahead: bool = False  # it is a planned move whose old site has yet to be stopped and fenced
-    holds: tuple[object, ...] = ()  # this site's holds; the old site is not stopped while they keep this one down
+    is_lossless: bool = False  # it is a planned move, so `fences` and `is_new_site` are true too
+    is_move_ahead: bool = False  # it is a planned move, and no earlier run has fenced the old site yet
+    holds: tuple[object, ...] = ()
+    """This site's holds. They would keep the new cluster from starting, so a planned move refuses to stop the old."""
 
     # For the record, and for `--json`.
     provenance: Provenance = field(default_factory=Provenance)
     copy_as_json: Callable[[Manifest], object] = lambda _: None
-    """Describes the restored state. It takes the manifest because a planned move gets its last one after the plan."""
+    """Returns the `copy` field of `--json` for the manifest of the restored state.
+
+    The manifest is a parameter because a planned move learns its final state only after planning, when it has stopped
+    the old site.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,8 +92,8 @@ class Source:
     terms: Callable[[RecoveryReport, GenerationNumber], Terms]
     """Returns its `Terms` for the next generation's number. It is a function because each plan has fresh facts."""
     option: str  # the option of `recover` that names it, such as "--at 812"
-    manifest: Manifest | None = None  # as the source was opened
-    stored: Manifest | None = None  # that of its snapshot in the live bucket; None: there is none yet
+    manifest: Manifest | None = None  # describes the data as it was opened; None: see above
+    stored: Manifest | None = None  # describes its snapshot in the live bucket; None: there is none yet
     place: SnapshotName | None = None
     """Where it lies in the cluster's history: its generation and revision. None: that is unknown.
 
@@ -92,7 +103,7 @@ class Source:
     etcd_version: str = ""  # the version that can read it; "": unknown
     needs_archive: bool = False  # a live cluster's last writes must be archived before it is replaced, as for `--at`
     is_empty: bool = False
-    marked_bad: bool = False
+    marked_bad: bool = False  # its snapshot has the mark of a bad one in the bucket
     still_running: tuple[ClientUrl, ...] = ()  # the members without an agent that it was imported from, if they run
     warnings: tuple[str, ...] = ()  # those that arose while its database was made
 
@@ -134,6 +145,7 @@ class Source:
 
     @staticmethod
     def of_point(point: Reached) -> Source:
+        """Return the source for `--at`: the state that a replay of the log archive on `point.base` has reached."""
         terms = partial(_point_terms, point)
         place = replace(point.base, revision=point.revision)
         return Source(terms, f"--at {point.revision}", place=place, etcd_version=point.etcd_version, needs_archive=True)
@@ -148,6 +160,7 @@ class Source:
 
 
 def _empty_terms(facts: RecoveryReport, number: GenerationNumber) -> Terms:
+    # Without any record, a member that answers still shows that a cluster has run, whose clients have seen revisions.
     is_first = number == FIRST_GENERATION and not facts.answers
     return Terms((f"LOST: every key, because generation {number} begins EMPTY",), is_first=is_first)
 
@@ -182,6 +195,7 @@ def _snapshot_losses(manifest: Manifest, generation: GenerationNumber, facts: Re
 
     lost_revisions = points.last_known_revision(facts, generation) - name.revision
     yield f"{lost}: at least {counted(lost_revisions, 'revision')}" if lost_revisions > 0 else lost
+    # An older generation's snapshot also loses all later generations. Generation 0, an import, has no such order.
     if head is not None and IMPORTED_GENERATION < generation < head.generation:
         yield f"LOST: all that was written in later generations, up to generation {head.generation}"
 
@@ -213,7 +227,10 @@ def terms_of(facts: RecoveryReport, source: Source, number: GenerationNumber, ex
 def _as_of_terms(
     live: LiveBucket, facts: RecoveryReport, source: Source, number: GenerationNumber, exclude: frozenset[str]
 ) -> Terms:
-    assert source.manifest is not None
+    """Return the terms for `--as-of`. The live bucket may be forged, so it only adds warnings and refusals."""
+    assert source.manifest is not None  # a state from other backups always has one
+
+    # The cluster may have moved after the backups' time. Only the live bucket's newest record would show that.
     warnings = list(moved_warning(known_or(live.other_head, None) or facts.head))
     if (members := points.living_cluster(facts)) is not None:
         warnings.append(own_data.serves(members.via, lacks_records=live.lacks_records))
@@ -226,6 +243,7 @@ def _as_of_terms(
         warnings=(*warnings, *suggestions.unseen_data_warnings(facts)),
         compares_with_bucket=False,
         bucket_obstacle=forged or _why_gone(source, live.snapshots),
+        # The live bucket has later records than the backups, and no member answers that could show its revision.
         has_unread_revisions=live.newest_record > facts.newest_record and not facts.answers,
         may_delete=True,
     )
@@ -234,18 +252,21 @@ def _as_of_terms(
 def _copy_terms(
     copy: Copy, facts: RecoveryReport, source: Source, number: GenerationNumber, exclude: frozenset[str]
 ) -> Terms:
+    """Return the terms for `--from-copy`. `copy.way` says what the command does about the site that was copied."""
     state = source.manifest
     is_new_site = copy.way is not OldSiteIs.THIS_ONE
-    is_move = copy.way is OldSiteIs.STOPPED
-    assert state is not None
+    is_move = copy.way is OldSiteIs.STOPPED  # `--planned`
+    assert state is not None  # a state from other backups always has a manifest
 
     losses = tuple(copies.consequences(copy, state, number, facts.observed.wall))
     if facts.head is not None and is_new_site:
         losses += (f"this site's generation {facts.head.generation} is REPLACED: all that was written here is lost",)
 
-    # No disk is passed as excluded here, so the warnings also name those that this command gives up. If none may have
-    # more than the copy, a disk is still named that has this site's own data.
     warnings = [*moved_warning(facts.head, copy.old_site), *copies.warnings(copy, state)]
+
+    # Warn of data at this site that may be newer than the copy. The empty set stands for `--exclude`, so that the
+    # warnings also name the disks that this command gives up. If no data is newer, `survivor_warning` still names the
+    # best disk here, whose data is replaced: with None as the source, it compares nothing.
     better = tuple(own_data.better_than_copy(facts, copy, state, frozenset()))
     return Terms(
         losses=losses,
@@ -262,7 +283,7 @@ def _copy_terms(
         is_new_site=is_new_site,
         fences=is_move or copy.way is OldSiteIs.FENCED,
         is_lossless=is_move,
-        is_move_ahead=is_move and copy.move is None,
+        is_move_ahead=is_move and copy.move is None,  # `move` is the fence of an earlier run
         holds=(*filter(None, [copy.hold]), *cluster_holds(facts.fleet, has_generation=True)),
         copy_as_json=partial(copies.as_json, copy, facts.observed.wall),
     )

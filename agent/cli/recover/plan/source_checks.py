@@ -1,6 +1,10 @@
 """What in a backup would keep a cluster from working, or changes who may use it. Pure.
 
-These functions only word the problems. `plan.successors` decides whether one refuses the plan, or is a warning.
+A restore brings back the backup's alarms, users, roles and passwords. The agents keep the login of their settings, and
+need the role root, so a backup can lock them out.
+
+These functions only word the problems, and `plan.successors` calls them. The results of `failures`, `unreadable_login`
+and `login_failures` can refuse a plan. Those of `warnings` never do. A backup that could not be read only warns.
 
 An inspection's `users` has three states: a tuple of names if authentication is on, None if it is off, and Unknown if
 the backup could not be read. Its `accounts` have the details, and mean nothing in the last case.
@@ -22,12 +26,15 @@ from agent.model.units import size
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """The credentials and the KMS key that the settings give the agents, and the accounts that clients use now."""
+    """The login and the KMS key of an agent, and the accounts of the cluster that is to be replaced.
+
+    The login and the key are the agent's own if it has described them. Otherwise they are from this command's settings.
+    """
 
     logs_in: bool = False  # the agents have a login for etcd: a password or a client certificate
     kms_key_id: str = ""
-    credentials: Credentials | None = None  # None: unknown, because this machine is not an instance
-    replaced: Replaced | None = None  # None: there is no cluster to compare with
+    credentials: Credentials | None = None  # the users of that login; None: unknown, on a machine outside the fleet
+    replaced: Replaced | None = None  # the present users and roles; None: there is no cluster to compare with
 
 
 def failures(backup: BackupInspection, quota_bytes: int) -> Iterator[str]:
@@ -49,7 +56,8 @@ def failures(backup: BackupInspection, quota_bytes: int) -> Iterator[str]:
 def unreadable_login(backup: BackupInspection, credentials: Credentials) -> Iterator[str]:
     """Yield why an agent cannot read its password or its certificate.
 
-    Yield nothing if it can read the other of the two, and that one belongs to a user with the role root in the backup.
+    The caller has checked that the backup has authentication on, and that `credentials.problem` is set. Nothing is
+    yielded if the agent can read the other of the two, and its user has the role root in the backup.
     """
     if not _has_root(credentials, backup.accounts):
         yield f"the backup has authentication on, and the agent cannot log in: {credentials.problem}"
@@ -70,28 +78,33 @@ def login_failures(backup: BackupInspection, access: Access) -> Iterator[str]:
 
 
 def _locked_out(credentials: Credentials | None, accounts: Accounts) -> set[str]:
-    """Return the agents' users if all are known, and none has the role root in the backup. Otherwise return none."""
+    """Return the agents' users if they are certain to be locked out: none of them has the role root in the backup.
+
+    Return an empty set if one has it, or if a user is unknown (`credentials.problem`), because that one may have it.
+    """
     if credentials is None or credentials.problem or _has_root(credentials, accounts):
         return set()
     return set(filter(None, (credentials.certificate_user, credentials.login_user)))
 
 
 def _has_root(credentials: Credentials, accounts: Accounts) -> bool:
+    """Return whether the user of the agent's certificate or that of its password has the role root in `accounts`."""
     own = (credentials.certificate_user, credentials.login_user)
     return any(ROOT in user.roles for name, user in accounts.users.items() if name in own)
 
 
 def _with_unconfirmed_password(access: Access, then: Accounts) -> str | None:
-    """Return the agents' user if they depend on its password, and the cluster is not known to have the same hash.
+    """Return the agents' user if the backup may have another password for it than they use now, or else None.
 
-    That is no certain failure: hashes are salted, and the file may have that password already.
+    `then` are the backup's accounts, and `now` the cluster's. The password is confirmed if both have the same hash.
+    Another hash is no certain failure: hashes are salted, and the password file may have the backup's password already.
     """
     credentials = access.credentials
     now = access.replaced and access.replaced.accounts
     if credentials is None or not then.enabled:
         return None
 
-    # A certificate of an administrator needs no password.
+    # The password does not matter if the backup lacks its user, or if the certificate's user has the role root there.
     user = credentials.login_user or ""
     by_certificate = then.users.get(credentials.certificate_user or "")
     if user not in then.users or (by_certificate and ROOT in by_certificate.roles):
@@ -103,6 +116,7 @@ def _with_unconfirmed_password(access: Access, then: Accounts) -> str | None:
 
 def warnings(plan: RecoveryPlan, backup: BackupInspection, access: Access) -> Iterator[str]:
     """Warn of changes to users and roles, and of a password or a KMS key that the agents may lack."""
+    # A plan has a `risk` if the cluster that it replaces may be alive.
     if access.replaced is not None and not isinstance(backup.users, Unknown):
         yield from access_changes(access.replaced, backup.accounts, may_be_alive=bool(plan.risk))
 
@@ -127,7 +141,10 @@ def warnings(plan: RecoveryPlan, backup: BackupInspection, access: Access) -> It
 
 
 def _has_the_live_accounts(backup: BackupInspection, access: Access) -> bool:
-    """Return whether a member has exactly the backup's accounts. A snapshot's do not count: they may be outdated."""
+    """Return whether the backup's accounts equal those that were read from a member's database.
+
+    Accounts that were read from a snapshot of the replaced cluster do not count, because they may be outdated.
+    """
     return access.replaced == Replaced(backup.accounts, snapshot=None)
 
 

@@ -1,11 +1,17 @@
 """Whether `recover --from` stops the writes of a cluster whose quorum answers. Pure.
 
+A stop before the new record has two uses. The log archive gets the cluster's last write, so that an undo loses nothing.
+And kept keys, such as locks, are copied when they can no longer change. If neither applies, nothing is stopped:
+
     the log archive    keys are kept    writes are stopped    the undo uses
     works              either way       yes                   the log archive
     does not work      yes              yes                   quarantine/
     does not work      no               no                    quarantine/
 
-`--at` is refused without the log archive, and names `--from` as the way to go on. So `--from` must never need it.
+The caller finds the cluster with `cluster_to_stop`, and asks `why_not_archived`. If that finds no reason, it tries the
+log archive itself. It then passes the result to `with_stop`.
+
+A log archive that does not work never refuses `--from`: `--at` is refused then, and advises `--from` instead.
 """
 
 from __future__ import annotations
@@ -21,7 +27,9 @@ from agent.model.etcd.cluster import Membership
 def cluster_to_stop(plan: RecoveryPlan, facts: RecoveryReport) -> Membership | None:
     """Return the live cluster that a plan with `--from` would replace, or None.
 
-    None also for other plans: `--at` has its stop already, and `--as-of` and `--from-copy` stop no cluster here.
+    It is None if no quorum of the newest generation answers, or if the plan has no initial members and so replaces
+    nothing. It is None also for other sources: the plan of `--at` has its own stop, and `--as-of` and `--from-copy`
+    stop no cluster here.
     """
     is_from_other_backups = facts.live is not None or facts.copy is not None
     if is_from_other_backups or not plan.initial_members or plan.stops is not None:
@@ -50,6 +58,8 @@ def with_stop(plan: RecoveryPlan, facts: RecoveryReport, no_archive: str | None,
     members = cluster_to_stop(plan, facts)
     if members is None:
         return plan
+
+    # Without the log archive, the undo must go through quarantine/, and only kept keys are worth a stop.
     if no_archive is not None:
         warning = f"the log archive cannot keep the cluster's last writes for an undo, because {no_archive}"
         faults = (warning,) if facts.policy.archive_interval else ()  # an archive that is switched off is no fault
@@ -57,5 +67,7 @@ def with_stop(plan: RecoveryPlan, facts: RecoveryReport, no_archive: str | None,
         if not keeps_keys:
             return plan
 
+    # The stop's alarm refuses only puts, so `deletes_go_on` warns if deletes may continue. With `archives`, the stop
+    # also waits until the log archive has the last write.
     warnings = (*plan.warnings, *deletes_go_on(facts, members))
     return replace(plan, stops=members, archives=no_archive is None, warnings=warnings)

@@ -6,6 +6,10 @@ disk space, quota and login, and that the operator's AWS credentials last. An *o
 - Obstacles refuse a plan that ends a cluster that may be alive, unless a majority of the successors has none.
 - In any other plan they are warnings, because a cluster that needs a repair is better than none.
 - What cannot be known is only ever a warning.
+
+`facts.installations` has what each agent says of its own etcd, disk and login. An agent that is missing there has not
+been reached, or is too old to say. `backup` is the inspection of the source, and `access` is from this command's
+settings. A planned move that is still *ahead* (`is_move_ahead`) has yet to stop and fence the old site.
 """
 
 from __future__ import annotations
@@ -58,14 +62,18 @@ def check_successors(
     access: Access,
     expiring: Sequence[Expiring] = (),
 ) -> tuple[str, ...] | Refusal:
-    """Return the warnings for a plan that begins a generation, or refuse it."""
+    """Return the warnings for a plan that begins a generation, or refuse it.
+
+    `expiring` are the operator's temporary AWS credentials. The caller passes them only if `stops_a_cluster` is true.
+    """
     # A plan that only saves its source has no initial members yet. Any instance that is up may become one.
     members = sorted(plan.initial_members or (instance.id for instance in facts.fleet.up))
     shared_obstacles = _shared_obstacles(members, plan, facts, backup)
     own_obstacles = {name: list(_member_obstacles(name, plan, facts, source, backup, access)) for name in members}
     obstacles = (*shared_obstacles, *_by_instances(own_obstacles))
 
-    # A quorum of the successors must be free of obstacles, and have agents that follow the record.
+    # A quorum of the successors must be free of obstacles. If the old generation still has a leader, their agents must
+    # also be able to follow the new record. The planner has checked that alone, but the two kinds of failure add up.
     not_following = agents.obstacles(facts, members) if agents.has_a_leader(facts) else {}
     able = [name for name in members if not own_obstacles[name] and name not in not_following]
     can_form = not shared_obstacles and len(able) >= quorum_of(len(members))
@@ -76,6 +84,7 @@ def check_successors(
     if ending := next(filter(_ends_too_soon, expiring), None):
         return Refusal(f"refusing to stop the cluster: {_describe_end(ending)}")
 
+    # The plan goes on. What could not be checked is mentioned only if a living cluster is at stake.
     of_backup = _warnings_of_backup(members, plan, facts, backup, access)
     doubts = _doubts(facts, members, _needed_version(source, backup), access) if is_at_stake else ()
     return (*obstacles, *map(_describe_end, expiring), *of_backup, *doubts)
@@ -83,19 +92,21 @@ def check_successors(
 
 def _may_end_a_living_cluster(plan: RecoveryPlan) -> bool:
     """Return whether a failed start would cost a cluster that may be alive."""
-    # If an earlier run of a planned move has fenced the old site, that site cannot come back. A refusal saves nothing.
+    # `plan.risk` is set if a cluster may be alive. But if an earlier run of a planned move (`is_lossless`) has fenced
+    # the old site, that site cannot come back, so a refusal would save nothing.
     is_fenced = plan.terms.is_lossless and not plan.terms.is_move_ahead
     return bool(plan.risk) and not is_fenced
 
 
 def _ends_too_soon(credentials: Expiring) -> bool:
+    """Return whether the credentials are known to expire too soon. An unknown expiry time only gives a warning."""
     return credentials.left is not None and credentials.left < SHORTEST_CREDENTIALS
 
 
 def _warnings_of_backup(
     members: Sequence[InstanceId], plan: RecoveryPlan, facts: RecoveryReport, backup: BackupInspection, access: Access
 ) -> list[str]:
-    """Return each warning once, however many members it applies to."""
+    """Return the warnings about the backup for each member's own login and KMS key, without repeats."""
     accesses = [_access_of(facts.installations.get(name), access) for name in members] or [access]
     lines = (line for of_member in accesses for line in source_checks.warnings(plan, backup, of_member))
     return list(dict.fromkeys(lines))
@@ -113,6 +124,8 @@ def _shared_obstacles(
     quotas = (facts.installations.get(name, facts.policy).quota_bytes for name in members)
     least_quota = min(quotas, default=facts.policy.quota_bytes)
     obstacles = list(source_checks.failures(backup, least_quota))
+
+    # A hold on this site would keep the new cluster from starting, after the move has stopped the old site.
     if plan.terms.is_move_ahead:
         obstacles += (f"the old site is not stopped while this one is {hold}" for hold in plan.terms.holds)
     return obstacles
@@ -138,8 +151,9 @@ def _member_obstacles(
         for hold in in_force(*tags, has_generation=True):
             yield f"the agent is {hold}"
 
+    # An empty cluster is restored from a snapshot only to raise its revisions. Otherwise there is nothing to check.
     if source.is_empty and not plan.bump_revision:
-        return  # nothing is restored
+        return
 
     yield from _too_old(name, facts, source, backup)
     if installation is not None:
@@ -155,12 +169,14 @@ def _too_old(name: InstanceId, facts: RecoveryReport, source: Source, backup: Ba
     """Yield an obstacle if this member's etcd is too old for the source."""
     versions = facts.etcd_versions
     needed = _needed_version(source, backup)
-    # Only if no instance's version is known does that of the newest snapshot stand in.
+    # Only if no instance's version is known does that of the newest snapshot stand in. An unknown version, "", passes
+    # here, and `_doubts` warns of it.
     version = versions.get(name, "") if versions else facts.last_known_version
     if not is_newer_minor(needed, version):
         return
 
-    # For a snapshot that an agent took, the manifest may name a newer version than the data needs.
+    # A manifest that release 0.2.0 wrote during an upgrade may name a newer version than the data needs. So for an
+    # agent's snapshot in the bucket, advise to pass its data file instead, whose own version then counts.
     way = ""
     if source.manifest is not None and source.manifest == source.stored and not source.imported:
         way = (
@@ -171,13 +187,17 @@ def _too_old(name: InstanceId, facts: RecoveryReport, source: Source, backup: Ba
 
 
 def _needed_version(source: Source, backup: BackupInspection) -> str:
-    """Return the etcd that can read the source, or "". The manifest of a streamed file names none."""
+    """Return the etcd version that can read the source, or "" if it is unknown.
+
+    The manifest of a streamed file names no version, so the cluster version from the inspection stands in.
+    """
     return source.etcd_version if minor_of(source.etcd_version) else backup.cluster_version
 
 
 def _installation_obstacles(
     installation: Installation, plan: RecoveryPlan, source: Source, backup: BackupInspection
 ) -> Iterator[str]:
+    """Yield why this instance's programs or disk cannot restore the source. An unknown value, None, is no obstacle."""
     if installation.problem:
         yield installation.problem
     if plan.bump_revision and installation.bumps_revisions is False:

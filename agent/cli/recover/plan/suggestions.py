@@ -1,4 +1,7 @@
-"""What `recover` suggests in place of the operator's request. Pure.
+"""The advice in the refusals and warnings of `recover`: how to keep data that the operator's request would lose. Pure.
+
+The first half is about disks that no agent reads at present, but that may come back. The second half names the option
+of `recover` that keeps a known disk or the log archive. All advice follows two rules:
 
 - The way that keeps every write comes first, and any other says what it loses.
 - A command is named only if `recover` accepts it in this situation.
@@ -31,7 +34,11 @@ LAST_RESORT = (
 
 
 def how_to_end_the_wait(facts: RecoveryReport) -> str:
-    """Return what ends the agents' wait for a proof of loss."""
+    """Return the advice on what ends the agents' wait for a proof of loss.
+
+    The command has printed the proof's blockers before, which is what "above" refers to.
+    """
+    # This machine cannot ask the members, and no agent reports. A healthy cluster would look the same.
     if facts.unreachable and not facts.fresh:
         return "the cluster may be serving, because agents report nothing while it works: check `status` on an instance"
 
@@ -40,6 +47,8 @@ def how_to_end_the_wait(facts: RecoveryReport) -> str:
     if {blocked.kind for blocked in blockers} == {BlockKind.IN_GRACE}:
         grace = f"{facts.policy.leaderless_grace.total_seconds():.0f} s"
         return f"the agents go on by themselves once they have seen no leader for {grace} (timing.leaderless_grace)"
+
+    # To take an instance for gone, EC2 must deny knowing it for minutes. Agents watch that, but a command reads once.
     if blockers and facts.fleet.unheard_of.issuperset(blocked.name for blocked in blockers):
         return (
             "EC2 does not know the instances above, and only the agents can prove that those are terminated: "
@@ -51,6 +60,7 @@ def how_to_end_the_wait(facts: RecoveryReport) -> str:
 
 
 def _ways_back(facts: RecoveryReport) -> Iterator[str]:
+    """Yield how to get a report on each missing disk: of a stopped instance, a silent one, or a kept volume."""
     if stopped := stopped_instances(facts):
         yield f"start {', '.join(stopped)}"
     up = {instance.id for instance in facts.fleet.up} - facts.excluded_ids
@@ -86,7 +96,7 @@ def volumes_without_instance(facts: RecoveryReport) -> list[VolumeEntry]:
 
 
 def unseen_data_warnings(facts: RecoveryReport) -> Iterator[str]:
-    """Warn of disks that no agent reads now. While a quorum answers, it has every write that they have."""
+    """Warn of disks that no agent reads now. While a quorum answers, yield nothing: it has every committed write."""
     if living_cluster(facts) is not None:
         return
     for name in stopped_instances(facts):
@@ -100,7 +110,10 @@ def unseen_data_warnings(facts: RecoveryReport) -> Iterator[str]:
 
 
 def usable_survivor(facts: RecoveryReport) -> Report | None:
-    """Return the report with the best raft log that a recovery could use. A cluster that serves needs none."""
+    """Return the report with the best raft log that a recovery could use.
+
+    None means that no usable log is reported by an instance that is not excluded, or that the cluster still serves.
+    """
     if liveness_of(facts)[0] is Liveness.SERVES:
         return None
     return best_survivor(report for report in facts.with_data if report.instance not in facts.excluded_ids)
@@ -108,34 +121,43 @@ def usable_survivor(facts: RecoveryReport) -> Report | None:
 
 def how_to_keep(facts: RecoveryReport, survivor: Report) -> tuple[str, str]:
     """Return the option that keeps this surviving member's data, and a suffix with what that option needs first."""
+    # The agents cannot recover while a document is invalid. So the operator must import the data directory.
     if facts.invalid_documents:
         return replacing(facts, "--from PATH"), f", with the data directory on {survivor.instance}"
+
     # The agents choose a surviving member only for a generation with a valid record. So that must come back first.
     if facts.head is None or facts.invalid or facts.has_unrecorded_generation:
         return "--records", ", if it is of the newest generation"
+
+    # `--from survivor` leaves the recovery to the agents, who begin it only once the loss is proven.
     is_proven = not isinstance(facts.verdict, NotProven)
     return "--from survivor", "" if is_proven else ", once each blocker above is resolved or excluded"
 
 
 def replacing(facts: RecoveryReport, option: str) -> str:
-    """Return an option that replaces the cluster, with `--exclude unmanaged` added if an open handover needs that."""
+    """Return `option`, which replaces the cluster, in the form that `recover` accepts.
+
+    While a handover is open, `recover` refuses to replace the cluster unless the members without an agent are excluded.
+    """
     is_required = facts.has_unmanaged_members and UNMANAGED not in facts.excluded_ids
     return f"{option} --exclude {UNMANAGED}" if is_required else option
 
 
 def option_to_reach(facts: RecoveryReport, end: ChunkHeader) -> str | None:
-    """Return the option that replays the log archive to its end, or None if `recover` may refuse it."""
+    """Return the `--at` option that replays the log archive to `end`, its last chunk, or None if it may be refused."""
+    # A replay is promised only if the last chunk shows no gap after the newest snapshot. `expected` is None otherwise.
     newest = facts.observed.manifest
-    # A replay is promised only if the archive's last chunk shows that it continues the newest snapshot.
     if facts.invalid or not isinstance(newest, Manifest) or Reach(newest, end).expected is None:
         return None
+
+    # `--at` refuses to replace a living cluster unless the log archive could also undo that.
     if living_cluster(facts) is not None and why_the_end_is_not_kept(facts, end.revision):
         return None
     return replacing(facts, at_option(end))
 
 
 def lost_by(older: SnapshotName, newest: SnapshotName) -> str:
-    """Describe the writes that a recovery from the older snapshot loses."""
+    """Describe the writes that a recovery from the older snapshot loses. Revisions are counted within a generation."""
     between = duration(newest.taken_at - older.taken_at)
     revisions = newest.revision - older.revision
     if newest.generation == older.generation and revisions == 0:

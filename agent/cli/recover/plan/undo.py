@@ -1,6 +1,13 @@
 """How an operator gets back the data that a manual recovery gives up. Pure.
 
 A record cannot be taken back, so each undo is another recovery. Only a way that the facts support is offered.
+
+The replaced data can survive in three places: in the log archive (`recover --at`), in a snapshot (`recover --from`), or
+in quarantine/ on an instance, where the agent moves its old data. `of_a_replacement` finds the ways while the plan is
+made. `Undo.line` words the best one for the plan, and `Undo.notes` words it again once the record is written.
+
+A `Holding` is the best data in one kind of place. `facts.live` is set only with `--as-of`. The facts then describe the
+bucket as it was, so its log archive and its snapshots are not offered.
 """
 
 from __future__ import annotations
@@ -24,9 +31,10 @@ FROM_QUARANTINE = (
     "run `quarantine list` once `status` says Healthy, "
     "and pass the first name that is dated after this command to `recover --from`, as root"
 )
-"""It asks for the first name after this command, and not for the newest name.
+"""How to restore an instance's replaced data. Each entry of quarantine/ has a date in its name.
 
-The newest may be that of an earlier recovery, until the agent has moved the data, or that of a later recovery.
+The newest entry may be the wrong one. Until the agent has moved the data, it is that of an earlier recovery. After a
+further recovery, it is that one's.
 """
 
 
@@ -44,15 +52,20 @@ class Undo:
     way: str = ""  # what to run, in words; "": none is known
     why_not: str = ""  # the reason to print if neither way exists
     also_lost: str = ""  # a suffix with what `way` lacks of the replaced data
-    way_has_more: bool = False  # `way` may have later writes than the log archive, unless a stop archives them all
+    way_has_more: bool = False  # `way` is a disk that may have later writes than the log archive has at present
 
     unread: str = ""  # the failed read that hides whether the log archive is a way back; "": none has failed
 
     def without_archive(self) -> Undo:
+        """Return the ways that remain if the log archive turns out not to work."""
         return replace(self, archived_at=None)
 
     def line(self, *, archives_all: bool) -> str:
-        """Return the line of the plan. `archives_all`: the last write is archived before the record."""
+        """Return the plan's line on the undo.
+
+        `archives_all` means that the command stops the writes, and waits until the log archive has the last one. No
+        disk can have more than the log archive then.
+        """
         if self.archived_at is not None and (archives_all or not self.way_has_more):
             lacks = "" if archives_all else ", and the writes that the log archive lacks now"
             way = "run the `recover --at` command that this one prints at its end, while `snapshot list` has that time"
@@ -67,7 +80,10 @@ class Undo:
         return f"{line}. There may be a better way, but {doubt}" if self.unread else line
 
     def notes(self, recorded_at: datetime) -> tuple[str, ...]:
-        """Return the way back for the command's last line, once a record of this time is written."""
+        """Return the way back for the command's last line, or nothing if there is none.
+
+        `recorded_at` is the new record's time. The caller uses this only if no stop has archived the last write.
+        """
         if self.archived_at is None or self.way_has_more:
             return (f"to undo this, {self.way}. {LOSES}{self.also_lost}",) if self.way else ()
 
@@ -78,6 +94,7 @@ class Undo:
         return (f"{way}. {LOSES}, and any writes of the old cluster after that time",)
 
 
+# The undo of a plan that fences the old site, and that of a plan that only excludes instances. Neither has a `way`.
 FENCED = Undo(why_not="the old site stays fenced. To return there, set it up as a new site, with a new bucket")
 OF_AN_EXCLUSION = Undo(
     why_not="no command withdraws an exclusion. If an excluded instance returns after the recovery, "
@@ -92,16 +109,21 @@ def by_archive(option: str) -> str:
 
 
 def of_a_replacement(facts: RecoveryReport, source: SnapshotName | None, exclude: Collection[InstanceId]) -> Undo:
-    """Return the ways back to the newest generation's data. `exclude`: the instances that this command gives up."""
+    """Return the ways back to the newest generation's data, which a plan is about to replace.
+
+    `source` is the state that the plan restores, if it is known. `exclude` are the instances that this command gives
+    up. An excluded instance may never return, so its disk is not offered.
+    """
     archived_at = _archived_at(facts)
     disk = _best_disk(_without(facts, {*exclude, *facts.excluded_ids}))
     backups_ahead = set() if disk is None else _backups_ahead(facts, disk)
 
-    # Beside the log archive, the way back is a snapshot if no disk has more, and otherwise that disk's quarantine.
+    # The other way, beside the log archive, is a snapshot if there is no disk, or if the snapshot has more than it.
     if disk is None or Place.SNAPSHOT in backups_ahead:
         why_not = "no usable disk or backup is known to have more of the data that this replaces"
         return Undo(archived_at, way=_from_a_snapshot(facts, source), why_not=why_not, unread=_unread(facts))
 
+    # Otherwise it is the disk's quarantine. The log archive comes first only if it is known to have more.
     way = f"on {disk.what}, {FROM_QUARANTINE}"
     unread = "" if _serves(facts) else _unread(facts)  # no archive is ahead of a serving member
     if Place.ARCHIVE in backups_ahead:
@@ -112,7 +134,7 @@ def of_a_replacement(facts: RecoveryReport, source: SnapshotName | None, exclude
 
 
 def _serves(facts: RecoveryReport) -> bool:
-    return liveness_of(facts)[0] is Liveness.SERVES
+    return liveness_of(facts)[0] is Liveness.SERVES  # the second value is the reason, in words
 
 
 def _without(facts: RecoveryReport, names: Collection[str]) -> RecoveryReport:
@@ -140,7 +162,10 @@ def _archived_at(facts: RecoveryReport) -> datetime | None:
 
 
 def _unread(facts: RecoveryReport) -> str:
-    """Return the failed read that may hide a way back, or "". An invalid document hides none."""
+    """Return why a read has failed that could show the log archive to be a way back, or "".
+
+    The operator is told to try again. So a read of an invalid document does not count: it would fail again.
+    """
     if facts.live is not None or facts.invalid:
         return ""
     # The newest manifest matters only if there is a chunk: it shows whether the log archive continues that snapshot.
@@ -166,8 +191,8 @@ def _best_disk(facts: RecoveryReport) -> Holding | None:
 def _from_a_snapshot(facts: RecoveryReport, source: SnapshotName | None) -> str:
     """Return the way back through the replaced generation's newest snapshot, or "" if there is none.
 
-    Retention keeps the newest valid snapshot of each generation, so this way lasts. With `--as-of`, the listed
-    snapshots are past ones, which the live bucket may lack.
+    Retention keeps the newest valid snapshot of each generation, so this way lasts. It is no way back if that snapshot
+    is the plan's own `source`.
     """
     if facts.live is not None or facts.head is None:
         return ""

@@ -1,7 +1,12 @@
-"""Plans the record that supersedes invalid ones, so that the newest generation that has run goes on. Pure.
+"""Plans `recover --records` when the bucket's newest records cannot be parsed, and the agents only alert. Pure.
+
+No record is ever overwritten. So the command files a new one under the next free number, which *stands in* for the
+newest generation that has run. For example, key 4 gets a record of generation 3, and the agents go on with that one.
+
+`facts.invalid` has the numbers of the invalid records, and `facts.head` is the result of `presumed_record`.
 
 An invalid record may be garbage, may have been valid once, or may be a newer agent's. Its text proves nothing, so the
-documents beside it decide. The new record is filed under the next free number, and stands in for that generation:
+other documents of its generation decide:
 
     the invalid record's generation has     the generation that goes on     the new record
     formed.json                             that one                        is written again, without initial members
@@ -44,8 +49,8 @@ def presumed_record(
 ) -> GenerationRecord | None:
     """Return the record of the newest generation that is known to exist, or None.
 
-    `valid` is the newest valid record. `formed` is the newest generation that has formed and has an invalid record.
-    For such a generation, a record is made up that has no initial members and no source.
+    The result becomes `facts.head`. `valid` is the newest valid record, and `formed` the newest generation that has a
+    formed.json and an invalid record. For that generation a record is made up, without initial members or a source.
     """
     if formed is None:
         return valid
@@ -54,7 +59,11 @@ def presumed_record(
 
 
 def claims_to_spend(facts: RecoveryReport) -> tuple[with_quorum.Skipped, ...]:
-    """Return a spent claim for each skipped generation and each instance that could be an initial member of it."""
+    """Return a spent claim for each skipped generation and each instance that could be an initial member of it.
+
+    The invalid record does not show its initial members. So every instance counts that can come back with its disk,
+    and every one that is expected although EC2 does not list it.
+    """
     instances = sorted({*(instance.id for instance in facts.fleet.live), *facts.unlisted})
     skipped = (
         generation
@@ -72,7 +81,8 @@ def plan_superseding(
 ) -> with_quorum.Records | Refusal:
     """Return the record that stands in for `facts.head`, or a refusal if another generation may have started.
 
-    `claimed` has the claims to skipped generations that this command did not spend: an instance may have started.
+    The caller has read the claims that `claims_to_spend` names. `claimed` has those that exist and are not `SPENT`:
+    such an instance may have started the skipped generation. `operator` has the keys "by" and "why".
     """
     head = facts.head
     newest = max(facts.invalid)
@@ -83,7 +93,7 @@ def plan_superseding(
     if doubt is not None:
         return Refusal(f"record {newest} is invalid, and {doubt}: {OTHERWISE}")
 
-    # A valid record is copied. An invalid one has lost its evidence, which is gathered again.
+    # A valid record is copied with its evidence. A made-up record has none of its own, so that is gathered again.
     cause = head.cause
     if head.generation in facts.invalid:
         members = facts.observed.membership
@@ -98,6 +108,7 @@ def plan_superseding(
         "if a newer agent wrote that record, upgrade this one instead",
         "agents of release 0.2.0 or older still alert and start no etcd: upgrade them, or use `recover --from`",
     )
+    # The generation that goes on has lost no other document, so it gets no claim, formed.json, ledger or handover.
     return with_quorum.Records(
         record=record,
         claims=(),
@@ -116,10 +127,11 @@ def _doubts(
     remains: with_quorum.Remains,
     claimed: Mapping[InstanceId, GenerationNumber],
 ) -> Iterator[str]:
-    """Yield each sign that another generation than this one may have started, or has members that are unknown."""
+    """Yield each reason why `head`'s generation must not go on: another may have started, or members are unknown."""
     if facts.observed.is_foreign:
         yield f"the cluster belongs to {facts.observed.location}, whose instances are unknown here"
 
+    # A skipped generation must have left no trace. If it has run, to go on with `head` would lose its writes.
     traces = (
         *((generation, f"a claim of {name}") for name, generation in claimed.items()),
         *((snapshot.name.generation, f"snapshot {snapshot.name}") for snapshot in facts.listed),
@@ -129,13 +141,15 @@ def _doubts(
         if generation > head.generation:
             yield f"generation {generation} may have started, because it has {what}"
 
+    # A member with another cluster ID may belong to a skipped generation. Without formed.json, no ID can be compared.
     formed = known_or(facts.observed.formed, None)
     for name, status in sorted(facts.answers.items()):
         if isinstance(formed, Formed) and status.cluster_id != formed.cluster_id:
             yield f"cluster {status.cluster_id}, which is not generation {head.generation}, answers on {name}"
 
-    # An adoption's invalid record cannot be made up again: without an entry about the handover, only that record named
-    # the members without an agent. `adopt` writes formed.json without instances for its voters, which reveals the case.
+    # An adoption's record names the members without an agent. If it is invalid and the bucket has no entry about a
+    # handover, a made-up record would hide those members. An adoption is recognised by its formed.json, in which
+    # `adopt` leaves every voter's instance empty.
     is_adoption = isinstance(formed, Formed) and not any(formed.voters.values())
     if is_adoption and head.generation in facts.invalid and remains.handover is None:
         yield "it was that of an adoption, whose members nothing else names"

@@ -1,8 +1,12 @@
-"""Tells which listed members may have no agent, once the bucket has lost the entries of a handover. Pure.
+"""Finds the members that may have no agent, for `recover --records` without a quorum. Pure.
 
-An instance ID as a name proves nothing: the member may run in another account, or on an instance without the tags.
+Normally the bucket's entries about a handover name such members, but those entries may be lost. The members may still
+serve, and no record can stop them. If they were overlooked, the agents would begin a second cluster beside them.
 
-So a listed member that is outside the fleet, and that no report or ledger names, is judged like this:
+The evidence is the member lists on the disks or in a snapshot. An instance ID as a member's name does not prove that it
+has an agent: it may run in another account, or on an instance without the fleet's tags.
+
+A member has had an agent if it is in the fleet, or if a report or a ledger names it. Any other is judged like this:
 
     if                                               it is
     EC2 or its group has terminated its instance     gone
@@ -24,17 +28,21 @@ from agent.model.ids import ClientUrl, MemberId, is_instance_id
 def outside_members(
     facts: RecoveryReport, listed: Iterable[MemberEntry], ledger: Ledger
 ) -> tuple[UnmanagedMember, ...]:
-    """Return the members that are unmanaged or unknown by the table above, each with its likely client URL."""
+    """Return the `listed` members that are unmanaged or unknown by the table above, each with its likely client URL.
+
+    The caller asks those URLs, and `any_is_unmanaged` judges the answers.
+    """
     fleet = facts.own_fleet
     ids_with_agent = {*(filed.report.member_id for filed in facts.filed), *(entry.member_id for entry in ledger)}
     names_with_agent = {*(filed.report.instance for filed in facts.filed), *(entry.instance for entry in ledger)}
 
-    # Several lists may have the same member. One without a name has never started.
+    # `listed` may repeat a member, because it joins several lists. A member without a name has never started.
     started = {member.id: member for member in listed if member.name}
 
     outside = []
     for member in started.values():
         had_agent = member.id in ids_with_agent or member.name in names_with_agent
+        # `own_fleet` also has the instances that EC2 lists as terminated, so `mentions` covers those too.
         if had_agent or member.name in fleet.ended_by_group or fleet.mentions(member.name):
             continue
         host = urlsplit(member.peer_urls[0]).hostname if member.peer_urls else None
@@ -44,5 +52,5 @@ def outside_members(
 
 
 def any_is_unmanaged(outside: Sequence[UnmanagedMember], answering: Mapping[MemberId, ClientUrl]) -> bool:
-    """Return whether one of the `outside_members` certainly has no agent."""
+    """Return whether one of the `outside_members` is unmanaged by the table above, and not only unknown."""
     return any(member.id in answering or not is_instance_id(member.name) for member in outside)

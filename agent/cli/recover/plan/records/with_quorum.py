@@ -1,4 +1,8 @@
-"""Plans `recover --records`: the documents that give a serving cluster its generation back. Pure.
+"""Plans `recover --records` for a cluster that still serves, although the bucket has lost its documents. Pure.
+
+The caller first finds the generation's number with `serving_generation`, then reads that generation's `Remains`, and
+then calls `plan_records`. In `facts`, `head` is the newest record that is left, which may be older or None, and
+`answers` has the Status of each member that answers.
 
     document      comes from
     the record    the generation that the members' reports name; its initial members are the voters that answer
@@ -35,11 +39,14 @@ WAS_RETIRED = "it had the retired tag when the records were written again"
 
 @dataclass(frozen=True, slots=True)
 class Remains:
-    """What is left of a cluster's state, besides the recovery report."""
+    """What the caller has read for one generation, in addition to the recovery report.
+
+    The report's documents are those of `facts.head`, which may be an earlier generation than the one to record.
+    """
 
     urls: Mapping[MemberId, ClientUrl]  # where each member has answered
     formed: Formed | None  # formed.json of the generation to write, if the bucket still has it
-    ledger: Ledger
+    ledger: Ledger  # the kept volumes' entries that the bucket still has
     handover: Handover | None  # the last entry, of any generation
     volumes: tuple[EbsVolume, ...]  # those in EC2 that have the cluster's tags
 
@@ -54,13 +61,16 @@ class Skipped:
 
 @dataclass(frozen=True, slots=True)
 class Records:
-    """The plan of `recover --records`: the documents of one generation. Writing one that exists changes nothing."""
+    """The plan of `recover --records`: the documents of one generation. Writing one that exists changes nothing.
+
+    Only `invalid_records` sets `skipped`, and only `without_quorum` sets `exclusions` and `risk`.
+    """
 
     record: GenerationRecord
-    claims: tuple[Claim, ...]
+    claims: tuple[Claim, ...]  # spent ones, which keep the initial members from starting as such again
     formed: Formed | None  # None: it is not written
-    volumes: tuple[VolumeEntry, ...]
-    handover: Handover | None
+    volumes: tuple[VolumeEntry, ...]  # the last entry that each of these ledgers is to have
+    handover: Handover | None  # None: no entry about a handover is written
     warnings: tuple[str, ...]
     summary: tuple[str, ...]  # what was found, and what follows
     skipped: tuple[Skipped, ...] = ()  # written before all other documents
@@ -84,14 +94,16 @@ def serving_generation(facts: RecoveryReport) -> GenerationNumber | Refusal:
             "and stop the instances of the outdated one"
         )
 
-    # etcd knows no generations, so the members' agents must name it. A report without a cluster ID counts if its
-    # instance has answered. If no report does, a record that is left counts if it is of this cluster.
+    # etcd knows no generations, so the agents' reports on this cluster must name the number. Older agents report no
+    # cluster ID. Such a report counts if its instance has answered, because all answers are this cluster's by now.
     named = {
         report.generation
         for report in facts.with_data
         if report.generation
         and (report.cluster_id == membership.cluster_id or (not report.cluster_id and report.instance in facts.answers))
     }
+
+    # Without such a report, the newest record gives the number, if its formed.json has this cluster's ID.
     formed = facts.observed.formed
     is_recorded = isinstance(formed, Formed) and formed.cluster_id == membership.cluster_id
     if not named and is_recorded and facts.head is not None:
@@ -136,8 +148,10 @@ def plan_records(
             f"{membership.cluster_id} answers: check storage.bucket, storage.prefix and cluster.name"
         )
 
-    # The initial members are the voters that have an agent and answer.
+    # If the generation still has its record, that stays, and only the other documents are written.
     existing = facts.head if facts.head is not None and facts.head.generation == generation else None
+
+    # The initial members are the voters that have an agent and answer. The handover says which members have no agent.
     handover = _handover(facts, membership, generation, remains, by, existing)
     membership = marked(membership, () if handover is None else handover.members)  # sets `is_unmanaged`
     started = [voter for voter in membership.managed_voters if voter.started and voter.id in remains.urls]
@@ -146,10 +160,12 @@ def plan_records(
 
     record = existing or _record(facts, membership, generation, remains, started, handover, {"by": by, "why": why})
 
-    # An initial member of an existing record may not have started yet. It still needs its claim, so that is not spent.
+    # Spend each initial member's claim, with a nonce that no disk has. The exception is an initial member of an
+    # existing record that has not started yet: it still needs its claim.
     unstarted = {url for member in membership.members if not member.started for url in member.peer_urls}
     claims = tuple(Claim(name, facts.observed.nonce) for name, url in record.founders.items() if url not in unstarted)
 
+    # A member with an agent is named after its instance.
     formed = Formed(membership.cluster_id, {voter.id: InstanceId(voter.name) for voter in membership.voters})
     volumes = tuple(
         filter(None, (_entry(facts, membership, generation, remains, volume) for volume in remains.volumes))
@@ -175,7 +191,9 @@ def _handover(
     by: str,
     existing: GenerationRecord | None,
 ) -> Handover | None:
-    """Return the generation's last entry about a handover, a new one if members have no agent, or None.
+    """Return the entry about a handover that the generation is to have, or None if it needs none.
+
+    An entry that the bucket still has is returned as it is. A new one is made if some members have no agent.
 
     The direction and the phase of a lost handover are unknown. So a new entry says `shared`, from which the operator
     can go either way, with `adopt --finish` or `adopt --back`.
@@ -184,9 +202,12 @@ def _handover(
     if last is not None and last.generation == generation:
         return last
 
-    # First find the members that show a handover: they answer, although the fleet lacks their instances.
+    # First find the members that show a handover: they answer, although the fleet lacks their instances. `refreshed`
+    # returns those, together with its `known` and `newcomers`. Its second result, the removed members, is not needed.
     members, _ = refreshed(known=(), newcomers=(), membership=membership, fleet=facts.own_fleet, urls=remains.urls)
-    if not members or (existing is not None and existing.is_adopted):  # `adopt` writes its own first entry
+
+    # An adoption's record counts as an open handover even without an entry, and `adopt` writes the first entry itself.
+    if not members or (existing is not None and existing.is_adopted):
         return None
 
     # So there is a handover. Then a silent member outside the fleet may have no agent either. The entry names it too,
@@ -209,7 +230,8 @@ def _record(
 ) -> GenerationRecord:
     """Return a new record, whose initial members are the `started` voters.
 
-    During an open handover it is an adoption's record instead, which has none. Release 0.1.0 cannot read that.
+    During an open handover it is an adoption's record instead. That has no initial members, and its cause names the
+    members without an agent. Agents of release 0.1.0 cannot read an adoption's record.
     """
     cause = Cause(REWRITTEN, {})
     initial = {InstanceId(member.name): member.peer_urls[0] for member in started}
@@ -224,10 +246,13 @@ def _record(
 def rewritten_cause(
     facts: RecoveryReport, generation: GenerationNumber, cause: Cause, operator: Mapping[str, str], agentless: list[str]
 ) -> Cause:
-    """Return the cause with what replaces the lost record's evidence.
+    """Return the cause, with the evidence that the lost record would have given.
 
-    That is since when the generation serves, its highest known revision, and the `agentless` groups. `operator` has the
-    keys "by" and "why".
+    - `serving_since` lets `--at` find the generation that served at a time. The oldest snapshot's time is used.
+    - `revision` is the highest known one, which a later restore must exceed.
+    - `agentless` are the groups whose capacity does not count.
+
+    `operator` has the keys "by" and "why".
     """
     taken = (snapshot.name.taken_at for snapshot in facts.listed if snapshot.name.generation == generation)
     revisions = (
@@ -246,14 +271,18 @@ def rewritten_cause(
 def new_record(
     facts: RecoveryReport, generation: GenerationNumber, initial: Mapping[InstanceId, PeerUrl], cause: Cause
 ) -> GenerationRecord:
-    """Return the record of a generation that has run. If its number is taken, it is filed after the newest."""
+    """Return a record for a generation that has already run, and so needs no source snapshot.
+
+    Agents follow the record with the highest number in its key (`head.number`). If that number is already this
+    generation's or higher, the new record is filed under the next one.
+    """
     record = record_of(facts.observed, facts.policy, generation, initial, cause, None)
     head = facts.head
     return record if head is None or head.number < generation else replace(record, filed_as=head.successor)
 
 
 def groups_without_an_agent(facts: RecoveryReport, membership: Membership) -> list[str]:
-    """Return the groups with instances of which none is a member or has reported (see `agentless_groups`)."""
+    """Return the agentless groups: those that have running instances, of which none is a member or has reported."""
     agents = {*(member.name for member in membership.members), *(filed.report.instance for filed in facts.filed)}
     with_agent = {instance.group for instance in facts.fleet.instances if instance.id in agents}
     running = {instance.group for instance in facts.fleet.up if instance.group}
@@ -263,11 +292,15 @@ def groups_without_an_agent(facts: RecoveryReport, membership: Membership) -> li
 def _entry(
     facts: RecoveryReport, membership: Membership, generation: GenerationNumber, remains: Remains, volume: EbsVolume
 ) -> VolumeEntry | None:
-    """Return the last entry that the volume's ledger should have, or None if its use is unknown."""
+    """Return the last entry that the volume's ledger should have, which may be the one that it has already.
+
+    None means that the volume gets no ledger: it has none, no member uses it, and it is not tagged as retired.
+    """
     last = entry_of(remains.ledger, volume.id)
     if last is not None and last.retired:  # a retirement is final
         return last
 
+    # The draft of a next entry. It names the instance that the volume was created for, until a user is found below.
     number = 1 if last is None else last.number + 1
     owner = volume.created_for or InstanceId("unknown")
     entry = VolumeEntry(volume.id, number, volume.zone, generation, owner, None, facts.observed.wall)
@@ -282,6 +315,7 @@ def _entry(
             is_current = last is not None and last.is_in_use(generation) and last.instance == instance
             return last if is_current else replace(entry, instance=instance, member_id=member.id)
 
+    # No member uses the volume. It is retired if its tag in EC2 says so, and otherwise its ledger stays as it is.
     return replace(entry, retired=WAS_RETIRED) if volume.shown_retired else last
 
 

@@ -7,7 +7,13 @@ matter on which instance the command runs.
 The generation is the newest that a disk reports or that has a valid snapshot. So every disk must be known or
 excluded: an instance that has not reported, and a kept volume that no instance has, may hold a newer one.
 
-The parameter `operator` has the keys "by" and "why", for the documents. `exclude` has the names from `--exclude`.
+There are two plans. The caller takes `plan_from_snapshot` if a snapshot is of a later generation than every disk, and
+otherwise `plan_from_disks`. Each refuses while anything may have better data, and else returns the documents.
+
+- A *disk* is known by its agent's fresh report. Its `trouble` says why the agents cannot use its data; "": they can.
+- An *outside* member is in a member list, but is not known to have had an agent (`outsiders`). It may still serve.
+- `remains` is what the bucket and EC2 still have of the generation, and at which URLs members answer.
+- `operator` has the keys "by" and "why", for the documents. `exclude` has the names from `--exclude`.
 """
 
 from __future__ import annotations
@@ -54,7 +60,10 @@ def lacks_records(facts: RecoveryReport) -> bool:
 
 
 def members_on_disks(facts: RecoveryReport, generation: GenerationNumber) -> tuple[MemberEntry, ...]:
-    """Return the entries of every member list that a disk of this generation has."""
+    """Return the entries of every member list that a disk of this generation has. Members may be repeated.
+
+    A disk can have two lists: the one that its data has applied, and another that a restart might use.
+    """
     own = (report for report in facts.with_data if report.generation == generation)
     return tuple(entry for report in own for entry in (*report.restart_members, *report.members))
 
@@ -67,11 +76,12 @@ def plan_from_disks(
     operator: Mapping[str, str],
 ) -> Records | Refusal:
     """Return the documents of this generation, which is from `unrecorded_generation`, or a refusal."""
-    # `disks` leaves out what `--exclude` names.
+    # Only `disks`, which leaves out what `--exclude` names, gives initial members. But an excluded disk is still
+    # evidence of a rival and of the raft log's length, so those checks use `all_disks`.
     all_disks = [report for report in facts.with_data if report.generation == generation]
     disks = [report for report in all_disks if not {report.instance, report.volume} & {*exclude}]
 
-    # Listed members outside the fleet may have no agent. Those that a handover names are accounted for.
+    # An outside member is accounted for if a handover names it: either a new entry, or one that the bucket still has.
     outside = outside_members(facts, members_on_disks(facts, generation), remains.ledger)
     handover = _handover(facts, generation, outside, remains, operator["by"])
     doubtful = _in_no_handover(outside, handover or _recorded_handover(remains, generation))
@@ -88,6 +98,8 @@ def plan_from_disks(
     # The instances with data become the initial members. Their claims are spent, so that none starts empty.
     initial = {report.instance: report.peer_url for report in disks}
     cause = rewritten_cause(facts, generation, _REWRITTEN_CAUSE, operator, agentless=[])
+
+    # An exclusion lapses once a raft log extends beyond its `known_to`. So the longest log counts, even if excluded.
     known_to = max((report.position.end for report in all_disks if report.position), default=LogEnd(0, 0))
     # An instance counts as excluded also if `--exclude` names only the volume that it reports.
     excluded = {*exclude, *(report.instance for report in all_disks if report not in disks)}
@@ -107,10 +119,14 @@ def plan_from_disks(
 def plan_from_snapshot(
     facts: RecoveryReport, manifest: Manifest, remains: Remains, exclude: Collection[str], operator: Mapping[str, str]
 ) -> Records | Refusal:
-    """Return the documents of the newest snapshot's generation, so that the agents replay its log archive too."""
+    """Return the documents of the generation of `manifest`, the newest valid snapshot, or a refusal.
+
+    With the record back, the agents restore that snapshot and replay its log archive. `recover --from` would restore
+    only the snapshot.
+    """
     generation = manifest.name.generation
 
-    # An agent took the snapshot, so its instance is known to have had one.
+    # The instance that took the snapshot had an agent, so its member is not an outside one.
     others = (member for member in manifest.members if member.name != manifest.instance)
     outside = outside_members(facts, others, remains.ledger)
     if any_is_unmanaged(outside, remains.urls):
@@ -130,6 +146,7 @@ def plan_from_snapshot(
     if manifest.cluster_id is None or not voters:
         return Refusal(f"{manifest.name} lists no members: use `recover --from`")
 
+    # The snapshot's voters become the initial members. Their claims are spent, so that none starts empty.
     initial = {InstanceId(voter.name): voter.peer_urls[0] for voter in voters}
     cause = rewritten_cause(facts, generation, _REWRITTEN_CAUSE, operator, agentless=[])
     return Records(
@@ -161,7 +178,10 @@ def _exclusions(
 
 
 def _risk(facts: RecoveryReport, excluded: Collection[str], doubtful: Sequence[UnmanagedMember]) -> str:
-    """Return why the excluded instances may be serving, or "". Only an etcd's own answer shows that it does not."""
+    """Return why the excluded instances may be serving, or "" if none may.
+
+    An instance is cleared if it is known not to run, or if its own etcd answers that it sees no leader.
+    """
     may_run = {*(instance.id for instance in facts.fleet.up), *facts.unlisted, *(member.name for member in doubtful)}
     leaderless = {name for name, status in facts.answers.items() if not status.sees_a_leader}
     names = ", ".join(sorted(may_run.intersection(excluded) - leaderless))
@@ -202,6 +222,7 @@ def _unknown_name(facts: RecoveryReport, remains: Remains, exclude: Collection[s
     """Return a refusal if `--exclude` has a name that nothing knows, such as a mistyped one."""
     known = {
         *(volume.id for volume in remains.volumes),
+        # A volume can be excluded too. `unlisted` are instances that a group or a report names, but EC2 does not list.
         *(filed.report.instance for filed in facts.filed),
         *facts.unlisted,
     }
@@ -259,8 +280,8 @@ def _report_on(facts: RecoveryReport, volume: EbsVolume) -> Report | None:
 def _rival(facts: RecoveryReport, own: Sequence[Report], remains: Remains) -> Refusal | None:
     """Return a refusal if something has a better claim than the data that the agents would use, or None.
 
-    `own` are the reports of the generation to record. A rival is a later generation, a second cluster with the same
-    number, or a longer raft log that the agents cannot use.
+    `own` are the reports of the generation to record, also the excluded ones. There is at least one. A rival is a
+    later generation, a second cluster with the same number, or a longer raft log that the agents cannot use.
     """
     generation = own[0].generation or 0
     newer = facts.newer_trace(generation, remains.ledger)
@@ -269,6 +290,7 @@ def _rival(facts: RecoveryReport, own: Sequence[Report], remains: Remains) -> Re
             f"the disks have generation {generation}, but {newer}: bring that one's disks back, or use `recover --from`"
         )
 
+    # To exclude a second cluster's instance is not enough. It must also be stopped, so that its report gets too old.
     clusters = {report.cluster_id: report.instance for report in own if report.cluster_id}
     if len({*clusters, *([remains.formed.cluster_id] if remains.formed else [])}) > 1:
         listing = ", ".join(f"{cluster} on {name}" for cluster, name in sorted(clusters.items()))
@@ -277,6 +299,7 @@ def _rival(facts: RecoveryReport, own: Sequence[Report], remains: Remains) -> Re
             f"wanted and exclude them, or use `recover --from`"
         )
 
+    # The agents take the best raft log that has no `trouble`. A longer log with trouble would lose its later writes.
     usable = best_survivor(own)
     end = usable.position.end if usable and usable.position else LogEnd(0, 0)
     for disk in own:
@@ -300,7 +323,10 @@ def _no_usable_disk(generation: GenerationNumber, own: Sequence[Report], disks: 
 
 
 def _unread_disk(disks: Sequence[Report], remains: Remains) -> Refusal | None:
-    """Return a refusal for a disk with `trouble` and a log of unknown length, unless the others have every write."""
+    """Return a refusal if a disk has `trouble` and a raft log of unknown length, and so may have the newest data.
+
+    Such a disk does not matter if a majority of the voters has usable logs: one of those has every committed write.
+    """
     retired = {volume.id for volume in remains.volumes if volume.shown_retired}
     retired.update(entry.volume for entry in remains.ledger if entry.retired)
     current = [report for report in disks if report.volume not in retired]  # a retired disk's member list is outdated
@@ -332,21 +358,26 @@ def _entries(
 def _entry(
     facts: RecoveryReport, generation: GenerationNumber, remains: Remains, exclude: Collection[str], volume: EbsVolume
 ) -> VolumeEntry | None:
-    """Return the first entry for a volume without a ledger, or None if it is to get none.
+    """Return the first entry of the volume's ledger, or None if the volume has a ledger or is to get none.
 
-    Without a ledger, no instance would attach the volume again.
+    A volume with a member's data needs a ledger, because no instance would attach it again without one.
     """
     last = entry_of(remains.ledger, volume.id)
     report = _report_on(facts, volume)
     if last is not None:
         return None  # an existing ledger is left alone: an agent appends to it before it starts etcd
 
+    # The draft names the instance that the volume was created for. A report replaces that with the present user.
     owner = volume.created_for or InstanceId("unknown")
     entry = VolumeEntry(volume.id, 1, volume.zone, generation, owner, None, facts.observed.wall)
+
+    # A volume without a report gets a ledger only to retire it.
     if report is None:
         if volume.id in exclude:
             return replace(entry, retired=WAS_EXCLUDED)
         return replace(entry, retired=WAS_RETIRED) if volume.shown_retired else None
+
+    # A reported volume is entered under its own data's generation, which may be older than the one to record.
     if report.generation is None or report.is_copy:  # data of unknown origin, or a clone
         return None
 
@@ -366,7 +397,11 @@ def _in_no_handover(outside: Sequence[UnmanagedMember], handover: Handover | Non
 def _handover(
     facts: RecoveryReport, generation: GenerationNumber, outside: tuple[UnmanagedMember, ...], remains: Remains, by: str
 ) -> Handover | None:
-    """Return an open adoption if a disk lists members without an agent. They may serve, and must block the proof."""
+    """Return a new entry about a handover, or None if the generation has one or no outside member is unmanaged.
+
+    The entry is an open adoption that names all `outside` members. They may still serve, and an open handover keeps
+    the agents from proving a loss and beginning a second cluster.
+    """
     if _recorded_handover(remains, generation) or not any_is_unmanaged(outside, remains.urls):
         return None
     number = 1 if remains.handover is None else remains.handover.number + 1
@@ -396,6 +431,7 @@ def _warnings(
     exclude: Collection[str],
     handover: Handover | None,
 ) -> Iterator[str]:
+    # A write is committed once a quorum has it. So if the absent voters are a quorum, only they may have some writes.
     best = best_survivor(disks)
     voters = {member.id for member in best.members if not member.is_learner} if best else set()
     absent = voters - {report.member_id for report in disks if not report.is_copy and not report.trouble}
