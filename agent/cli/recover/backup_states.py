@@ -1,7 +1,12 @@
-"""Opens a source that is in other backups than the live bucket: the bucket as it was, or another site's bucket.
+"""Opens the source for `--as-of` and `--from-copy`, whose backups are the bucket as it was, or another site's bucket.
 
-The agents restore only from their own live bucket. So the wanted state is first made into a database on this machine,
-by a download or by a replay of the log archive. `OpenedSource.store` later uploads it as an imported snapshot.
+The agents restore only from their own live bucket. So the wanted *state*, the cluster's data at one moment, is first
+made into a database on this machine. `OpenedSource.store` later uploads it to the live bucket as an imported snapshot.
+
+    the operator names     the `Selector` is    the database is
+    nothing                None                 the newest snapshot, with the log archive replayed to its end
+    a snapshot             `download.Source`    exactly that snapshot
+    a time or a revision   `Point`              a snapshot, with the log archive replayed to that point
 """
 
 from __future__ import annotations
@@ -54,7 +59,8 @@ def chosen_in(backups: Backups, wanted: Selector | None, *, is_exact: bool) -> S
     With `is_exact`, as for `--at`, a point stays a point. Without it, as for `--from`, the newest snapshot before a
     time stands in if the log archive has nothing between that snapshot and that time.
     """
-    # A restore takes a database at its newest revision. So it cannot use an older one from a snapshot's history.
+    # `in_history=False`: a restore takes a database at its newest revision. So a snapshot that has the wanted revision
+    # only in its history cannot stand in.
     return wanted if wanted is None or is_exact else choose(backups.clients, wanted, in_history=False)
 
 
@@ -75,14 +81,17 @@ class BackupStates:
             return self._of_snapshot(self.resolve(wanted.name))
         return self._at_point(wanted)
 
-    # ---- what a bucket copy overrides (`sites.restore`) --------------------------------------------------------------
+    # ---- hooks for a bucket copy, whose records may arrive later than its snapshots (`sites.restore`) ----------------
 
     def resolve(self, text: str) -> SnapshotName:
         """Return the snapshot that a name or "latest" stands for."""
         return resolve_name(text, known_or(self.observed.head, None), known_or(self.observed.snapshots, ()))
 
     def _with_log_after(self, _: SnapshotName, /) -> Observation:
-        """Return `observed` with the end of the log archive that follows this snapshot. Here it has that already."""
+        """Return `observed`, with the end of the log archive that follows this snapshot.
+
+        Here `observed` has that end already. A bucket copy reads it for the generation that the snapshot shows.
+        """
         return self.observed
 
     # ---- choosing the snapshot and the replay ------------------------------------------------------------------------
@@ -102,6 +111,7 @@ class BackupStates:
                 raise
             skipped = f"{name} is skipped: {trouble}"
 
+        # Start again as if the damaged snapshot were not listed. The recursion ends when `resolve` finds no snapshot.
         others = tuple(snapshot for snapshot in known_or(self.observed.snapshots, ()) if snapshot.name != name)
         try:
             older = replace(self, observed=replace(self.observed, snapshots=others)).open(None)
@@ -111,12 +121,16 @@ class BackupStates:
         return replace(older, source=replace(older.source, warnings=(skipped, *older.source.warnings)))
 
     def _at_point(self, point: Point) -> OpenedSource:
+        """Return the state at this time or revision, by a replay of the log archive."""
         tasks, replayer = self._replayer()
         replay, reached = reach(tasks, replayer, point)
         return self._replayed(tasks, replay, (*reached.warnings, LOCKS_WARNING))
 
     def at_entry(self, name: SnapshotName, last: ChunkHeader) -> OpenedSource:
-        """Return this snapshot, replayed to the end of the chunk `last`. It fails rather than end earlier."""
+        """Return this snapshot, replayed to the end of the chunk `last`. It fails rather than end earlier.
+
+        A planned move calls this for the old site's last state. No lock goes back then, so there is no `LOCKS_WARNING`.
+        """
         tasks, replayer = self._replayer()
         console.note(f"replaying the log archive to entry {last.end.index} ...")
         return self._replayed(tasks, replayer.to_entry(self._manifest(name), last, last.end.index), ())
@@ -124,6 +138,8 @@ class BackupStates:
     def _of_snapshot(self, name: SnapshotName) -> OpenedSource:
         """Return exactly this snapshot, with a warning if the log archive has more."""
         base = self._manifest(name)
+        # `archive_beyond` returns the log archive's end if that may be later than the snapshot. Its last argument would
+        # be the reports of surviving members, which are no source here.
         has_more = archive_beyond(self._with_log_after(name), base, ()) is not None
         return self._fetched(base, ("without --from, the log archive adds more",) if has_more else ())
 
@@ -134,6 +150,7 @@ class BackupStates:
         if isinstance(observed.log_archive, Unknown):
             way = "try again, or do without it with --from latest"
             raise Refused(f"the log archive in {self.backups.name} is {observed.log_archive}: {way}")
+        # `end` is None if the log archive has nothing after the snapshot. `()`: no surviving member is considered.
         end = archive_beyond(observed, base, ())
         return self._fetched(base, ()) if end is None else self._to_end(base, end)
 
@@ -144,12 +161,15 @@ class BackupStates:
         return manifest
 
     def _to_end(self, newest: Manifest, end: ChunkHeader | UnreadEnd) -> OpenedSource:
-        """Return the result of a replay as far as the log archive is intact, or the snapshot if that adds nothing."""
+        """Return the result of a replay as far as the log archive is intact.
+
+        The replayer chooses the snapshot to start from. `newest` is the fallback if the replay adds nothing.
+        """
         tasks, replayer = self._replayer()
         console.note("replaying the log archive to its end ...")
         try:
             replay = replayer.to_end(end)
-        except Unusable as trouble:
+        except Unusable as trouble:  # it is proven that no replay works; a failure that may be temporary is raised
             return self._fetched(newest, (_ends_early(str(trouble)),))
 
         warnings = (_ends_early(replay.stopped),) if replay is not None and replay.stopped else ()
@@ -160,7 +180,7 @@ class BackupStates:
     # ---- making the database -----------------------------------------------------------------------------------------
 
     def _replayer(self) -> tuple[ArchiveTasks, Replayer[ScratchDatabase]]:
-        """Return a replayer that uses only the snapshots of `observed`, with the tasks that it belongs to.
+        """Return the tasks for the backups' log archive, and their replayer, limited to the snapshots of `observed`.
 
         S3 may replicate more snapshots into a bucket copy meanwhile, but the plan is about those that were listed.
         """
@@ -173,7 +193,7 @@ class BackupStates:
         self, tasks: ArchiveTasks, replay: Replay[ScratchDatabase], warnings: tuple[str, ...]
     ) -> OpenedSource:
         """Return the result of a replay as a source, with each warning once."""
-        tasks.release_free_pages(replay)
+        tasks.release_free_pages(replay)  # etcd would count them against its quota
         template = replace(replay.base, etcd_version=replay.database.etcd_version, replayed=replay.facts)
         return self._opened(template, replay.database.path, tuple(dict.fromkeys((*replay.warnings, *warnings))))
 
@@ -185,17 +205,19 @@ class BackupStates:
         with progress("reading the backup", base.size_bytes) as on_bytes:
             self.backups.clients.store.fetch(base, path, on_bytes)
 
+        # Such a snapshot only gets a warning, because the download has just checked its digest.
         if any(snapshot.bad for snapshot in known_or(self.observed.snapshots, ()) if snapshot.name == base.name):
             warnings += ("this snapshot is marked as bad or undone, although it matches its digest",)
 
-        # The import gets a new name, and `replayed` alone says where it came from. Chunk 0 means that none was used.
+        # The import gets a new name, so only the manifest's field `replayed` can say which snapshot it came from.
+        # That field is therefore set even without a replay. `chunk=0` then means that no chunk was applied.
         replayed = base.replayed or Replayed(base.name, chunk=0, at=base.name.taken_at)
         return self._opened(replace(base, replayed=replayed), path, (*warnings, LOCKS_WARNING))
 
     def _opened(self, template: Manifest, path: Path, warnings: tuple[str, ...]) -> OpenedSource:
         """Return the database at `path` as a source. Its import's manifest takes most fields from `template`."""
         with translate_copy_errors("the database to import"):
-            size_bytes = bolt.size_bytes(path) + TRAILER_BYTES
+            size_bytes = bolt.size_bytes(path) + TRAILER_BYTES  # a snapshot is the database plus its digest
             contents = bolt.backup_inspection(path)
 
         live = self.live
@@ -204,6 +226,7 @@ class BackupStates:
         source = replace(Source.of_snapshot(manifest, is_stored=False), warnings=warnings)
 
         def store() -> Manifest:
+            # `as_import` drops the alarms of a full database, and yields the file in the format of a snapshot.
             return store_import(live.store, manifest, space_alarms.as_import(path))
 
         # `--as-of` and `--from-copy` cannot keep the present locks. `LOCKS_WARNING` takes the place of the comparison.

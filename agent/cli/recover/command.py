@@ -1,15 +1,22 @@
 """`etcd-asg-agent recover`: manual recovery, for when the agents cannot prove that the cluster is lost.
 
-This module has the flags, and chooses where the backups are. `procedure.recover` is the best place to read on.
+The command either excludes instances, so that the agents can finish their proof, or itself writes the record of the
+next generation. This module has the flags, and chooses where the backups are. `procedure.recover` then runs the steps.
 
-- `source_option` opens the source, `plan/` makes the plan, and `procedure` runs the steps.
-- The plan is made again from a fresh report before it is carried out, and refused if its loss or risk has grown.
+    flag          the backups are                       the steps are in
+    none          the cluster's own bucket              `Site`
+    --as-of       that bucket at an earlier time        `AsOf`, which does not trust the bucket as it is now
+    --from-copy   a copy of another site's bucket       `sites.restore.CopySite`, which also fences that site
+    --records     not used: only records are written    `records.recover_records`
+
+The safeguards:
+
+- The plan is made again from fresh facts before it is carried out, and refused if its loss or risk has grown.
 - Replacing a cluster that may be alive requires typing its name, or `--replace-living-cluster`.
-- A live cluster is stopped first (see `write_stop`): always for `--at`, and for `--from` as `plan/stop` says.
-- Locks can stay as they are while all other data goes back (see `locks/`).
-- With `--as-of`, the source is the bucket as it was, and the live bucket is not trusted (see `as_of`).
-- With `--from-copy`, the source is a copy of another site's bucket, and that site is fenced (see `sites/`).
-- Nothing is deleted, except the snapshots that `--as-of` finds impossible.
+- If a quorum answers, its writes are stopped first (`write_stop`). `--from` does without that stop if the log archive
+  does not work and no keys are kept. `--as-of` never stops a cluster.
+- Locks can stay as they are while all other data goes back (`locks/`).
+- Nothing is deleted, except that `--as-of` deletes snapshots that must be forged.
 """
 
 from __future__ import annotations
@@ -76,7 +83,10 @@ NEEDED_SETTINGS = (
     "snapshots.bump_revision", "snapshots.archive_interval", "etcd.quota_backend_bytes", "volumes.kept", "auth.user",
     "timing.report_max_age", "timing.leaderless_grace", "timing.head_interval", "timing.volume_wait",
 )  # fmt: skip
-"""The settings that a plan or a record depends on."""
+"""The settings that a plan or a record depends on.
+
+With `--cluster`, the agents must have published each of them. This version's default may not be the cluster's value.
+"""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -124,6 +134,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _recover(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     """Check the arguments, build the clients, and run the command. Return the exit code."""
+    # These imports, and those of `recover_with`, are late, so that `--help` does not load the clients.
     from agent.cli.recover.machine import ThisMachine
     from agent.cli.recover.sites.opening import TwoSites
     from agent.wiring.clients import Wiring
@@ -132,13 +143,15 @@ def _recover(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     check_copy_arguments(parser, args)
     wanted = _wanted_in_backups(parser, args) if args.as_of or args.from_copy else None
 
-    # With `--from-copy`, the time of `--as-of` applies to the copy. This site's own bucket is read as it is.
+    # `past` is the cluster's own bucket at the time of `--as-of`, or None. The published settings are read as of that
+    # time too, because later ones may be forged.
+    # With `--from-copy`, that time applies to the copy instead, and this site's own bucket is read as it is now.
     settings = load_settings(args, needs=NEEDED_SETTINGS, as_of=None if args.from_copy else args.as_of)
     clients = Wiring(settings).require_discovery()
     past = None if args.from_copy else backups_as_of(clients, args.as_of, wanted)
 
-    # `--from` also takes a time or a revision, which becomes `--at` here. With `--as-of` or `--from-copy`, `wanted`
-    # has that choice already.
+    # `--from` also takes a time or a revision. That becomes either a snapshot's name, or a point as if from `--at`.
+    # With `--as-of` or `--from-copy`, it is left in `wanted`, to be looked up in those backups.
     try:
         if not (past or args.from_copy) and args.source:
             args.source, args.at = source_or_point(clients, args.source)
@@ -161,6 +174,7 @@ def _wanted_in_backups(parser: argparse.ArgumentParser, args: argparse.Namespace
             f"{option} keeps no present keys. To keep some, write a file with `{save}`, and name that with --from"
         )
 
+    # These backups have only snapshots and a log archive. So `--from` cannot name a path, a URL, `survivor` or `empty`.
     text = args.source
     if args.records or not (text in (None, "latest") or parse_name(text) or is_point(text)):
         parser.error(f"{option} reads backups: use it alone, with --at, or with --from and a snapshot")
@@ -171,7 +185,10 @@ def _wanted_in_backups(parser: argparse.ArgumentParser, args: argparse.Namespace
 
 
 def request_of(args: argparse.Namespace, who: str, prompt: Callable[[str], str] | None) -> Request:
-    """Return the options that all kinds of recovery share. Those about two sites stay in `args`, for `TwoSites`."""
+    """Return the options that all kinds of recovery share. Those about two sites stay in `args`, for `TwoSites`.
+
+    `who` is the operator's name. `prompt` asks the operator a question, and is None without a terminal.
+    """
     operator = Operator(who, prompt, args.yes, args.replace_living_cluster)
     # `old-site` names no instance: `TwoSites.old_bucket` handles it.
     exclude = tuple(InstanceId(name) for name in dict.fromkeys(args.exclude) if name != OLD_SITE)
@@ -192,7 +209,8 @@ def recover_with(
 ) -> int:
     """Choose where the backups are, and run the command. Return the exit code.
 
-    `past` is set for `--as-of`, and `sites` for `--from-copy`. `wanted` is the state to restore from either of them.
+    `past` is set for `--as-of` alone, and `sites` for `--from-copy`, so never both. `wanted` is the snapshot or the
+    point to restore from either of them, or None for their newest state.
     """
     from agent.cli.recover.as_of import AsOf
     from agent.cli.recover.backup_states import chosen_in
@@ -204,12 +222,14 @@ def recover_with(
     if here.args.records:
         return recover_records(here, request, {})  # no further keys for `--json`
     if past is not None:
+        # In the request, the name of the backups takes the place of `--from`. `chosen` says what to restore from them.
         chosen = chosen_in(past, wanted, is_exact=bool(request.at))
         return recover(AsOf(here, replace(request, source=past.name), past, chosen))
     if sites is None:
         return recover(Site(here, request))
 
-    # If an earlier run has restored this copy here, a repeat must not replace that data. It only fences the old site.
+    # If an earlier run has restored this copy here, a repeat must not replace that data. `settle_again` then only does
+    # what is left to do about the old site, such as fencing it.
     if (restored := sites.restored()) is not None:
         return settle_again(sites, restored, here, request)
 

@@ -1,4 +1,12 @@
-"""Asks the operator to confirm a plan: with a yes, or with the cluster's name if the cluster may be alive."""
+"""Asks the operator to confirm a plan: with a yes, or with the cluster's name if the cluster may be alive.
+
+`plan.risk` says why the plan may replace a live cluster, and is "" if it cannot. `Records` is the plan of `--records`.
+
+    flags                              without a risk    with a risk
+    none                               type "yes"        type the cluster's name
+    --yes                              go on             refused
+    --yes --replace-living-cluster     go on             go on
+"""
 
 from __future__ import annotations
 
@@ -12,7 +20,10 @@ from agent.model.faults import Refused
 
 
 class Declined(Refused):
-    """The operator has not typed the expected word. Unlike for other refusals, the command still prints its result."""
+    """The operator has not typed the expected word.
+
+    Callers catch this to print a result that says so, also as JSON. Other refusals of `confirm` end in an error.
+    """
 
 
 def confirm(plan: RecoveryPlan | Records, operator: Operator, here: ThisMachine) -> None:
@@ -38,12 +49,14 @@ def confirm(plan: RecoveryPlan | Records, operator: Operator, here: ThisMachine)
 
 def _warn(plan: RecoveryPlan | Records) -> None:
     """Print what is at stake if the cluster is alive."""
-    if isinstance(plan, RecoveryPlan) and plan.is_lossless:
+    if isinstance(plan, RecoveryPlan) and plan.is_lossless:  # a planned move to another site
         console.note("", f"YOU ARE ABOUT TO MOVE A CLUSTER: {plan.risk}.")
     else:
         # A plan that writes exclusions names no source: the agents then replace the cluster themselves.
         what = "EXCLUDE INSTANCES OF" if plan.exclusions else "REPLACE"
         console.note("", f"YOU ARE ABOUT TO {what} A CLUSTER THAT MAY BE ALIVE: {plan.risk}.")
+        # `plan.stops` is the cluster whose writes the command stops first. Without a stop, the old cluster goes on
+        # acknowledging writes until its agents read the new record.
         is_stopped = isinstance(plan, RecoveryPlan) and plan.stops is not None
         unstopped = "ITS FUTURE WRITES, AND ALL DATA THAT THE NEW CLUSTER LACKS, WILL BE LOST."
         console.note("ITS WRITES STOP, AND ALL DATA THAT THE NEW CLUSTER LACKS IS LOST." if is_stopped else unstopped)

@@ -1,6 +1,9 @@
 """Words what `recover` found: the cluster's state, the reports, what blocks the proof, and the possible sources.
 
-Here `report` is the command's own `RecoveryReport`. `report.filed` has the agents' reports about their disks.
+These lines come before the plan, and decide nothing. "Report" has two meanings here:
+
+- `report` is the command's own `RecoveryReport`, with all facts that it has read.
+- `report.filed` has the agents' reports about their disks. `filed.report` is the content of one of them.
 """
 
 from __future__ import annotations
@@ -18,7 +21,7 @@ from agent.model.known import NOT_ASKED, Unknown
 from agent.model.units import duration, timestamp
 from agent.telemetry.recovery import is_outdated, report_line
 
-MAX_LISTED = 5  # snapshots
+MAX_LISTED = 5  # how many snapshots are named; the others are only counted
 
 STATES = {
     Liveness.NONE: "NOT FORMED",
@@ -33,9 +36,9 @@ def evidence_lines(report: RecoveryReport) -> Iterator[str]:
     """Yield the recovery report as lines for the operator. An empty line begins each section."""
     liveness, why = liveness_of(report)
     yield f"cluster {report.policy.cluster}: {STATES[liveness]}: {why}"
-    if report.unreachable:
+    if report.unreachable:  # why this machine cannot ask the members
         yield f"only the bucket and EC2 were asked, because {report.unreachable}"
-    if report.live is not None:  # `--as-of`
+    if report.live is not None:  # only with `--as-of`: the other facts are then of the bucket as it was
         yield f"the following is from {report.live.backups}"
     if report.head is not None:
         head = report.head
@@ -56,6 +59,7 @@ def _report_lines(report: RecoveryReport, *, serves: bool) -> Iterator[str]:
 
     While the cluster serves, the agents write no reports. So missing and outdated ones are listed only if it does not.
     """
+    # `lines` has one line for each instance. A filed report replaces that instance's "has not reported".
     states = {instance.id: f"; EC2 says {instance.state}" for instance in report.fleet.instances}
     missing = () if serves else without_fresh_report(report)
     lines = {name: f"{name} has not reported{states.get(name, '')}" for name in missing}
@@ -70,6 +74,8 @@ def _report_lines(report: RecoveryReport, *, serves: bool) -> Iterator[str]:
     yield ""
     yield "reports:" if lines else "reports: none (agents write none while the cluster works)"
     yield from (f"  {lines[name]}" for name in sorted(lines))
+    # `exclusions` has all that are in the bucket, and `excluded_ids` only those in force. An exclusion lapses once a
+    # raft log has grown, because the cluster has then had a leader again. It also lapses after a rollback.
     for exclusion in report.exclusions:
         line = f"  {exclusion.instance}: excluded by {exclusion.by}: {exclusion.why or 'no reason given'}"
         if exclusion.instance not in report.excluded_ids:
@@ -78,14 +84,18 @@ def _report_lines(report: RecoveryReport, *, serves: bool) -> Iterator[str]:
 
 
 def _blocker_lines(report: RecoveryReport) -> Iterator[str]:
-    """Yield what blocks the proof of a loss, without repeats of an instance's silence."""
+    """Yield the section on what blocks the proof of a loss, or nothing if the loss is proven.
+
+    A silent instance can block the proof in several ways. `one_for_each` drops those repeats.
+    """
     verdict = report.verdict
     if not isinstance(verdict, NotProven):
         return
     yield ""
     yield "not proven lost, because of:"
     yield from (f"  {blocked}" for blocked in one_for_each(verdict))
-    # A listing that lacks this machine may be of another account or region. So it proves no other instance gone.
+    # If EC2's listing lacks this machine, it may be of another account or region. An instance that is missing from such
+    # a listing has not necessarily ended.
     if report.fleet.find(report.observed.me.instance) is None:
         yield "  (this machine is not in the cluster, so an instance unknown to EC2 may still exist)"
 
@@ -93,7 +103,7 @@ def _blocker_lines(report: RecoveryReport) -> Iterator[str]:
 def _archive_lines(report: RecoveryReport) -> tuple[str, ...]:
     """Return the section on how far the log archive reaches, or nothing if it was not read."""
     archive = report.observed.log_archive
-    last = report.last_chunk
+    last = report.last_chunk  # the newest chunk that can be read
     if last is not None:
         return "", f"log archive: {reach_of(last)}, term {last.end.term}, index {last.end.index}"
     if isinstance(archive, Unknown):
@@ -102,15 +112,16 @@ def _archive_lines(report: RecoveryReport) -> tuple[str, ...]:
 
 
 def _snapshot_lines(report: RecoveryReport) -> Iterator[str]:
-    valid = newest_first(report.listed)
-    latest_name = latest(report.head, report.listed)
+    """Yield the section on the newest valid snapshots."""
+    valid = newest_first(report.listed)  # this also drops the snapshots that are not valid
+    latest_name = latest(report.head, report.listed)  # what `--from latest` means, which may be none of them
     yield ""
     yield "valid snapshots:" if valid else "valid snapshots: none"
     for snapshot in valid[:MAX_LISTED]:
         line = f"  {snapshot.name}, {duration(timedelta(seconds=snapshot.age_seconds))} old"
         if snapshot.name == latest_name:
             line += " (latest)"
-        if archived := archived_snapshot.state_of(snapshot):
+        if archived := archived_snapshot.state_of(snapshot):  # in a storage class such as Glacier
             line += f", {archived}"
         yield line
     if len(valid) > MAX_LISTED:

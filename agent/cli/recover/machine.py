@@ -1,4 +1,9 @@
-"""What `recover` takes from the settings, the disk, the programs and the network of the machine that it runs on."""
+"""What `recover` takes from the settings, the disk, the programs and the network of the machine that it runs on.
+
+That machine is an instance of the fleet, or another one, such as a laptop. From another machine, a member may only
+seem silent, because there is no route to it or a security group blocks it. The plans are pure, so this module reads
+such facts for them.
+"""
 
 from __future__ import annotations
 
@@ -45,7 +50,7 @@ class ThisMachine:
     """
 
     args: argparse.Namespace
-    clients: Wiring
+    clients: Wiring  # those of the live bucket and its cluster
     cleanup: ExitStack
 
     # ---- tools -------------------------------------------------------------------------------------------------------
@@ -66,6 +71,7 @@ class ThisMachine:
         return self.cleanup.enter_context(replay_with(self.clients, point))
 
     def databases(self) -> Databases:
+        """Return the tool that compares and merges databases to keep locks, with a new scratch folder."""
         scratch = self.cleanup.enter_context(scratch_directory(self.clients.data_root))
         return Databases(self.clients.archive_tasks(scratch), self.clients.etcd.snapshot)
 
@@ -83,16 +89,24 @@ class ThisMachine:
     # ---- logins and credentials --------------------------------------------------------------------------------------
 
     def access(self) -> Access:
-        # `OPERATOR` is this machine's identity outside EC2, with `--cluster`, or if IMDS does not answer.
+        """Return how the agents log in at etcd, and their KMS key. The plan checks whether the source suits both."""
+        # `me` is the placeholder `OPERATOR` outside EC2, with `--cluster`, or if IMDS does not answer.
         return access_of_the_agents(self.args, self.clients.settings, on_an_instance=self.clients.me is not OPERATOR)
 
     def read_replaced(self, report: RecoveryReport, trusted: Wiring) -> Replaced | None:
-        """Return the users and roles of the cluster to replace, or None if there is no such cluster."""
+        """Return the users and roles of the cluster to replace, or None if there is no such cluster.
+
+        They come from this instance's own database, from a member's snapshot, or else from the newest backup.
+        `trusted` has the clients that read the backups: with `--as-of`, those of the bucket as it was.
+        """
         database = self.clients.settings.etcd.data_root / "data" / "member" / "snap" / "db"
         return AccountReader(database, self.clients.etcd.snapshot, trusted.store.inspect)(report)
 
     def expiring(self) -> Sequence[Expiring]:
-        """Return the operator's AWS credentials that may expire soon. A planned move needs those of both sites."""
+        """Return the operator's AWS credentials that may expire soon, and so could fail while a cluster is stopped.
+
+        A planned move also needs the credentials of the old site, if `--old-profile` names other ones.
+        """
         clients = self.clients
         old_profile = self.args.old_profile
         sessions = [self.clients.aws]
@@ -107,11 +121,13 @@ class ThisMachine:
 
         The agents of the instances in `exclude` are also asked whether the rescue of their data fails.
         """
+        # The reach comes first: it drops the members' answers if their addresses lead to other machines from here.
         report = with_reach(report, self.why_unreachable)
         report = with_agents(report, self.ask_agent)
         return with_rescues(report, self.ask_agent, exclude)
 
     def ask_agent(self, address: str) -> AgentAnswer:
+        """Return the view of the agent at this address, or why it gave none."""
         return ask_for_view(self.clients.settings, address, own_address=self.clients.me.private_ip)
 
     def announce(self, addresses: Sequence[str]) -> None:
@@ -124,12 +140,17 @@ class ThisMachine:
         return why and f"{why}. {reachability.run_it_there(self.clients, 'To ask the members, run')}"
 
     def elsewhere(self, report: RecoveryReport, source: Source | None) -> Elsewhere | None:
-        """Return what a plan must know of a machine outside the fleet, or None on one of the fleet's instances."""
+        """Return what a plan must know of a machine outside the fleet, or None on one of the fleet's instances.
+
+        That is: where to run the command instead, which unmanaged members are known to be down, and whether the
+        operator accepts the loss of writes that cannot be stopped from here.
+        """
         clients = self.clients
         if report.own_fleet.find(clients.me.instance) is not None:
             return None
 
-        # A refused connection shows that no etcd runs there. A timeout shows nothing: it may be a security group's.
+        # Unmanaged members must be down before a new generation begins, because no record can stop them.
+        # Only a refused connection (False) shows that. A timeout (None) may be caused by a security group.
         urls = filter(None, unmanaged_to_check(report, source).values())
         refusing = frozenset(url for url in urls if reachability.listens(url, clients.settings) is False)
 
@@ -140,13 +161,17 @@ class ThisMachine:
 
 
 def access_of_the_agents(args: argparse.Namespace, settings: Settings, *, on_an_instance: bool) -> Access:
-    """Return the login and the KMS key that the agents have, which may not be those that this command runs with."""
+    """Return the login and the KMS key that the agents have, which may not be those that this command runs with.
+
+    The agents' user names come from files of their instance, so the result has `credentials` only on an instance.
+    """
     # A login from `--set` may be only for this command: on an instance it overrides the agent's own, and with
-    # `--from-copy` it is meant for the old site.
+    # `--from-copy` it is meant for the old site. In both cases, load the settings again without those flags.
     login_is_not_the_agents = on_an_instance or getattr(args, "from_copy", None)
     shared = [setting for setting in args.settings if not (login_is_not_the_agents and setting.startswith("auth."))]
-    if shared != args.settings:  # only a second load shows the values that those flags replaced
+    if shared != args.settings:  # `args.settings` are the values of `--set`
         origin = {key: value for key, value in vars(args).items() if key in ("config", "cluster", "profile", "region")}
         settings = load_settings(argparse.Namespace(**{**origin, "settings": shared}))
+    # The agents log in with a password, or with the client certificate that they have in these two modes of TLS.
     logs_in = bool(settings.auth.user) or settings.tls.mode in ("ca", "files")
     return Access(logs_in, settings.storage.kms_key_id, credentials_of(settings) if on_an_instance else None)

@@ -1,6 +1,8 @@
 """`OpenedSource`, the one form in which `recover` handles every kind of source, and the import of one.
 
-An import uploads data from outside the bucket as a snapshot of generation 0. No agent uses it until a record names it.
+A source is the data that the next generation starts from, such as a snapshot, a file or a data directory. The agents
+restore only snapshots in their bucket. So any other source is *imported*: it is uploaded as a snapshot of generation 0.
+No agent uses such a snapshot until a record names it, so an import alone changes nothing in the cluster.
 """
 
 from __future__ import annotations
@@ -33,21 +35,29 @@ def verified(store: SnapshotStore, manifest: Manifest) -> Manifest:
 
 @dataclass(frozen=True, slots=True)
 class OpenedSource:
-    """All that `recover` knows of a source. Opening one writes nothing to the bucket."""
+    """All that `recover` knows of a source. Opening one writes nothing to the bucket.
+
+    The plan uses `source` and `inspect`. Only after the confirmation does the command call `store`, and then `verify`.
+    """
 
     source: Source  # what the plan needs
     inspect: Callable[[], BackupInspection]  # returns its users, size and alarms; may download it
     store: Callable[[], Manifest | None]
-    """Makes it a snapshot in the bucket, and nothing more. Only an empty source may return None: it can do without."""
+    """Uploads the source unless it is in the bucket already, and returns its manifest. It writes no record.
+
+    Only `--from empty` may return None, if S3 refuses the upload: an empty cluster can start without a snapshot.
+    """
     database: Path | None = None  # its database, if that is on this machine
-    compares_locks: bool = True  # whether the plan compares its locks with the present ones
-    verify: Callable[[SnapshotStore, Manifest], Manifest] = verified  # checks what `store` returned, before the record
+    compares_locks: bool = True  # whether the plan compares its locks with those of the cluster to replace
+    verify: Callable[[SnapshotStore, Manifest], Manifest] = verified
+    """Checks the stored snapshot before a record names it. A source whose upload has checked it overrides this."""
 
 
 def import_manifest(policy: Policy, by: InstanceId, now: datetime, revision: int, like: Manifest | None) -> Manifest:
-    """Return an import's manifest, without the digest and the sizes that `commit_import` adds.
+    """Return an import's manifest. `commit_import` fills in the digest and the sizes after the upload.
 
-    `like` is the manifest of the snapshot that the data was made from, if there is one. It gives the other fields.
+    `by` is the machine that imports, and `revision` that of the data. `like` is the manifest of the snapshot that the
+    data was made from, if there is one. It gives the other fields, such as the version of etcd.
     """
     name = snapshot.SnapshotName(snapshot.IMPORTED_GENERATION, revision, now.replace(microsecond=0))
     cluster = policy.cluster
@@ -55,6 +65,7 @@ def import_manifest(policy: Policy, by: InstanceId, now: datetime, revision: int
     if like is None:
         version = snapshot.UNKNOWN_VERSION
         return Manifest(name, cluster, Origin.IMPORT, by, agent, version, size_bytes=0, sha256="", stored_bytes=0)
+    # These fields describe only the original snapshot. The import may differ from it, as after a replay or a merge.
     unstored = replace(like, sha256="", stored_bytes=0, fingerprint=None, compact_revision=None, rescued=None)
     return replace(unstored, name=name, cluster=cluster, origin=Origin.IMPORT, instance=by, agent=agent)
 

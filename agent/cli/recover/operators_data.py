@@ -1,10 +1,15 @@
 """Makes a database in a working folder out of what an operator names: a data directory, or the bytes of a file.
 
+This serves `recover --from PATH` and `--from URL`. The entry points are `copy_member` and `copy_file`.
+
 - The original is only read. A data directory is refused while its etcd runs, and no etcd can open it meanwhile.
 - A data directory gets the agents' rescue: the rest of its raft log is applied to a copy of its database. Unlike the
-  agents, this also accepts a database that is ahead of its raft log.
-- A database has no checksums of its own. So all its pages are checked. A file that lacks the digest of etcd's snapshots
-  must also let a temporary etcd start.
+  agents, this also accepts a database that is ahead of its raft log, and notes that in `Copy.may_be_truncated`.
+- A database has no checksums of its own, so all its pages are checked. A snapshot file ends in a digest, which shows
+  that it is whole. A bare database file has no digest, so a temporary etcd must also start on it.
+
+In the two entry points, `folder` is the working folder, and `etcd` says how to run that temporary etcd. `member` is
+always the operator's folder that has `snap/` and `wal/`. `Damage` from etcd's files reaches the caller as Refused.
 """
 
 from __future__ import annotations
@@ -60,7 +65,8 @@ class Copy:
     end: LogEnd  # the last raft entry that the copy has
     cluster_id: ClusterId | None = None  # None: unknown, because only the raft log or a running member names it
     identity: Identity | None = None  # from the agent's file beside a data directory
-    members: tuple[Member, ...] = ()  # of its cluster, which may still run; none for a snapshot, which is only a backup
+    members: tuple[Member, ...] = ()
+    """The members of its cluster, which may still run. Empty for a snapshot, which is only a backup."""
     has_v2_data: bool = False  # the original has data of the v2 API, which the copy lacks
     may_be_truncated: bool = False  # the original's raft log lacks its database's last entry, and perhaps later ones
     doubt: str = ""  # why the copy may differ from the member's data; "": no reason is known
@@ -70,9 +76,12 @@ class Copy:
 
 
 def find_path(text: str, data_root: Path | None) -> Path | None:
-    """Return the file or folder with this path, or with this name in quarantine/. None if there is neither."""
+    """Return the file or folder with this path, or with this name in quarantine/. None if there is neither.
+
+    `data_root` is the agent's folder that has quarantine/, or None if there is none to search.
+    """
     typed = Path(text.removeprefix("file://"))
-    with suppress(RuntimeError):  # no such user
+    with suppress(RuntimeError):  # for "~name" if there is no such user; the path then stays as it was typed
         typed = typed.expanduser()
 
     # An empty text is not looked up: as a path, it would mean the working directory.
@@ -125,7 +134,10 @@ def _has_data(path: Path) -> bool:
 
 
 def size_of_database(member: Path) -> int:
-    """Return the size of the largest database in a member's folder: its own, or one from its leader."""
+    """Return the size of the largest database in a member's folder, so that the caller can check for room for a copy.
+
+    Beside its own database, a member may have one that it has received from its leader. A rescue may use either.
+    """
     with refusing(f"reading {member}"):
         return max((path.stat().st_size for path in member.glob("snap/*db")), default=0)
 
@@ -133,6 +145,8 @@ def size_of_database(member: Path) -> int:
 @contextmanager
 def not_in_use(database: Path) -> Iterator[None]:
     """Raise Refused if an etcd has the database open. An etcd that starts meanwhile waits for the end of the block."""
+    # etcd has an exclusive lock on its open database. So a shared lock fails while etcd runs, and keeps etcd out while
+    # this block lasts. A missing database is no error: the raft log alone may be enough.
     with ExitStack() as locked:
         with refusing(f"reading {database}"), suppress(FileNotFoundError):
             try:
@@ -151,13 +165,13 @@ def not_in_use(database: Path) -> Iterator[None]:
 def copy_file(what: str, pieces: Iterable[bytes], folder: Path, etcd: ReplayEtcd) -> Copy:
     """Write a snapshot or a bare database to the folder, and check it. Raise Refused if etcd cannot use it.
 
-    `what` is the file's path or URL, for messages.
+    `pieces` are the file's bytes. `what` is its path or URL, for messages.
     """
     path = folder / "copy.db"
     with _reading(what, "name a data directory, a `db` file, or a file from `etcdctl snapshot save`"):
         rest = iter(pieces)
         first = next(rest, b"")
-        refuse_other_format(what, first)
+        refuse_other_format(what, first)  # such as a zip archive; it names the tool to unpack it with
         _write(chain([first], rest), path)
 
         contents = _checked(path)
@@ -192,14 +206,15 @@ def _checked(path: Path) -> bolt.Contents:
         contents = bolt.read(path)
         if not {b"key", b"meta"} <= Tree(file.fileno()).buckets().keys():
             raise Damage("it is a database of another program than etcd 3")
-    if (damage := bolt.damage_in_pages(path, math.inf)) is not None:
+    if (damage := bolt.damage_in_pages(path, math.inf)) is not None:  # without a time limit, so every page is read
         raise damage
     return contents
 
 
 def _has_digest(path: Path) -> bool:
     """Return whether the file ends in etcd's digest. Raise Damage if that is wrong, or the size fits no database."""
-    # A database consists of whole pages. A snapshot has 32 more bytes, its digest, and etcd tells the two apart so too.
+    # A database consists of whole pages, so its size is a multiple of a sector. A snapshot has 32 more bytes, which
+    # are its digest. etcd also tells the two apart by their size.
     if path.stat().st_size % SECTOR == 0:
         return False
     digest = SnapshotDigest()
@@ -222,12 +237,14 @@ def copy_member(member: Path, folder: Path, etcd: ReplayEtcd) -> Copy:
         _reading(str(member), "use another member's data", without_log),
         _as_data_directory(member, folder) as view,
     ):
+        # This chooses the database to start from. `data.end` is the last raft entry that the rescue will have.
         data = rescuable.read(view)
         log, contents = data.log, data.database.contents
         if not data.end.index:
             raise Refused(f"{member} was never sent any data: use another member's", UnknownReason.MALFORMED)
 
         _require_version(str(member), contents, etcd)
+        # The new cluster gets no data of the v2 API, so the plan warns of any. An unknown version is searched too.
         has_v2 = not is_newer_minor(contents.cluster_version or "", LAST_WITH_V2_STORE) and has_any_v2_data(view, log)
 
         # Index 0 means that the database is missing or empty, so there is nothing to check. The log is applied in full.
@@ -259,8 +276,9 @@ def _as_data_directory(member: Path, folder: Path) -> Iterator[Path]:
 
     The readers expect that name, but the operator's folder may have another.
     """
-    # The link goes into the working folder, unless links do not work there: a command of root follows none below the
-    # data root (`agent.system.links`). The link `itself` tests that, and is deleted with the working folder.
+    # The link `member` belongs in the working folder. But when this command runs as root, it follows no link below the
+    # data root (`agent.system.links`), where the working folder may be. So test with a link to the folder itself, and
+    # use /tmp if that cannot be followed. The test link is deleted with the working folder.
     (folder / "itself").symlink_to(".")
     place = folder if (folder / "itself").exists() else "/tmp"  # noqa: S108 - for a private folder
     with tempfile.TemporaryDirectory(prefix="etcd-asg-agent-", dir=place) as name:
@@ -269,7 +287,10 @@ def _as_data_directory(member: Path, folder: Path) -> Iterator[Path]:
 
 
 def _identity_beside(member: Path, log: wal.Log) -> Identity | None:
-    """Return the agent's identity file of this data, if there is a readable one."""
+    """Return the identity file that an agent has left beside this data. It helps to find the data's generation.
+
+    Return None if there is no readable one, or if it names another cluster than the raft log does.
+    """
     with suppress(OSError, Unavailable):
         identity = identity_file.read(member.parent.parent / "identity.json")  # ROOT/data/member, ROOT/identity.json
         return identity if identity is not None and identity.cluster_id == log.cluster_id else None
@@ -280,7 +301,10 @@ def _identity_beside(member: Path, log: wal.Log) -> Identity | None:
 
 
 def _require_version(what: str, contents: bolt.Contents, etcd: ReplayEtcd) -> None:
-    """Raise Refused if the data is of a newer minor version than the etcd on this machine."""
+    """Raise Refused if the data is of a newer minor version than the etcd on this machine, which could not read it.
+
+    Data without a version passes. Both callers then run a temporary etcd on it, which is the real test.
+    """
     needed = contents.cluster_version or ""
     installed = EtcdBinary(etcd.binary).version()
     if is_newer_minor(needed, installed):

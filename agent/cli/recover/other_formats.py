@@ -30,9 +30,10 @@ FORMATS = (
         "name the full snapshot. Only a client can write exported keys, into a running cluster",
     ),
 )
-"""How a file begins, what it then is, and what to do. FILE stands for its path.
+"""Each row has a pattern for a file's first bytes, the name of that format, and advice in which FILE is the path.
 
-One layer of gzip or zstd is already undone here. No pattern matches a database of etcd, which begins with zeros.
+The caller has already unpacked one layer of gzip or zstd, so their patterns match only a file that was compressed
+twice. No pattern matches a database of etcd, which begins with zeros.
 """
 
 

@@ -1,4 +1,7 @@
-"""Prints the plan, the refusal or the result of `recover`, as text or as JSON."""
+"""Prints the plan, the refusal or the result of `recover`, as text or as JSON.
+
+`report` is the command's `RecoveryReport`, with all facts that it has read. `report.filed` has the agents' own reports.
+"""
 
 from __future__ import annotations
 
@@ -25,9 +28,10 @@ STARTS_LATER = "the next generation starts only after `hold off`"
 
 
 def holds_in_force(report: RecoveryReport, hold: Hold | None, *, tags_too: bool) -> tuple[str, ...]:
-    """Return a line for the bucket's hold and, with `tags_too`, for each hold tag. These keep the agents from going on.
+    """Return a line for each hold that keeps the agents from recovering.
 
-    A plan with initial members needs no `tags_too`, because its own warnings name the tags.
+    `hold` is the one in the bucket. A tag on an Auto Scaling group can hold the cluster too, and `tags_too` adds those.
+    Callers leave it off for a plan that writes a record, because that plan's own warnings name the tags.
     """
     tags = cluster_holds(report.fleet, has_generation=report.head is not None) if tags_too else []
     return (
@@ -43,29 +47,33 @@ def show(request: Request, lines: Iterable[str]) -> None:
 
 
 def plan_lines(plan: RecoveryPlan) -> Iterator[str]:
+    """Yield the plan for the operator: each consequence after a "-", and each warning after a "!"."""
     yield from ("", "what this does:")
     yield from (f"  - {line}" for line in plan.consequences)
     yield from (f"  ! {line}" for line in plan.warnings)
 
 
 def print_refusal(clients: Wiring, report: RecoveryReport, request: Request, refused: Refused) -> None:
-    """Print the outlook of a lost cluster if no source was named, and the JSON. `main` prints the error itself."""
+    """Print what goes with a refusal: what the agents would do alone, and the JSON. `main` prints the error."""
     names_no_source = request.source is None and request.at is None
-    liveness = liveness_of(report)[0]
+    liveness = liveness_of(report)[0]  # [1] is the reason
+
+    # An operator who names no source leaves the recovery to the agents. If the loss is proven, say what they will do.
+    # If there is no leader, whether or not the loss is proven yet, also name the holds that keep them waiting.
     held: tuple[str, ...] = ()
     if names_no_source and liveness is Liveness.LOST:
         show(request, ("", "without this command:", *(f"  - {line}" for line in describe_outlook(report))))
     if names_no_source and liveness in (Liveness.LOST, Liveness.LEADERLESS):
         held = holds_in_force(report, clients.bucket.hold(), tags_too=True)
         show(request, (f"  ! {line}" for line in held))
-    if request.as_json:
+    if request.as_json:  # the JSON of a refusal has no plan, and no written keys
         console.result(result_as_json(report, None, (), "; ".join((str(refused), *held))))
 
 
 def print_result(
     report: RecoveryReport, plan: RecoveryPlan, request: Request, message: str, wrote: tuple[str, ...], *, ok: bool
 ) -> int:
-    """Print the message and the keys that the command `wrote`. Return the exit code, which is 0 if `ok`."""
+    """Print the message, and the S3 keys that the command `wrote`. Return the exit code, which is 0 if `ok`."""
     if request.as_json:
         console.result(result_as_json(report, plan, wrote, message))
     else:
@@ -76,7 +84,10 @@ def print_result(
 def result_as_json(
     report: RecoveryReport, plan: RecoveryPlan | None, wrote: tuple[str, ...], message: str
 ) -> dict[str, Any]:
-    """Return the output of `--json`. Scripts read its keys, so some keep older words than the code has."""
+    """Return the output of `--json`. `plan` is None if none was made, and `wrote` has the S3 keys that were written.
+
+    Scripts read the names of the fields, so some keep older words than the code has.
+    """
     life, why = liveness_of(report)
     return {
         "cluster": report.policy.cluster,
@@ -84,13 +95,13 @@ def result_as_json(
         "life": life.value,
         "because": why,
         "unreachable": report.unreachable or None,
-        "verdict": verdict(report.verdict),
+        "verdict": verdict(report.verdict),  # the result of the proof of a loss
         "reports": [_report_as_json(filed, report) for filed in report.filed],
         "unheard": list(without_fresh_report(report)),
         "excluded": sorted(report.excluded_ids),
         "snapshots": [str(snapshot.name) for snapshot in report.listed if snapshot.sound],
         "log_archive": None if report.last_chunk is None else json.loads(report.last_chunk.to_json()),
-        "point": None if plan is None else plan.terms.provenance.point,
+        "point": None if plan is None else plan.terms.provenance.point,  # the time or revision that `--at` has reached
         "plan": None if plan is None else _plan_as_json(plan),
         "wrote": list(wrote),
         "said": message,
@@ -111,9 +122,9 @@ def _plan_as_json(plan: RecoveryPlan) -> dict[str, Any]:
         "bump_revision": plan.bump_revision,
         "consequences": list(plan.consequences),
         "warnings": list(plan.warnings),
-        "grave": plan.risk,
+        "grave": plan.risk,  # why the plan may replace a live cluster
         "stops_writes": plan.stops is not None,
-        "only_saves": bool(plan.stop_first),
+        "only_saves": bool(plan.stop_first),  # it saves a snapshot of an unmanaged member, and writes no record
         "locks": plan.locks,
         "copy": source_manifest and plan.terms.copy_as_json(source_manifest),  # None, except with `--from-copy`
     }

@@ -1,8 +1,12 @@
-"""The databases that `recover` compares and merges to keep locks: its source, and the cluster's present state.
+"""The work on database files with which `recover` keeps locks while all other data goes back.
 
-The present state comes from the log archive if possible, which needs neither a quorum nor a login. A member's snapshot
-is the fallback. That can fail once the cluster is stopped: without a quorum, etcd accepts no password, so this command
-cannot log in at a member again.
+Two databases take part. The *source* has the older data to restore. The *present* is the last state of the cluster to
+replace. `compare` reads the locks of both. `store_merged` uploads a *merged* database: the source, but with the kept
+keys as they are in the present. `Keep` says which keys those are: the locks, or all below a `--keep` prefix.
+
+The caller takes the present from the log archive if possible (`of_bucket`), which needs neither a quorum nor a login.
+A member's snapshot (`of_member`) is the fallback. That can fail once the cluster is stopped: without a quorum, etcd
+accepts no password, so this command cannot log in at a member again.
 """
 
 from __future__ import annotations
@@ -39,14 +43,15 @@ class Merged:
     """A stored snapshot with kept keys."""
 
     manifest: Manifest
-    held: Collection[bytes]  # the kept keys in it; if a client deletes one of them, this snapshot is outdated
+    held: Collection[bytes]
+    """The kept keys that exist in it, without Kubernetes' events. If a client deletes one, the merge is outdated."""
 
 
 @dataclass(frozen=True, slots=True)
 class Databases:
     """The work on database files. Methods raise CallError, and delete their files."""
 
-    tasks: ArchiveTasks
+    tasks: ArchiveTasks  # gives the bucket's snapshots, the replayer, the settings and the scratch folder
     snapshot: Callable[[ClientUrl], Iterable[bytes]]  # streams a member's database
 
     # ---- providing a database, as a temporary file -------------------------------------------------------------------
@@ -76,12 +81,16 @@ class Databases:
 
     @contextmanager
     def of_bucket(self, generation: GenerationNumber, last: ChunkHeader | None) -> Iterator[Path]:
-        """Provide the generation's newest snapshot, with the log archive up to the chunk `last`, if there is one."""
+        """Provide the generation's newest snapshot, with the log archive up to the chunk `last`, if there is one.
+
+        Raise Refused rather than provide an earlier state, whose locks could be outdated.
+        """
         with ExitStack() as files:
             with progress("replaying the log archive for the present locks", 0) as on_bytes:
                 replayer = files.enter_context(self.tasks.replayer(on_bytes))
+                # `to_end` returns None if the log archive adds nothing to the newest snapshot.
                 replay = None if last is None else replayer.to_end(last)
-            if replay is not None and replay.stopped:
+            if replay is not None and replay.stopped:  # it has ended early, as at a gap
                 raise Refused(f"the log archive cannot be replayed to its end: {replay.stopped}", UnknownReason.FAILED)
             if replay is not None:
                 yield replay.database.path
@@ -104,6 +113,7 @@ class Databases:
         return _compare(source, present, keep)[0]
 
     def has_all(self, database: Path, keys: Collection[bytes]) -> bool:
+        """Return whether the database has each of these keys. The others are not read."""
         with translate_copy_errors(WHAT):
             states = kept_keys.states(database, keys.__contains__)
         return all(key in states for key in keys)
@@ -113,15 +123,16 @@ class Databases:
 
         The slow trial merge is made only if the two databases together are large enough to reach the quota.
         """
+        # `_file` checks the disk space, even if no trial follows.
         with translate_copy_errors(WHAT), self._file(_most_bytes(source, present, keep)) as trial:
             if bolt.used_bytes(source) + bolt.used_bytes(present) >= self.tasks.policy.quota_bytes:
                 self._write(source, present, trial, compared, keep)
 
     def _write(self, source: Path, present: Path, into: Path, compared: Comparison, keep: Keep) -> int:
-        """Write a copy of the source with the kept keys of the present, and return its revision."""
+        """Write the merged database to `into`, and return its revision, which is above those of both inputs."""
         revision = kept_keys.write_copy(source, present, into, compared.kept(keep), compared.then, compared.now)
         # Refuse only if the kept keys have taken the database over the quota. `plan.source_checks` judges a source
-        # that is over it by itself.
+        # that is over it by itself. The source's free pages do not count, because they are not copied.
         if bolt.size_bytes(into) >= self.tasks.policy.quota_bytes > bolt.used_bytes(source):
             why = "with the kept keys the database reaches etcd.quota_backend_bytes: raise that, or keep less"
             raise Refused(why, UnknownReason.OURS)
@@ -136,11 +147,14 @@ class Databases:
         tasks = self.tasks
         with translate_copy_errors(WHAT), self._file(_most_bytes(source, present, keep)) as merged:
             revision = self._write(source, present, merged, compared, keep)
+            # Read the new file back: it must have the kept keys of the present, and the source's other compared keys.
             if not is_faithful(kept_keys.states(merged, is_compared), compared, compared.kept(keep)):
                 raise Refused("the new database lacks keys that it should have: report this", UnknownReason.OURS)
 
-            like = replace(like, size_bytes=bolt.size_bytes(merged), replayed=None)  # no generation ever had this state
+            # The source may be a replay, but the merged database is not: no generation ever had this state.
+            like = replace(like, size_bytes=bolt.size_bytes(merged), replayed=None)
             manifest = import_manifest(tasks.policy, tasks.instance, tasks.clock.wall(), revision, like)
+            # `as_import` drops the alarms of a full database, and yields the file in the format of a snapshot.
             stored = store_import(tasks.store, manifest, space_alarms.as_import(merged))
             return Merged(stored, compared.held(keep))
 
@@ -161,7 +175,10 @@ def _most_bytes(source: Path, present: Path, keep: Keep) -> int:
 
 
 def _compare(source: Path, present: Path, keep: Keep) -> tuple[Comparison, Callable[[bytes], bool]]:
-    """Return the comparison, and the test that has selected its keys. Leased keys are read whatever that test says."""
+    """Return the comparison, and the test that has selected its keys, with which a merged database is read back.
+
+    Only the keys that may be locks or may be kept are compared. Finding them takes a pass of its own.
+    """
     with translate_copy_errors(WHAT), ExitStack() as progress_bar:
         sizes = {path: bolt.size_bytes(path) for path in (source, present)}
         scanned_sizes = list[int]()
@@ -169,11 +186,13 @@ def _compare(source: Path, present: Path, keep: Keep) -> tuple[Comparison, Calla
         on_bytes = progress_bar.enter_context(progress("comparing the locks", 2 * sum(sizes.values())))
 
         def scan(database: Path, selects: Callable[[bytes], bool]) -> KeyStates:
+            """Advance the progress bar, and return the keys that have a lease or that `selects` accepts."""
             on_bytes(sum(scanned_sizes))
             scanned_sizes.append(sizes[database])
             return kept_keys.states(database, selects)
 
-        # The first pass finds the clients' prefixes, and every key that has a lease in either database.
+        # The first pass finds every key that has a lease in either database. It also finds the *layout*: the prefixes
+        # of Patroni and Kubernetes, which have locks without a lease.
         first_pass = [scan(path, shows_layout) for path in (source, present)]
         layout = layout_of(*first_pass)
         leased = {key for states in first_pass for key, state in states.items() if state.lease}

@@ -1,12 +1,17 @@
 """The steps with which `recover` keeps a return to older data from bringing a lock back.
 
-`agent.cli.recover.plan.locks` says what a lock is, and why an old one is dangerous. The steps, in their order:
+A lock is a key such as Patroni's `leader`. If a restore brought back its old value, a former primary would promote
+itself (`agent.cli.recover.plan.locks` says which keys count). So such keys can be *kept*: they are taken from the
+*present*, the last state of the cluster to replace, and all other keys from the *source*, the older data.
+A `Keep` says which keys are kept, and is false if there are none.
+
+The steps, in their order:
 
 1. `LockReader.read` compares the source with the cluster's present state, for the plan.
 2. At a prompt, `Locks.by_default` proposes to keep the locks, and `Locks.chosen` asks. Without a prompt, only
    `--keep-locks` and `--keep` keep keys. `Locks.in_plan` adds the result to the plan.
-3. Once a live cluster is stopped, `Locks.stored` reads the present again, merges the kept keys into the source, and
-   uploads that as an ordinary snapshot.
+3. `Locks.stored` reads the present again, merges the kept keys into the source, and uploads that as an ordinary
+   snapshot. If the plan stops a live cluster's writes (`write_stop`), this happens during that *stop*.
 4. `Locks.in_record` makes that snapshot the source in the new record.
 """
 
@@ -71,6 +76,7 @@ def _prefix(text: str) -> bytes:
 def keep_of(args: argparse.Namespace) -> Keep:
     """Return what the flags ask for. Raise Refused if the command has no older data to keep keys from."""
     keep = Keep(args.keep_locks, tuple(dict.fromkeys(args.keep)))
+    # A survivor, which is also the default, has the newest data. An empty source has no database to merge keys into.
     if keep and args.at is None and args.source in (None, "survivor", "empty"):
         raise Refused("--keep-locks and --keep need older data: name it with --at, or with --from and a backup")
     return keep
@@ -80,7 +86,8 @@ def keep_of(args: argparse.Namespace) -> Keep:
 class Merger:
     """Merges one source with the last state of the newest generation. Methods raise CallError.
 
-    Their parameter `last` says where that state is (see `_last_state`).
+    Their parameter `last` says where that state is: at a member, at a chunk of the log archive, or, if it is None, in
+    a snapshot.
     """
 
     files: Databases
@@ -90,6 +97,7 @@ class Merger:
     def store(self, keep: Keep, like: Manifest, last: End | None) -> Merged:
         """Upload the merged snapshot. `like` is the source's manifest."""
         with _last_state(self.files, self.report, last) as final:
+            # By `kept_from`, a later recovery from the merged snapshot knows that it is a state of this cluster.
             like = replace(like, kept_from=_generation(self.report))
             return self.files.store_merged(self.database, final, keep, like)
 
@@ -105,6 +113,8 @@ class Locks:
 
     `LockReader.read` creates it. It is immutable: `by_default` returns a copy with another `keep`, and `stored` one
     with `merged`. A plain `Locks()` compares nothing and keeps nothing, so all of its steps do nothing.
+
+    If `keep` is true, `compared` and `merger` are set: `read` refuses or keeps nothing if it has no comparison.
     """
 
     keep: Keep = Keep()  # noqa: RUF009 - it is frozen
@@ -134,10 +144,14 @@ class Locks:
 
     @property
     def no_archive(self) -> str | None:
-        """Why a stop of the cluster cannot use the log archive, or None if nothing here rules that out."""
+        """Why the stop must do without the log archive, or None if the replay in step 1 gives no reason for that.
+
+        A stop uses the log archive for two things: to read the keys to keep, and to save the last writes for an undo.
+        """
         failed = self.failed_replay
-        # A fault of this machine, such as a missing etcd, is no fault of the archive: an undo can replay it after a
-        # repair, or elsewhere. But to keep keys, the replay must work here, while the cluster is stopped.
+        # `NEEDS_REPAIR` are faults of this machine or its permissions, such as a missing etcd. The archive is then
+        # still good for an undo, which can run after a repair, or elsewhere. But it is of no use for keeping keys,
+        # because that replay must work on this machine, during the stop.
         if failed is None or (failed.why in NEEDS_REPAIR and not self.keep):
             return None
         return f"its replay failed: {failed.detail}"
@@ -188,24 +202,31 @@ class Locks:
         return by_flags
 
     def stored(self, source: Source, last: End | None) -> Locks:
-        """Upload the source with the kept keys as of `last`, and return this value with `merged`. Raise CallError.
+        """Upload the merged snapshot, and return this value with `merged`. Raise CallError.
 
-        If no keys are kept, nothing is uploaded.
+        `last` says where the present is, as for `Merger`. If no keys are kept, nothing is uploaded.
         """
         if not self.keep:
             return self
         assert self.merger is not None
-        assert source.stored is not None
+        assert source.stored is not None  # `procedure` stores the source first
         return replace(self, merged=self.merger.store(self.keep, source.stored, last))
 
     def is_outdated(self, last: End) -> bool:
-        """Return whether a key that `stored` has kept is deleted as of `last`. Raise CallError."""
+        """Return whether a key that `stored` has kept is deleted as of `last`. Raise CallError.
+
+        The stop asks this if the cluster has gone on taking deletes. It then repeats the merge, so that a lock that was
+        released meanwhile does not return.
+        """
         assert self.merger is not None
         assert self.merged is not None
         return not self.merger.has_all(self.merged.held, last)
 
     def in_record(self, record: GenerationRecord) -> GenerationRecord:
-        """Return the record with the merged snapshot as its source, and a note of what was kept."""
+        """Return the record with the merged snapshot as its source (`seed`), and a note of what was kept.
+
+        Call this on the result of `stored`.
+        """
         if not self.keep:
             return record
         assert self.merged is not None
@@ -227,10 +248,10 @@ class Locks:
 class LockReader:
     """Compares a source with the present. Its files last until `cleanup` is closed."""
 
-    databases: Callable[[], Databases]
+    databases: Callable[[], Databases]  # a function, so that no scratch folder is made unless something is compared
     cleanup: ExitStack
-    keep: Keep
-    yes: bool = False  # no prompt will offer to keep the locks
+    keep: Keep  # what the flags ask for
+    yes: bool = False  # `--yes`: no prompt will offer to keep the locks
 
     def read(self, report: RecoveryReport, source: Source, database: Path | None) -> Locks:
         """Compare the source with the present. The result keeps what the flags ask for, and no more.
@@ -241,7 +262,8 @@ class LockReader:
         # Kept keys would be outdated if a cluster that this machine cannot stop went on writing.
         if self.keep and (unstopped := why_not_from_here(report)):
             raise Refused(unstopped)
-        if report.head is None and not report.answers and not self.keep:  # it replaces nothing
+        # Without a record and without a member that answers, there is no cluster to replace, and so no present.
+        if report.head is None and not report.answers and not self.keep:
             return Locks()
 
         try:
@@ -271,8 +293,8 @@ class LockReader:
         with ExitStack() as reading:
             present_file, failed_replay = _present(files, reading, report, source)
             revision = files.revision(present_file)
-            # A source that is as new as the present has the newest locks itself. Nothing is kept then, whatever the
-            # flags say, and the doubts are about the source's own locks.
+            # If the source is at least as new as the present, it has the newest known locks itself. Nothing is kept
+            # then, whatever the flags say. The doubts warn if locks may have changed after the source's revision.
             if not present_state.goes_back(report, source, revision):
                 unused = (NOTHING_LATER,) if self.keep else ()
                 return Locks(notes=(*unused, *present_state.doubts(report, source.revision)))
@@ -313,6 +335,7 @@ class LockReader:
 
 
 def _generation(report: RecoveryReport) -> GenerationNumber:
+    """Return the generation to replace. `_compared` has refused a report without one."""
     assert report.head is not None
     return report.head.generation
 
@@ -325,6 +348,7 @@ def _last_state(files: Databases, report: RecoveryReport, last: End | None) -> A
     """
     if isinstance(last, Applied):
         return files.of_member(last.url, last.status.db_size_bytes)
+    # A new generation may have no snapshot or chunk yet. The source snapshot in its record (`seed`) may then stand in.
     if last is None and (seed := present_state.seed_as_present(report)) is not None:
         return files.of_name(seed)
     return files.of_bucket(_generation(report), last)
@@ -333,18 +357,19 @@ def _last_state(files: Databases, report: RecoveryReport, last: End | None) -> A
 def _present(
     files: Databases, reading: ExitStack, report: RecoveryReport, source: Source
 ) -> tuple[Path, Unknown | None]:
-    """Return the newest state that can be read, and the cause if a replay of the log archive failed.
+    """Return the file of the present for step 1, and the cause if a replay of the log archive has failed, or None.
 
     The file lasts until `reading` is closed.
     """
     members = living_cluster(report)
-    if members is None:
+    if members is None:  # no quorum answers, so only the bucket has a present
         return reading.enter_context(_last_state(files, report, report.last_chunk)), None
 
     # Try the log archive even though a member answers. Step 3 will need it while the cluster is stopped, so a failure
     # should show before the stop.
     failed_replay = None
-    archive_is_usable = why_the_end_is_not_kept(report, revision=0) is None  # only its unused message needs a revision
+    # The archive is usable if it could bring back the last write. `revision` only fills in a message, unused here.
+    archive_is_usable = why_the_end_is_not_kept(report, revision=0) is None
     if archive_is_usable:
         try:
             archived = reading.enter_context(_last_state(files, report, report.last_chunk))
@@ -356,4 +381,5 @@ def _present(
             failed_replay = trouble.unknown
         reading.close()  # the replay has failed, or lacks known writes: delete its files
 
+    # Fall back on a snapshot of the member through which the quorum has answered (`via`).
     return reading.enter_context(files.of_member(members.via, present_state.present_bytes(report))), failed_replay

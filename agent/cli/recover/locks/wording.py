@@ -1,4 +1,16 @@
-"""Words what a recovery does to locks, in a bounded number of lines."""
+"""Words what a recovery does to locks, in a bounded number of lines.
+
+A `Comparison` has the relevant keys in two states: `then` in the source, and `now` in the cluster to replace. A key
+*goes back* if it gets its state of `then`, and is *kept* if it stays as it is `now`. This module combines these parts:
+
+    compared.locks()           the keys that are locks
+    compared.kept(keep)        the keys that `--keep-locks` and `--keep` keep
+    compared.below(prefixes)   the keys with one of these prefixes, in either state
+    compared.deleted(keys)     those of the keys that had no lease then, and are gone now
+    compared.changes(keys)     a `Change` for each of the keys that differs, the gravest first
+    compared.layout            the prefixes of Patroni (`patroni`) and of Kubernetes' events (`events`), and those
+                               below which every key is a lock (`whole`)
+"""
 
 from __future__ import annotations
 
@@ -41,11 +53,11 @@ def scope(compared: Comparison) -> str:
     layout = compared.layout
     but_events = " but Kubernetes' events" if compared.below(layout.events) else ""
 
-    # The layout always has Kubernetes' prefix. It is named only if it has keys.
+    # `whole` has the prefix of Kubernetes' Leases even in a cluster without Kubernetes. So name it only if it has keys.
     prefixes = [prefix for prefix in layout.whole if prefix in layout.patroni or compared.below((prefix,))]
     and_prefixes = f", and all keys below {_some(prefixes)}" if prefixes else ""
 
-    # Each key below a Patroni prefix is a lock, except a deleted `config`.
+    # Each key below a Patroni prefix is a lock, except a deleted `config`: it names no holder, so it may return.
     deleted_configs = sorted(compared.below(layout.patroni) - compared.locks())
     but_configs = f" (but the deleted {_some(deleted_configs)}, which go back)" if deleted_configs else ""
     return f"all keys with a lease{but_events}{and_prefixes}{but_configs}"
@@ -62,6 +74,7 @@ def lock_warnings(compared: Comparison, keep: Keep, advice: str, source: str) ->
     ]:
         yield f"no key begins with {_some(unused_prefixes)} now, so none will: check --keep"
 
+    # A kept key that was deleted stays deleted. An operator who restores in order to undo that deletion must be told.
     if gone := sorted(compared.deleted(compared.below(compared.layout.patroni) & compared.kept(keep))):
         yield f"these keys of Patroni STAY DELETED: {_some(gone)}. An old `sync` or `failover` may name an old primary"
         yield "the present primary's Patroni writes what it needs again. If the Patronis are stopped, start it first"
@@ -71,7 +84,9 @@ def lock_warnings(compared: Comparison, keep: Keep, advice: str, source: str) ->
         yield f"LOCKS GO BACK, in {len(changes):,} of their keys: {DANGER}"
         yield from _listed(compared, changes)
         yield advice
-    elif compared.locks() and not keep.locks:  # locks may still change before the cluster is replaced
+    elif compared.locks() and not keep.locks:
+        # The source's locks equal the present ones. But a lock may still change before the cluster is replaced, and
+        # the restore would undo that change.
         yield "no lock differs so far, but a lock that changes from now on goes back to its present state"
         yield advice
 
@@ -102,6 +117,7 @@ def _listed(compared: Comparison, changes: Sequence[Change]) -> Iterator[str]:
         shows_value = change.key in leader_keys  # that value names the primary; another key's may be a secret
         states = (("now", change.now), ("then", change.then))
         holders = (f"{when} {_holder(state, shows_value=shows_value)}" for when, state in states if state is not None)
+        # A holder is shown by its lease, so only for a leased key. With `CHANGES_VALUE`, the holder stays the same.
         has_holders = change.is_leased and change.effect is not Effect.CHANGES_VALUE
         held_by = f" ({', '.join(holders)})" if has_holders else ""
         yield f"  {abridged(change.key)} {change.effect}{held_by}"
@@ -111,6 +127,7 @@ def _listed(compared: Comparison, changes: Sequence[Change]) -> Iterator[str]:
 
 
 def _holder(state: KeyState, *, shows_value: bool) -> str:
+    """Return who holds a lock in this state: the key's value if that may be shown, or else its lease."""
     if shows_value:
         return abridged(state.value)
     return f"lease {lease_text(state.lease)}" if state.lease else "no lease"

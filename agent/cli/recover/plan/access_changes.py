@@ -21,7 +21,12 @@ class Replaced:
 
 
 def access_changes(replaced: Replaced, source: Accounts, *, may_be_alive: bool) -> Iterator[str]:
-    """Yield what changes for clients, the gravest first."""
+    """Yield warnings of what changes for clients, the gravest first.
+
+    `source` are the accounts in the data to restore, which apply afterwards. `may_be_alive` says that the cluster to
+    replace may still serve. Its accounts may then be newer than those of its newest snapshot.
+    """
+    # First, whether authentication goes on or off.
     now = replaced.accounts
     where = "the live cluster" if replaced.snapshot is None else f"the newest snapshot, {replaced.snapshot}"
     if isinstance(now, Unknown):
@@ -35,8 +40,10 @@ def access_changes(replaced: Replaced, source: Accounts, *, may_be_alive: bool) 
     elif source.enabled and not now.enabled:
         yield f"AUTHENTICATION GOES ON: it is off in {where}. Clients without a user of the source are refused"
     elif not source.enabled and replaced.snapshot is not None and may_be_alive:
+        # It is off in both. But a live cluster may have turned it on since that snapshot, and would then lose it.
         yield "authentication is off in the source and the newest snapshot; whether it is on now could not be read"
 
+    # Then the users and roles. They matter only if authentication is on, before or afterwards.
     if isinstance(now, Accounts) and (now.enabled or source.enabled):
         changes = [f"{what}: {some_of(names)}" for what, names in _differences(now, source) if names]
         if changes:

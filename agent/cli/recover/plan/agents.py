@@ -1,10 +1,18 @@
 """Whether the agents would follow a record that `recover` writes: read it, fence their members, and start again. Pure.
 
 A record cannot be taken back. So a generation that still has a leader is not replaced if too many of its members would
-go on serving, or too few of the next would start. An agent that cannot be asked is assumed to follow, except under a
-CORRUPT alarm: agents up to release 0.2.0 do nothing under that alarm, and it may be one of those.
+go on serving, or too few of the next would start.
 
-In this module, `members` are the initial members of the next generation.
+An `Obstacle` says why one agent would not start the next generation. If its field `fences` is true, that agent would
+at least stop its old member. An agent that cannot be asked is assumed to follow, and the plan only warns of it. The
+exception is a CORRUPT alarm: agents up to release 0.2.0 do nothing under that alarm, and the silent agent may be one.
+
+In this module, `members` are the initial members of the next generation. These parts of `facts` are used most:
+
+    answers       the status of each etcd member that has answered this machine
+    agents        what each agent has said of itself, or Unknown; agents are asked only if the cluster has a leader
+    fresh         the agents' recent reports in the bucket
+    unreachable   why this machine cannot ask the fleet at all; "": it can
 """
 
 from __future__ import annotations
@@ -29,7 +37,8 @@ def has_a_leader(facts: RecoveryReport) -> bool:
     """Return whether a member of the newest generation sees a leader. If its cluster ID is unknown, any one counts."""
     formed = facts.observed.formed
     clusters_with_leader = {status.cluster_id for status in facts.answers.values() if status.sees_a_leader}
-    # `formed` has the cluster ID of `head`. That is not the newest generation's if a later one has lost its record.
+    # `formed` has the cluster ID of the newest record's generation. If a later generation has lost its record, that ID
+    # is not the newest one's, so it is not used.
     if isinstance(formed, Formed) and not facts.has_unrecorded_generation:
         return formed.cluster_id in clusters_with_leader
     return bool(clusters_with_leader)
@@ -37,12 +46,12 @@ def has_a_leader(facts: RecoveryReport) -> bool:
 
 def why_agents_would_not_follow(facts: RecoveryReport, members: Collection[InstanceId]) -> str | None:
     """Return why a living generation must not be replaced by one with these initial members, or None."""
-    if not has_a_leader(facts):
+    if not has_a_leader(facts):  # no working cluster is known that the record could harm
         return None
 
     blocked = obstacles(facts, members)
     answering_voters = [name for name, status in facts.answers.items() if not status.is_learner]
-    membership = facts.observed.membership
+    membership = facts.observed.membership  # known only if a quorum has answered
     all_voters = answering_voters if isinstance(membership, Unknown) else membership.voters
 
     # The old cluster goes on if a quorum of its voters is never fenced. The new one needs a quorum that starts.
@@ -69,7 +78,8 @@ def following_warnings(facts: RecoveryReport, members: Collection[InstanceId]) -
 
     yield from _two_quorums(living_voters(facts), members)
 
-    # A tag can hold the whole cluster, or only one instance.
+    # A group's tag holds the whole cluster, and an instance's tag only that instance. `has_generation=True` leaves out
+    # the tag value `adopt`, which lapses with the first record, and so at the latest with the one of this plan.
     member_tags = (instance.hold for instance in facts.fleet.up if instance.id in members)
     member_holds = in_force(*member_tags, has_generation=True)
     for hold in (*cluster_holds(facts.fleet, has_generation=True), *member_holds):
@@ -85,6 +95,7 @@ def living_voters(facts: RecoveryReport) -> frozenset[str]:
     """
     if not isinstance(facts.observed.membership, Unknown):
         return frozenset(voter.name for voter in facts.observed.membership.voters)
+    # No quorum has answered. Still assume the last known voters if a leader was seen, or may be hidden from here.
     state = liveness_of(facts)[0]
     last = last_known_members(facts.observed)
     if last is not None and (state is Liveness.SERVES or (state is Liveness.UNKNOWN and facts.unreachable)):
@@ -122,7 +133,7 @@ def advice_on_excluded(facts: RecoveryReport, exclude: Collection[InstanceId]) -
         name for name, agent in facts.agents.items() if isinstance(agent, AgentCondition) and not agent.obstacle
     }
     following |= {report.instance for report in facts.fresh}
-    up = {*(instance.id for instance in facts.fleet.up), *facts.unlisted}
+    up = {*(instance.id for instance in facts.fleet.up), *facts.unlisted}  # one that EC2 does not list may run too
     names = sorted((up & {*exclude, *facts.excluded_ids}) - following)
     return (stop_excluded(*names).what,) if names else ()
 
@@ -144,7 +155,8 @@ def _obstacle(facts: RecoveryReport, name: InstanceId) -> Obstacle | None:
     """
     agent = facts.agents.get(name)
     version = facts.etcd_versions.get(name)
-    known = None if isinstance(agent, Unknown) else agent
+    known = None if isinstance(agent, Unknown) else agent  # None: the agent was not asked, or its answer shows nothing
+    # Since release 0.3.0, an agent fences also under a CORRUPT alarm, and with an etcd that it refuses to start.
     always_fences = known is not None and known.always_fences
 
     if known is not None and known.obstacle is not None and not known.obstacle.fences:
@@ -155,6 +167,7 @@ def _obstacle(facts: RecoveryReport, name: InstanceId) -> Obstacle | None:
     if version is not None and version in CORRUPTING_VERSIONS:
         return Obstacle(f"the agent does not start etcd {version}", what_to_install(version), fences=always_fences)
 
+    # If the agent has named an obstacle, it is one that still lets the agent fence.
     return None if known is None else known.obstacle
 
 
