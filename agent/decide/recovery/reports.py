@@ -100,13 +100,18 @@ def file_report(s: Situation) -> Decision | None:
 
     # An older agent on this instance may have reported the claim as spent, and a proof of loss may rely on that. Only
     # that old report keeps the member from starting, so a report of an open slot must not overwrite it. If the old
-    # report cannot be read, the answer is Unknown, and nothing is written either.
+    # report or the claim cannot be read, that may be the case, and nothing is written either.
     report = _report_on_generation(s, record)
-    if report.seat is InitialSlot.OPEN and was_reported_as_spent(s) is not False:
+    if report.seat is InitialSlot.OPEN and (was_reported_as_spent(s) is not False or _has_unread_claim(s)):
         return None
 
     because = f"no quorum of generation {record.generation} answers: reporting this instance's state"
     return _file_if_due(s, record.generation, report, because, filed)
+
+
+def _has_unread_claim(s: Situation) -> bool:
+    """Return whether this disk was prepared for a claim, and this round has not read it."""
+    return isinstance(s.observed.claim, Unknown) and s.identity is not None and s.identity.stage is Stage.STARTING
 
 
 def _file_if_due(

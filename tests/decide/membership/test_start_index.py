@@ -204,5 +204,12 @@ def test_an_unread_report_is_neither_overwritten_nor_ignored(unread: object) -> 
     assert isinstance(example.seeing(own_report=None).action, FileReport)
 
 
+@pytest.mark.parametrize("unread", [TIMEOUT, NOT_ASKED])
+def test_a_report_is_not_overwritten_while_the_claim_is_unread(unread: Unknown) -> None:
+    """The loop reads the old report only once it knows that the claim is raised."""
+    example = with_restored_data().seeing(reports=(), claim=unread, own_report=NOT_ASKED)
+    assert example.remembering(no_quorum_since=NOW - GRACE).action == Wait(Blocker.UNKNOWN_FACT)
+
+
 def test_the_reports_of_other_instances_do_not_hold_a_restore_back() -> None:
     assert with_restored_data().seeing(reports=TIMEOUT).action == PutInPlace(OLD_NONCE)
