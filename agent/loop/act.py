@@ -3,8 +3,14 @@
 This is the only part of a round that changes a member, its data or AWS. The rest of the round writes only as a test:
 the probes of members commit raft entries that touch no key, and the tests of the bucket and the disk write a file.
 
-Any write can take effect although its reply is lost. So `Unavailable` from a client gives MAYBE, never REFUSED. The
-next round observes what happened, with the same code as after a restart of the agent.
+The action has passed its safety check, so nothing is decided here. The result is one of:
+
+    DONE       the action took effect
+    REFUSED    it certainly had no effect
+    MAYBE      there was no reply, and any write can take effect although its reply is lost
+    STALE      the facts changed after the decision, as when another agent's write came first; this is no error
+
+No action is repeated here. The next round observes what happened, with the same code as after a restart of the agent.
 """
 
 from __future__ import annotations
@@ -37,7 +43,10 @@ def act(clients: Clients, action: actions.Action, observed: Observation) -> acti
 
 
 def _effect(clients: Clients, action: actions.Action, observed: Observation) -> actions.Result | None:  # noqa: C901, PLR0915 - a table
-    """Make the action's call. Return a result only if it may be other than DONE; None means DONE."""
+    """Make the action's call. Return None if it is DONE, or a result if the call can also turn out STALE.
+
+    A call that fails raises `Unavailable` or `Refused`.
+    """
     bucket = clients.bucket
     cloud = clients.cloud
     etcd = clients.etcd
@@ -48,7 +57,7 @@ def _effect(clients: Clients, action: actions.Action, observed: Observation) -> 
         case actions.BeginTask():
             clients.task_runner.begin(action.task)
 
-        # The bucket, and kept volumes
+        # The bucket, and kept volumes. For an object that is written only once, `won` says if this write counts.
         case actions.FileReport():
             bucket.file_report(action.generation, action.report)
         case actions.CreateGeneration():
@@ -78,7 +87,7 @@ def _effect(clients: Clients, action: actions.Action, observed: Observation) -> 
             host.stamp(action.identity, action.prepare)
         case actions.StartEtcd():
             host.start(action.launch)
-        case actions.StopEtcd(why=actions.StopReason.PUBLISH):  # a new learner: `agent.decide.membership.publication`
+        case actions.StopEtcd(why=actions.StopReason.PUBLISH):  # restarts a new learner, to speed up its join
             return _stop_learner(clients, _members(observed))
         case actions.StopEtcd() | actions.ReloadEtcd():  # a reload is a stop, after which the next round starts etcd
             host.stop()
@@ -89,7 +98,7 @@ def _effect(clients: Clients, action: actions.Action, observed: Observation) -> 
         case actions.PutInPlace():
             host.put_in_place(action.nonce)
 
-        # The etcd cluster
+        # The etcd cluster. `via` is the client URL of the member that gave this round's member list.
         case actions.AddLearner():
             etcd.add_learner(_members(observed).via, action.peer_url)
         case actions.PromoteMember():
@@ -110,9 +119,9 @@ def _effect(clients: Clients, action: actions.Action, observed: Observation) -> 
         # Auto Scaling. Actions that make the same call are separate because their safety checks differ.
         case actions.CompleteHook():
             cloud.complete_hook(action.transition)
-        case actions.LetRootBeReplaced():
+        case actions.LetRootBeReplaced():  # a root volume replacement waits in the terminating hook
             cloud.complete_hook(Transition.TERMINATING)
-        case actions.LetGroupReplace():  # once this instance is in service, the group terminates an unhealthy one
+        case actions.LetGroupReplace():  # the group terminates a hung instance once this launch is complete
             cloud.complete_hook(Transition.LAUNCHING)
         case actions.CompleteHookOf():
             cloud.complete_hook_of(action.instance, action.group)
@@ -157,9 +166,10 @@ def _wired(client: T | None) -> T:
 
 
 def _remove(etcd: Etcd, member: MemberId, members: Membership) -> actions.Result:
-    """Remove a member, unless its entry has changed since the decision: it moved, started or was promoted.
+    """Remove a member, unless it has moved, started or been promoted since the decision.
 
-    etcd removes by ID alone, and the round may have waited a long time for AWS after it read the member list.
+    The round may have waited a long time for AWS after it read the member list, and etcd removes by ID alone. So the
+    list is read again. Otherwise the removal of a stalled learner could hit a member that has since become a voter.
     """
     if etcd.membership(members.via).find(member) != members.find(member):
         return actions.Result(actions.Outcome.STALE, "its entry in the member list has changed since the decision")
@@ -179,7 +189,7 @@ def _stop_learner(clients: Clients, members: Membership) -> actions.Result:
 
 
 def _retire(clients: Clients, entry: VolumeEntry, observed: Observation) -> actions.Result:
-    """Retire a kept volume in its ledger.
+    """Retire a kept volume in its ledger, so that its data may never serve again.
 
     Retiring another instance's volume leads to the removal of its member, and the quorum must survive that. So the
     member list is read again first: a quorum must still answer, with the members that the decision counted on.
@@ -195,7 +205,8 @@ def _append(clients: Clients, entry: VolumeEntry) -> actions.Result:
     """Append the entry to its volume's ledger, and tag the volume if the entry retires it."""
     won = clients.bucket.write_volume_entry(entry)
     if won and entry.retired and clients.volume_tags is not None:
-        # The ledger decides, and the tag only shows it. If tagging fails, the next `volumes attach` corrects the tag.
+        # Only the ledger decides whether a volume is retired, and the EBS tag only displays that. So a failure is
+        # ignored: the next `volumes attach` corrects the tag.
         with suppress(CallError):
             clients.volume_tags.show_retired(entry.volume, retired=True)
     return _done_or_stale(won, "another agent's entry came first")

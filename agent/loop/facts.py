@@ -1,6 +1,8 @@
 """The table of polled facts: when each is due, and the call that reads it.
 
-Most facts cost a request, so a round reads only those that are due. `agent.decide.polling` has the intervals.
+Most facts cost a request, so a round reads only those that are due. `agent.decide.polling` has the intervals. A round
+first reads the disk and etcd, then calls `facts_to_read`, and then makes those reads. A fact that is not due
+stays NOT_ASKED in the Observation.
 
 To add a fact, give it a field in the Observation and a row with a `read` in `POLLED`. Such rows are read together, and
 only once a generation may exist. A row without a `read` has its own step in `agent.loop.observe`. A fact needs such a
@@ -33,8 +35,8 @@ class Reads(StrEnum):
     """The reads that are made only when they are due.
 
     Each value is the name of the Observation's field that the read fills. Under that name, the memory notes when the
-    read was last made. `OTHERS` is the exception. It has no field and no such time, so its interval must be
-    `EVERY_ROUND` or None.
+    read was last made. `OTHERS` is the exception: no field has its name, so no time is noted for it. An interval could
+    therefore not be measured, and its row must give either `EVERY_ROUND` or None.
     """
 
     HEAD = "head"  # the newest generation's record
@@ -66,9 +68,11 @@ class Polled:
     """How one fact is polled."""
 
     every: timedelta | Callable[[Observation, Memory, Policy], timedelta | None]
-    """The interval, or a function that returns it before the round has read anything from AWS. None means no read."""
+    """The time between two reads, or a function that returns it for this round. The function sees no fact of AWS
+    in the observation, only in the memory. It returns None if the fact is not needed at present."""
     read: Callable[[Clients, Observation, Policy], Observation] | None = None
-    """Returns the observation with the fact, which is `Unknown` if the call failed."""
+    """Returns the observation with the fact, which is `Unknown` if the call failed. It leaves the fact NOT_ASKED if
+    there is nothing to ask, as without a quorum or a client. None: `agent.loop.observe` makes this read itself."""
 
     def interval(self, observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
         """Return the interval that applies in this round, or None for no read."""
@@ -135,21 +139,22 @@ def facts_to_read(observed: Observation, memory: Memory, policy: Policy) -> froz
         if polling.is_due(fact, row.interval(observed, memory, policy), observed, memory)
     }
 
-    # An instance counts as gone once EC2 has not known it for five minutes. A long gap in the reads resets that time.
+    # A member's instance counts as gone once EC2 has not known it for five minutes. That time starts again after a long
+    # gap between two listings. So list the fleet before such a gap arises, even during a backoff after throttling.
     if polling.absence_timer_at_risk(observed, memory, policy):
         due.add(Reads.FLEET)
 
-    # In a large fleet, the agents without a member queue for a place (`agent.decide.shared.large_fleet`). Those far
-    # back connect to every instance only in the rare rounds in which they list the fleet.
+    # LISTENING costs one connection to every instance. In a large fleet, the agents without a member queue for a place
+    # in the cluster. Those far back in that queue make the connections only in the rare rounds that list the fleet.
     if Reads.LISTENING in due and Reads.FLEET not in due and is_far_back_in_queue(observed, memory):
         due.remove(Reads.LISTENING)
 
-    # The voter that is first in the order of backups also deletes old snapshots. It needs the newest record for that:
-    # an operator may just have named one of them as the source of a new generation.
+    # The voters take turns at backups, and the first in that order (turn 0) also deletes old snapshots. It needs the
+    # newest record for that: an operator may just have named an old snapshot as the source of a new generation.
     if Reads.SNAPSHOTS in due and backup_turn(observed, memory) == 0:
         due.add(Reads.HEAD)
 
-    # Deleting quarantined data cannot be undone, so it relies on no remembered fact.
+    # Deleting quarantined data cannot be undone, so its rule accepts these four facts only from the same round.
     if Reads.COPIES in due:
         due |= {Reads.HEAD, Reads.SNAPSHOTS, Reads.HOLD, Reads.FLEET}
 

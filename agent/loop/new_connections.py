@@ -2,6 +2,9 @@
 
 TLS checks a certificate only in the handshake. So etcd may keep its quorum and answer its agent on old connections,
 while it accepts no new client and could not reconnect after a restart. Only a new connection shows that.
+
+A handshake (`probe.refusal`) has three results: None if it succeeded, a `Refusal` that says why it failed, or an
+Unknown if there was no answer. Each caller below says what silence means for its port.
 """
 
 from __future__ import annotations
@@ -24,12 +27,13 @@ from agent.model.policy import Policy
 def with_local_tls(clients: Clients, observed: Observation, policy: Policy) -> Observation:
     """Add this instance's TLS files, and the result of a handshake on each port of the local etcd.
 
-    A port is not tried until etcd is known to serve it: a starting etcd accepts the connection, and lets it wait.
-    With the client port, this also tests whether the operator's CA files have changed since etcd loaded them.
+    A port is not tried until etcd is known to serve it: a starting etcd accepts the connection, and lets it wait. An
+    untried port has no refusal. With the client port, this also reads `bundles_changed`: whether the operator's CA
+    files have changed since etcd loaded them, so that etcd must restart.
     """
     probe = clients.tls
-    # `issued` is None until the agent has written its certificates, so there is nothing to try yet. If the agent
-    # issues none, it is NOT_ASKED, and the handshakes are made.
+    # There is no probe without TLS. If the agent issues this instance's certificates, `issued` is None until it has
+    # written them, so there is nothing to try yet. If the operator supplies them, `issued` is NOT_ASKED, not None.
     if probe is None or observed.issued is None:
         return observed
 
@@ -41,18 +45,21 @@ def with_local_tls(clients: Clients, observed: Observation, policy: Policy) -> O
     if not isinstance(observed.process, EtcdRunning):
         return replace(observed, tls=tls)
 
-    # The client port. A leader in etcd's metrics counts too, because TLS itself may be why Status failed.
+    # Try the client port if etcd gave a status. TLS itself may be why Status failed, so also try it if etcd's metrics
+    # show a leader (`leader_seen`).
     client_url = policy.client_url(observed.me.private_ip)
     gave_status = isinstance(observed.local, MemberStatus)
     if gave_status or observed.leader_seen is True:
         refusal = try_read(partial(probe.refusal, client_url, Port.CLIENT))
         bundles_changed = try_read(partial(probe.bundles_changed, observed.process, client_url))
         if isinstance(refusal, Unknown):
-            # Silence is a fault only if etcd serves. One that still catches up lets every caller wait.
+            # An etcd that gave a status serves, so its silence on a new connection is a fault. Any other may still be
+            # catching up, and then lets every caller wait.
             refusal = Refusal(refusal.detail, unanswered=True) if gave_status else None
         tls = replace(tls, client_refusal=refusal, bundles_changed=bundles_changed)
 
-    # The peer port. A member needs it to find a leader, so it is also tried without one, if etcd's metrics answer.
+    # A member needs the peer port to find a leader. So for a member that has served before, the port is tried even
+    # without a leader: `leader_seen` is then False, and Unknown only if etcd's metrics do not answer either.
     # Only a rejected handshake counts as a fault here, and silence does not.
     identity = observed.disk.identity if isinstance(observed.disk, Disk) else None
     is_member = identity is not None and identity.stage is Stage.MEMBER
@@ -67,8 +74,10 @@ def with_local_tls(clients: Clients, observed: Observation, policy: Policy) -> O
 def with_peers_tls(clients: Clients, observed: Observation, memory: Memory) -> Observation:
     """While a restart of the local etcd is due, add whether each other member would accept its new connection.
 
-    Members that gave no status in this round are left out.
+    A restart drops the old connections, so the rules use this to keep a member running that could not reconnect.
+    Members that gave no status in this round are left out. A handshake without an answer stays Unknown.
     """
+    # A restart is due if etcd must load other CAs (`must_reload`), or if the command `restart` has asked for one.
     restart_is_due = memory.etcd.must_reload or observed.requested_restart is not None
     if clients.tls is None or not restart_is_due or not isinstance(observed.membership, Membership):
         return observed
@@ -87,8 +96,9 @@ def _peer(clients: Clients, probe: TlsProbe, member: Member, own: LocalTls) -> P
     url = member.peer_urls[0]
     peer = PeerTls(try_read(partial(probe.refusal, url, Port.PEER)))
 
-    # `bundles_changed` is NOT_ASKED if the operator's CA files are not in use. The member's agent need not be asked
-    # then: for the agents' own CA, `Observation.trusting` shows which members have yet to restart.
+    # With the operator's CA files, only the member's agent can say whether its etcd must restart, so ask that agent.
+    # Without such files, `bundles_changed` is NOT_ASKED. No agent need be asked then: for the agents' own CA,
+    # `Observation.trusting` shows which members have yet to restart. An unmanaged member has no agent to ask.
     if own.bundles_changed == NOT_ASKED or member.is_unmanaged or clients.agents is None:
         return peer
     return replace(peer, reload_due=try_read(partial(clients.agents.reload_due, urlsplit(url).hostname or "")))

@@ -1,15 +1,19 @@
-"""An initial member's one-time start: an identity file with a nonce, a claim with that nonce, then etcd as `new`.
+"""Starts an initial member for the first time, and makes sure that this happens only once.
 
-    identity file          data     claim in the bucket   what happened            next step
-    none, or another's     any      none                  nothing yet              stamp `starting`
-    starting, nonce n      EMPTY    none                  stopped before claiming  claim with n
-    starting, nonce n      EMPTY    n                     stopped before starting  start etcd as new
-    starting, nonce n      PRESENT  n                     etcd ran                 restart in place
-    anything else          -        any                   the disk was lost        join as a new member
+Each round takes one step: write an identity file with a nonce, write a claim with that nonce to the bucket, and start
+etcd as `new`. The claim outlasts the disk, so a claim without its identity file shows that the member may have run.
 
-With a source snapshot only the last step differs. The agent fetches and verifies the snapshot, restores it next to the
-data directory, moves it into place and starts etcd on it. All initial members restore the same bytes in the same way
-under the same new token, so none has to catch up. Only the raft index of their restores may differ (see `start_index`).
+    identity file           data     claim in the bucket   what happened            next step
+    none, or any other      any      none                  nothing yet              write the file, as `starting`
+    starting, nonce n       EMPTY    none                  stopped before claiming  claim with n
+    starting, nonce n       EMPTY    n                     stopped before starting  start etcd as new
+    starting, nonce n       PRESENT  n                     etcd ran                 restart in place
+    anything else           -        any                   the disk was lost        join as a new member
+
+If the record names a source snapshot (`record.seed`), a restore takes the place of the start as `new`. The agent
+fetches and verifies the snapshot, restores it next to the data directory, and moves it into place. The disk then holds
+data, so the rule `restart_in_place` starts etcd. All initial members restore the same bytes in the same way under the
+same new token, so none has to catch up. Only the raft index of their restores may differ (see `start_index`).
 
 An instance that has a claim but not the matching identity file must never start as that member: raft would get a voter
 that has forgotten its vote and its log.
@@ -52,6 +56,7 @@ def start_initial_member(s: Situation) -> actions.Decision | None:
     if not isinstance(record, GenerationRecord) or s.running or s.holds_data or not _is_initial_member(s, record):
         return None
 
+    # `observed.claim` is this instance's own claim in the newest generation.
     if isinstance(s.observed.claim, Unknown):
         return wait(
             Blocker.UNKNOWN_FACT, f"this initial member may have started before: its claim is {s.observed.claim}"
@@ -82,9 +87,11 @@ def _restore(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> 
     work = s.observed.work
     assert identity is not None, "an instance that may start has an identity file"
 
-    # The last step comes first: the data is restored, and only has to be moved into place. Do not start if this
-    # instance may have reported that it never will, because a proof of loss may rely on that report.
+    # The steps are tested from the last one back, so that a finished step is not repeated. `disk.restored` has the
+    # nonces of finished restores, whose data only has to be moved into place.
     if identity.nonce in s.disk.restored:
+        # An older agent on this instance may have reported that the member will never start. A proof of loss may rely
+        # on that report, so the data stays out of place if the report says so, or cannot be read.
         reported_as_spent = was_reported_as_spent(s)
         if isinstance(reported_as_spent, Unknown) or reported_as_spent:
             return wait(
@@ -95,13 +102,13 @@ def _restore(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> 
             f"the source snapshot of generation {record.generation} is restored: put it in place",
         )
 
-    # 1. All initial members must bump the revisions alike, or their data would differ.
+    # 1. The record may ask for a revision bump. All initial members must make it alike, or their data would differ.
     if source.bump_revision and s.observed.can_bump_revisions is False:
         hint = "install the same etcd as on the other initial members (3.5.10 or later)"
         why = "the other initial members restore with bumped revisions, which the local restore tool cannot do"
         return do(actions.AlertOperator(hint, Reason.RESTORE_TOOL), why)
 
-    # 2. Fetch and verify the snapshot.
+    # 2. Fetch and verify the snapshot. `disk.seeds` has the digests of the verified snapshots on this disk.
     if source.sha256 not in s.disk.seeds:
         return _fetch(s, record, source)
 
@@ -120,8 +127,7 @@ def _restore(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> 
     if isinstance(index, actions.Decision):
         return index
 
-    # 5. Restore. An index of 0 is not raised. etcd then lets a client with an older login token hang, so the message
-    #    warns of that.
+    # 5. Restore, as a task. A task is not due while another one runs, or during the backoff after a failure.
     task = RestoreSource(
         seed=source,
         nonce=identity.nonce,
@@ -136,6 +142,8 @@ def _restore(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> 
         progress = f"restoring the source snapshot of generation {record.generation}{_describe_task(work)}"
         return alert or wait(Blocker.RESTORE, progress)
 
+    # The index 0 stands for a plain restore, near the beginning of the raft log. etcd then lets a client hang whose
+    # login token is of the earlier cluster, so the message warns of that.
     how = "" if index else " without a raised raft index, as older agents do: restart clients that use a password"
     return do(
         actions.BeginTask(task), f"the source snapshot of generation {record.generation} is verified: restore it{how}"
@@ -144,12 +152,14 @@ def _restore(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> 
 
 def _alert_on_bad_source(s: Situation, record: GenerationRecord, why: str) -> actions.Decision:
     """Alert that the source snapshot is missing or corrupt, with the advice that loses the fewest writes."""
-    # Once the other initial members serve, another source would drop their writes. A new instance needs no source.
+    # A member list shows that the other initial members have a quorum. A recovery from another source would drop their
+    # writes. So replace this instance: its replacement joins as a learner, and needs no source snapshot.
     if isinstance(s.observed.membership, Membership):
         replacement = terminate(s.me.instance, effect="the others serve, and its replacement joins them")
         return do(actions.AlertOperator.advising(Reason.BAD_SOURCE_SNAPSHOT, replacement), why)
 
-    # Otherwise the snapshot should be repaired. Failing that, the log archive can rebuild it, unless it was imported.
+    # Otherwise the operator should repair the snapshot. Failing that, the log archive can rebuild its data, unless the
+    # snapshot was imported. `is_gone` is the condition that the advice prints for these fallbacks.
     is_gone = "it is gone for good, and the other initial members cannot start either"
     recover: Advice = (from_snapshot(only_if=is_gone),)
     if (name := source_snapshot_of(record)) is not None and name.generation != IMPORTED_GENERATION:
@@ -168,14 +178,16 @@ def _fetch(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> ac
     if manifest is None:
         return _alert_on_bad_source(s, record, f"source snapshot {source.manifest} is not in the bucket any more")
 
-    # A member that starts late may find the snapshot archived again: S3 keeps a copy from an archive only for a while.
+    # S3 keeps the readable copy of an archived snapshot only for a while, so a member that starts late may find the
+    # snapshot archived again. A download that is already running is not interrupted for that.
     archived = archived_snapshot.find(source_snapshot_of(record), s.memory.snapshots.listed or ())
     if archived is not None and not isinstance(work, TaskRunning):
         return archived_snapshot.await_s3_restore(archived)
     if isinstance(manifest, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"the manifest of source snapshot {source.manifest} is {manifest}")
 
-    # The agent reads a manifest only once, so it sees a repaired one only after its restart.
+    # The manifest must have the digest that the record names, and the download must match the manifest. The agent keeps
+    # a manifest in memory once it has read it, so it sees a repaired manifest only after its own restart.
     if manifest.sha256 == source.sha256:
         corruption = _corruption_found(s, FetchSource(manifest))
     else:
@@ -195,10 +207,11 @@ def _fetch(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> ac
 def _corruption_found(s: Situation, task: FetchSource) -> str | None:
     """Return why the last download found the snapshot corrupt. None if it did not, or if the next try is due."""
     work = s.observed.work
+    # `s.refused` gives the reason only if this very task has failed permanently, as opposed to a failed request.
     if isinstance(work, TaskEnded):
         return s.refused(task) if s.observed.now - work.at < FETCH_AGAIN_AFTER else None
 
-    # While the next try runs, the last failure still counts, so that the alert stays.
+    # `work` does not show the last failure while the next try runs. The memory does, and so keeps the alert raised.
     last = s.memory.tasks.refusal
     return last.trouble.detail if last and last.trouble is not None and last.task == task else None
 
@@ -219,6 +232,7 @@ def _claim_the_start(s: Situation, record: GenerationRecord) -> actions.Decision
     """Write the identity file, and in the next round the claim with its nonce. None: the instance must join."""
     membership = s.observed.membership
     identity = s.identity
+    # Without a quorum there is no member list, which is normal here: the quorum needs the initial members to start.
     if not isinstance(membership, Unknown) and s.entry_of(s.me.instance, membership) is None:
         return None  # the cluster formed and has since removed this member: join as a new one
 
@@ -229,7 +243,8 @@ def _claim_the_start(s: Situation, record: GenerationRecord) -> actions.Decision
             f"initial member of generation {record.generation}: claim the start",
         )
 
-    # The identity file comes first. After a crash between the two, a claim without it would look like a lost disk.
+    # Write the identity file before the claim. In the other order, a crash between the two writes would leave a claim
+    # without its identity file, which looks like a lost disk.
     fresh = Identity(
         s.policy.cluster, s.me.instance, record.generation, Stage.STARTING, s.observed.nonce, s.me.peer_url
     )
@@ -245,7 +260,10 @@ def _is_disk_prepared(observed: Observation, identity: Identity, record: Generat
 
 
 def may_start(observed: Observation, record: GenerationRecord) -> bool:
-    """Return whether the disk is prepared, and has the identity file that this instance's claim was made with."""
+    """Return whether the disk is prepared, and has the identity file that this instance's claim was made with.
+
+    The loop asks this too: it reads the source snapshot's manifest only for an instance that may start.
+    """
     identity = observed.disk.identity if isinstance(observed.disk, Disk) else None
     if identity is None or not isinstance(observed.claim, Claim):
         return False

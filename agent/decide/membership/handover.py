@@ -1,14 +1,19 @@
 """Keeps an instance out of the cluster while a handover needs that.
 
 In a handover, `adopt` takes over a cluster that runs without agents, or `release` gives this one away. The command
-writes its phase as an entry in the bucket. Before its first entry, `adopt` writes a generation record that is marked
-as adopted.
+writes each phase to the bucket as a numbered entry. `s.handover` is the last known one, or None if there is none.
+Before its first phase, `adopt` writes a generation record that is marked as adopted.
 
-    the handover                           an instance without a member
-    an adopted record, and no entry yet    waits: `adopt` stores a snapshot before any member changes
-    handing over, or handed over           waits, and removes its own learner if it has added one meanwhile
-    a release, and no voter is missing     waits: the unmanaged members join through etcd's only learner slot
-    any other                              joins as usual
+    the state of the handover                       an instance without a member
+    an adopted record, and no phase yet             waits: `adopt` stores a snapshot before any member changes
+    HANDING_OVER or HANDED_OVER (`bars_agents`)     waits, and removes its own learner if it has added one meanwhile
+    SHARED in a `release` (`needs_learner_slot`)    joins only if a voter is missing
+    any other                                       joins as usual
+
+etcd allows one learner at a time. During a `release`, the unmanaged members join as learners, so a standby learner of
+the fleet would keep them out.
+
+The loop reads the handover again before each action on members.
 """
 
 from __future__ import annotations
@@ -27,6 +32,7 @@ def stay_out(s: Situation) -> Decision | None:
     """Wait instead of joining, and take this instance's learner out of a cluster that is being handed over."""
     membership = s.observed.membership
     handover = s.handover
+    # This instance may have added its learner just before the handover barred the agents.
     learner = None if isinstance(membership, Unknown) else _own_learner(s, membership)
     if learner is not None and handover is not None and handover.bars_agents:
         return do(RemoveMember(learner.id), f"the cluster is being handed over, and {learner} is only a learner")
@@ -35,14 +41,14 @@ def stay_out(s: Situation) -> Decision | None:
     if why is None:
         return None
 
-    # An open handover blocks the proof of a loss, so without a quorum the operator may be needed. A cluster that has
-    # been handed over needs no such alert, because the agents do not recover it any more.
+    # This wait hides the rule `join`, which would alert if an invalid document or a missing kept volume blocks a
+    # recovery. So ask for that alert here. The agents do not recover a cluster that has been handed over.
     may_recover = handover is not None and handover.phase is not Phase.HANDED_OVER
     return (alert_if_it_blocks_recovery(s) if may_recover else None) or wait(Blocker.HANDOVER, f"not joining: {why}")
 
 
 def why_not_join(s: Situation) -> str | None:
-    """Return why this instance may not become a member now. None if it may, or is one."""
+    """Return why a handover keeps this instance from joining. None if none does, or if it has a member already."""
     handover = s.handover
     record = s.record
     if s.running or s.holds_data or record is None:
@@ -59,15 +65,16 @@ def why_not_join(s: Situation) -> str | None:
 
 
 def _own_learner(s: Situation, membership: Membership) -> Member | None:
-    """Return the agents' learner at this instance's address, whether or not it has started."""
+    """Return this instance's learner, or None. A learner has the name "" until it starts, so its address finds it."""
     here = (member for member in membership.at(s.me.peer_url) if member.name in ("", s.me.instance))
     return next((member for member in here if member.is_learner and not member.is_unmanaged), None)
 
 
 def _would_be_standby(s: Situation) -> bool:
-    """Return whether the cluster has enough voters without this instance.
+    """Return whether this instance would only become a standby learner, because the cluster has enough voters.
 
-    False while the member list has an entry with its name or address: `join` must first start or remove that entry.
+    False while the member list has this instance's name or address: `join` must first start or remove that member.
+    Also False without a member list, in which case `join` itself waits, and if EC2 has never described the fleet.
     """
     membership = s.observed.membership
     fleet = s.recent_listing or s.memory.ec2.known_fleet

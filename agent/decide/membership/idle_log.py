@@ -1,12 +1,18 @@
 """Tells when a member needs one more entry in the raft log, which an idle cluster would never commit.
 
-etcd does not raise its applied index when it installs the leader's snapshot, only with the next entry. Until then it
-looks stalled. If it seems more than 5,000 entries behind, it also refuses every proposal: writes, logins and probes.
-From 3.6 on, that includes the entry that publishes its own member, so it does not even begin to answer. After a restore
-at a raised raft index, every new member seems that far behind.
+etcd does not raise its applied index when it installs the leader's snapshot, only with the next entry. Until then the
+member looks stalled. If it seems more than 5,000 entries behind, it also refuses every proposal: writes, logins and
+probes. From 3.6 on, it even refuses the proposal that announces its own name and URLs, without which it never begins to
+answer. After a restore at a raised raft index, every new member seems that far behind.
 
-So after its action, a round commits an entry that changes nothing, if one of these functions says that a member may
-be waiting for it.
+The remedy is to commit an entry that changes nothing. A needless one costs only that entry, so a suspicion is enough:
+
+    the member that may wait           the entry is committed by     function
+    the local member                   its own agent                 `may_await_an_entry`
+    an older agent's initial member    the leader's agent            `initial_member_may_await_an_entry`
+    an unmanaged learner               the command of the handover   `unmanaged_learner_may_await_an_entry`
+
+An agent commits the entry after the round's action, through `probe_endpoint`.
 """
 
 from __future__ import annotations
@@ -22,21 +28,22 @@ from agent.model.policy import Policy
 
 
 def may_await_an_entry(observed: Observation, memory: Memory) -> bool:
-    """Return whether a quorum answers, while the local etcd gives no status or stands still below its commit index."""
+    """Return whether the local etcd may be waiting: it gives no status, or stands still below its commit index."""
     if not isinstance(observed.membership, Membership):
-        return False
+        return False  # nothing can be committed without a quorum
     if isinstance(observed.local, MemberStatus):
         return observed.local.member_id in memory.health.standstills and observed.local.has_unapplied
 
-    # FAILED is included because the agent's login is a proposal too, which such an etcd refuses.
+    # A starting etcd lets the call wait, or accepts no connection yet. FAILED is included because the agent's login is
+    # a proposal too, which a waiting etcd refuses.
     return observed.local.why in (UnknownReason.TIMEOUT, UnknownReason.UNREACHABLE, UnknownReason.FAILED)
 
 
 def initial_member_may_await_an_entry(observed: Observation, memory: Memory, policy: Policy) -> bool:
-    """Return whether this member leads, and a new voter has never answered this agent.
+    """Return whether the local etcd leads, and a voter that it has known only briefly has never answered this agent.
 
-    An older agent does not raise the raft index when it restores (see `start_index`). Its member then needs the
-    leader's snapshot, and that agent does not commit the entry after it. So the leader's agent does.
+    That voter may be an initial member whose older agent has restored without raising the raft index (see
+    `start_index`). It then needs the leader's snapshot, and an older agent does not commit the entry that must follow.
     """
     if not observed.local_is_leader or not isinstance(observed.membership, Membership):
         return False
@@ -44,8 +51,8 @@ def initial_member_may_await_an_entry(observed: Observation, memory: Memory, pol
     cluster = memory.cluster
     silent = {voter.id for voter in observed.membership.managed_voters if voter.id in cluster.silent_since}
 
-    # A restarted agent has never had an answer of a dead voter either. Without a time limit, each round would add an
-    # entry for that voter for ever.
+    # After this agent's restart, a dead voter has never answered it either. So a voter counts only for `join_timeout`
+    # after this agent first saw it in the member list. Otherwise each round would commit an entry for it for ever.
     return any(
         observed.now - cluster.seen_since.get(member_id, observed.now) < policy.join_timeout
         for member_id in silent - cluster.have_answered
@@ -59,7 +66,10 @@ def unmanaged_learner_may_await_an_entry(members: Iterable[Member], statuses: Ma
 
 
 def probe_endpoint(observed: Observation, membership: Membership, policy: Policy) -> ClientUrl:
-    """Return the endpoint through which to commit an entry. Normally it is the one that gave the member list."""
+    """Return the URL through which to commit an entry, for a waiting member or for a probe.
+
+    That is `membership.via`, which gave the member list, unless that is a local etcd that answers but does not work.
+    """
     is_local = membership.via in policy.client_urls(observed.me.private_ip)
     if not is_local or not isinstance(observed.local, MemberStatus) or observed.answers.works(observed.local.member_id):
         return membership.via

@@ -1,8 +1,15 @@
 """Gives up the slot of an initial member that cannot start, so that a proof of loss does not wait for it.
 
-A claim permits a start only together with an identity file that has its nonce and the stage STARTING. Each initial
-member's claim can be written only once. So this module writes the claim for an identity file at the stage ADDING, or
-replaces the file of an existing claim. Either way the claim is spent. The instance can still join as a new member.
+The slot is this instance's right to start as an initial member. While that right lasts, the member might still complete
+a quorum, so the other agents cannot prove the generation lost.
+
+A claim permits a start only together with an identity file that has its nonce and the stage STARTING. It can be written
+only once. So there are two ways to *spend* it, after which it permits no start:
+
+- If the claim exists, replace its identity file by one with another nonce and the stage ADDING.
+- If it does not exist, write an identity file at the stage ADDING, and then the claim with that file's nonce.
+
+ADDING is the first stage of a join, so the instance can go on to join as a new member. Each round takes one step.
 """
 
 from __future__ import annotations
@@ -26,6 +33,7 @@ def give_up_initial_slot(s: Situation) -> Decision | None:
     """
     record = s.observed.head
     identity = s.identity
+    # A member that runs or has data has started already. An unread claim leaves open which of the two ways applies.
     if not isinstance(record, GenerationRecord) or s.running or s.holds_data or isinstance(s.observed.claim, Unknown):
         return None
 
@@ -37,8 +45,9 @@ def give_up_initial_slot(s: Situation) -> Decision | None:
     if s.observed.claim is not None:
         return _invalidate_claim(s.observed.claim, s, because)
 
-    # 2. Otherwise write an identity file at the stage ADDING. A disk that is not prepared for this generation gets a
-    #    new file and an empty data directory. A prepared one keeps its file, with a new nonce.
+    # 2. Otherwise write an identity file at the stage ADDING, before the claim: with a file at the stage STARTING, the
+    #    claim would permit a start. `prepare` also creates the empty data directory, if the disk is not yet prepared
+    #    for this generation. `observed.nonce` is new in every round.
     if identity is None or identity.generation != record.generation or s.disk.data is not Data.EMPTY:
         fresh = Identity(
             s.policy.cluster, s.me.instance, record.generation, Stage.ADDING, s.observed.nonce, s.me.peer_url
@@ -55,18 +64,21 @@ def give_up_initial_slot(s: Situation) -> Decision | None:
 
 
 def _why_it_cannot_start(s: Situation, record: GenerationRecord) -> str | None:
-    """Return why this initial member cannot start. None if it can, or if this instance is not an initial member."""
+    """Return why this initial member cannot start. None if no reason is known, or it is not an initial member."""
     if s.me.instance not in record.founders:
         return None
+    # The member's ID is derived from the peer URL in the record, so it cannot start at another one.
     if record.founders[s.me.instance] != s.me.peer_url:
         return f"the peer URL has changed: generation {record.generation} expects {record.founders[s.me.instance]}"
 
-    # An older agent here may have reported the claim as spent, and a proof of loss may rely on that report.
+    # An older agent here may have reported the claim as spent, and a proof of loss may rely on that report. An unread
+    # report (Unknown) is no reason to give the slot up, because `first_start` does not start until it is read.
     if was_reported_as_spent(s) is True:
         return f"this instance has reported that it does not start generation {record.generation}"
 
     if waits_in_vain(s, record):
         return f"generation {record.generation} cannot form: too many initial members are terminated or excluded"
+    # Last, a trial run may have shown that etcd does not start with this instance's settings (`observed.obstacle`).
     return f"generation {record.generation} cannot start here: {s.observed.obstacle}" if etcd_refuses_flags(s) else None
 
 

@@ -1,11 +1,21 @@
 """Joins an instance without data to a formed cluster: always as a learner, and never twice.
 
-- The identity file says `adding` before the learner is requested. An unstarted learner at this address then comes from
-  a request whose reply was lost, and this instance uses it.
+An *entry* here is one member in etcd's member list. It has no name until an etcd has *started* under its ID. Each round
+takes one step, and the stage in the identity file says which:
+
+    stage      next step
+    (none)     remove any old entry with this instance's name or address, then write the stage ADDING
+    ADDING     ask etcd for a learner; once the member list has it, write its ID and the stage JOINING
+    JOINING    start etcd under that ID; `running_member` and `promotion` continue from there
+
+These rules keep a join safe across crashes and lost replies:
+
+- The stage is ADDING before the learner is requested. So an unstarted learner at this address comes from this
+  instance's own request, even if the reply was lost, and this instance uses it.
 - Any other entry of this instance has lost its disk. It is removed, because a member ID that raft has heard from must
   not return with an empty log.
-- An initial member that joins instead of starting first spends its claim. Otherwise it could lose its disk later, and
-  then start under its unused initial member ID.
+- An initial member that joins instead of starting spends its claim before it adds its learner. Otherwise it could lose
+  its disk later, and then start under its unused initial member ID.
 """
 
 from __future__ import annotations
@@ -41,13 +51,14 @@ def join(s: Situation) -> Decision | None:
     """Join the cluster as a learner when the disk has no data, one step per round."""
     record = s.observed.head
     if s.running or s.holds_data or record is None:
-        return None
+        return None  # this instance has a member already, or there is no generation to join
     if isinstance(record, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"cannot join yet: the newest generation is {record}")
     if s.in_warm_pool:
         return wait(Blocker.TERMINATING, "not joining: this instance is in the warm pool, or moving there")
 
-    # A learner can be added only through a quorum of this generation's own cluster.
+    # A learner can be added only through a quorum of this generation's own cluster, whose ID is in `formed.json`. The
+    # member list is known only if a quorum has confirmed it.
     if isinstance(s.observed.formed, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"whether generation {record.generation} has formed is {s.observed.formed}")
     if s.observed.formed is None:
@@ -72,8 +83,9 @@ def join(s: Situation) -> Decision | None:
 
 def _join(s: Situation, record: GenerationRecord, membership: Membership) -> Decision:
     """Return the next step of the join: stamp `adding`, add a learner, stamp `joining`, and start etcd."""
-    # This instance must stay out of a cluster in another account or region. If the bucket cannot say where the cluster
-    # runs, it is enough that this account's EC2 knows one of the members.
+    # This instance must stay out of a cluster in another account or region. An earlier rule alerts if the bucket names
+    # such a location. If the read of the location has failed, a member that this account's EC2 knows shows instead that
+    # the cluster is here.
     if "location" in s.observed.failed_reads() and not ec2_knows_a_member(s.memory.ec2.known_fleet, membership):
         return wait(
             Blocker.UNKNOWN_FACT, f"EC2 knows no member, and the cluster's account and region are {s.observed.location}"
@@ -86,18 +98,25 @@ def _join(s: Situation, record: GenerationRecord, membership: Membership) -> Dec
         if identity.stage is Stage.ADDING:
             return _give_up_initial_slot(s, identity, record) or _add(s, identity, membership)
 
-    # No join has begun on this disk.
+    # No join has begun on this disk. Old entries go before the stage ADDING is written, so that none of them can be
+    # taken for the result of this join's request.
     return _remove_stale_entry(s, membership) or _prepare(s, record)
 
 
 def _is_current_attempt(s: Situation, identity: Identity, record: GenerationRecord) -> bool:
-    """Return whether the identity is this instance's, for this generation. A disk moved during a join starts over."""
+    """Return whether this instance wrote the identity file for this generation, and the data directory is prepared.
+
+    If not, the join starts over, as when a disk has moved here in the middle of another instance's join.
+    """
     matches = identity.instance == s.me.instance and identity.generation == record.generation
     return matches and s.disk.data is Data.EMPTY
 
 
 def _give_up_initial_slot(s: Situation, identity: Identity, record: GenerationRecord) -> Decision | None:
-    """Use up the claim of an initial member that joins instead, so that it can never start as one later."""
+    """Spend the claim of an initial member that joins instead. None: it is no initial member, or the claim exists.
+
+    The identity file is at the stage ADDING, so no claim permits a start with it, and no second one can be written.
+    """
     if s.me.instance not in record.founders or isinstance(s.observed.claim, Claim):
         return None
     if isinstance(s.observed.claim, Unknown):
@@ -107,26 +126,29 @@ def _give_up_initial_slot(s: Situation, identity: Identity, record: GenerationRe
 
 
 def _start_joined(s: Situation, identity: Identity, membership: Membership) -> Decision:
-    """Start etcd for the entry `identity.member_id`, under which this disk has not run yet."""
+    """Start etcd as the learner that the identity file names. The data directory is still empty."""
     entry = membership.find(identity.member_id)
     if entry is None or (entry.started and entry.name != s.me.instance):
         fresh = replace(identity, stage=Stage.ADDING, nonce=s.observed.nonce, member_id=None, cluster_id=None)
         return do(StampIdentity(fresh), f"entry {identity.member_id} is gone, or another instance uses it: join again")
 
-    # A member ID that raft has heard from must not return with an empty log.
+    # The entry has run under this instance's name, but the disk is empty. A member ID that raft has heard from must not
+    # return with an empty log, so remove the entry. The next round then begins the join again.
     if entry.started:
         return _remove_entry(s, entry, "it has run, and its disk is gone")
 
-    # etcd lets no member join during a downgrade, so cancel that. The cluster's version stays low all the same: etcd
-    # does not raise it while an entry is unstarted, as this one is, or while a member runs the older minor version.
+    # etcd lets no member join while a downgrade is enabled, so cancel the downgrade. That does not raise the cluster's
+    # version again: etcd keeps it low while an entry is unstarted, as this one is, or a member runs the older version.
     if _is_downgrading(s):
         return do(EndDowngrade(), "etcd lets no member join while its downgrade is enabled")
 
-    # etcd 3.5 does not report a downgrade. So after each failed start, cancel a possible one once before the next.
+    # etcd 3.5 does not report a downgrade, so one may be why etcd exited soon after its start (`quick_exits`). So
+    # cancel a possible downgrade once after each failed start, before the next start.
     last = s.memory.attempts.last(StartEtcd | EndDowngrade)
     if s.memory.etcd.quick_exits and (last is None or isinstance(last.action, StartEtcd)):
         return do(EndDowngrade(), "etcd failed to join; the cause may be a downgrade, which 3.5 does not report")
 
+    # etcd's `--initial-cluster` must list all members. An unstarted one has no name, so its ID stands in for that.
     peers = [
         (str(member.name or member.id), url)
         for member in membership.members
@@ -136,17 +158,18 @@ def _start_joined(s: Situation, identity: Identity, membership: Membership) -> D
     initial_cluster = ((s.me.instance, s.me.peer_url), *peers)
     launch = Launch(s.me.instance, s.me.peer_url, state="existing", token="", initial_cluster=initial_cluster)
     because = f"the member list has the entry {entry.id} for this instance"
+    # A learner copies the leader's data, so it waits while the leader's data differs from the majority's.
     return await_sound_leader(s, membership) or do(StartEtcd(launch), because)
 
 
 def _is_downgrading(s: Situation) -> bool:
-    """Return whether a member reports a downgrade. One without a leader does not count: it may have missed its end."""
+    """Return whether a member reports a downgrade. A member without a leader may have missed the cancellation."""
     statuses = (status for status in s.observed.answers.of.values() if isinstance(status, MemberStatus))
     return any(status.downgrade_to and status.sees_a_leader for status in statuses)
 
 
 def _add(s: Situation, identity: Identity, membership: Membership) -> Decision:
-    """Use the unstarted learner at this address, or add one."""
+    """Take the next step at the stage ADDING: use the unstarted learner at this address, or else ask etcd for one."""
     for entry in membership.at(s.me.peer_url):
         if not entry.started and entry.is_learner:
             joined = replace(identity, stage=Stage.JOINING, member_id=entry.id, cluster_id=membership.cluster_id)
@@ -175,13 +198,15 @@ def _lets_others_go_first(s: Situation, membership: Membership) -> bool:
     cluster = s.memory.cluster
     fleet = s.memory.ec2.known_fleet
 
-    # Wait until every other agent has had a round. The time begins again with each change of the member list.
-    # Otherwise it would run out while a second stalled learner has the slot, and the two would take turns for ever.
+    # Leave the slot free until every other agent has had a round: the pause between two rounds, plus a slow round. That
+    # time begins again with each change of the member list. Otherwise it would run out while a second stalled learner
+    # has the slot, and the two stalled instances would take turns for ever.
     free_for = s.observed.now - (cluster.members_since or s.observed.now)
     if not cluster.lost_learner_slot or free_for >= s.policy.patient_interval + LONGEST_ROUND:
         return False
 
-    # Wait only if another instance may want the slot.
+    # Wait only if another instance may want the slot: it stays in the fleet, and has no started member. Without a
+    # listing, assume that there is one. That costs at most the time above.
     if fleet is None:
         return True
     return any(
@@ -190,7 +215,10 @@ def _lets_others_go_first(s: Situation, membership: Membership) -> bool:
 
 
 def _remove_stale_entry(s: Situation, membership: Membership) -> Decision | None:
-    """Remove an entry that has this instance's name or address, and whose disk is gone."""
+    """Return the removal of an old entry that is in the way of this join, or a wait for it. None if there is none.
+
+    The entry is this instance's own, whose data is lost, or else that of an earlier instance at the same address.
+    """
     own = s.entry_of(s.me.instance, membership)
     if own is not None:
         return _remove_entry(s, own, "it belongs to this instance, whose disk is empty")
@@ -209,7 +237,7 @@ def _free_own_address(s: Situation, entry: Member) -> Decision:
 
 
 def _remove_entry(s: Situation, entry: Member, why: str) -> Decision:
-    """Remove a dead entry that is in the way of this join, unless it is unmanaged or too few voters answer."""
+    """Remove an entry whose etcd is known not to run, unless it is unmanaged or too few other voters answer."""
     if entry.is_unmanaged:
         return wait(Blocker.HANDOVER, f"not joining: the unmanaged member {entry} has this instance's name or address")
     if why_needed(s, entry, REMOVE_DEAD):

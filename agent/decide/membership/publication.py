@@ -1,8 +1,12 @@
-"""Restarts a new learner once, if it waits for a publication that it will never apply.
+"""Speeds up a join by a few seconds: restarts a new learner once, if its etcd has missed its own publication.
 
-etcd serves only once it has applied the entry that publishes its member. The leader often commits that entry just
-before it makes the learner's first snapshot. The learner then gets it inside the snapshot, does not notice, and
-proposes it again only 5 s and two election timeouts after its start. A restarted etcd proposes it at once.
+The *publication* is a raft entry with a member's name and client URLs. A starting etcd proposes it, and serves only
+once it has applied it. The leader often commits that entry just before it makes the learner's first snapshot. The
+learner then gets the entry inside the snapshot, and does not notice. It proposes the entry again only 5 s and two
+election timeouts after its start. A restarted etcd proposes it at once.
+
+Such an etcd does not answer Status. So while `has_just_started`, the loop reads its progress from its metrics instead
+(`observed.startup`). This module only stops etcd. The rule `restart_in_place` starts it again.
 """
 
 from __future__ import annotations
@@ -33,7 +37,10 @@ def has_just_started(disk: Disk | Unknown, now: datetime, memory: Memory) -> boo
 
 
 def cannot_answer_yet(startup: Startup | Unknown) -> bool:
-    """Return whether Status would only block the round: etcd accepts connections long before it serves them."""
+    """Return whether the loop should skip the Status call, which a starting etcd would accept and then leave waiting.
+
+    False if `startup` was not read, as in every round outside the first seconds of a join.
+    """
     # `startup` comes from the metrics port, which etcd opens after its client port. While the metrics port is still
     # closed, the client port may already accept a connection, and leave it waiting.
     if isinstance(startup, Unknown):
@@ -47,17 +54,19 @@ def restart_unpublished_learner(s: Situation) -> Decision | None:
     """Stop a learner that has installed the leader's snapshot and still awaits its publication."""
     startup = s.observed.startup
     membership = s.observed.membership
+    # If the local etcd gives a status, it serves already. After `RESTART_WINDOW`, waiting is quicker than a restart.
     if isinstance(startup, Unknown) or isinstance(membership, Unknown) or not isinstance(s.observed.local, Unknown):
         return None
     if not s.running or not s.holds_data or not has_just_started(s.disk, s.observed.now, s.memory):
         return None
 
-    # `started` means that the cluster has committed the publication. A voter is never stopped: it votes while it waits.
+    # The member list has the learner's name (`started`) once the cluster has committed the publication. A voter is
+    # never stopped, because it votes even while it waits for its publication.
     entry = s.own_entry(membership)
     if entry is None or not entry.is_learner or not entry.started or _was_stopped_in_this_join(s):
         return None
 
-    # The snapshot is installed, and the learner still waits for its own proposal.
+    # Restart only if the snapshot is fully installed, and the learner still waits for its own proposal.
     is_installed = startup.applied_index and startup.snapshots_received and not startup.snapshots_under_way
     if not is_installed or not startup.pending_proposals:
         return None
@@ -67,7 +76,10 @@ def restart_unpublished_learner(s: Situation) -> Decision | None:
 
 
 def _was_stopped_in_this_join(s: Situation) -> bool:
-    """Return whether this join has had its one restart. Each join writes the identity file before its first start."""
+    """Return whether this join has had its one restart.
+
+    Each join writes the identity file before its first start, so a stop after the last such write belongs to this join.
+    """
     last = s.memory.attempts.last(StampIdentity | StopEtcd)
     return last is not None and isinstance(last.action, StopEtcd)
 

@@ -1,7 +1,12 @@
-"""Removes dead members: one at a time, only on proof, and only if the quorum survives the removal.
+"""Removes other instances' members from the member list, one in a round. There are two rules:
 
-An instance that is unreachable, stopped or missing from a listing is no proof, nor is a throttled request. The leader's
-agent acts at once, the other agents after a delay (see `agent.decide.shared.failover`).
+- A member whose instance has ended is removed only on proof, and only if the quorum survives the removal. An instance
+  that is unreachable, stopped or missing from a listing is no proof, nor is a throttled request.
+- A stalled learner is removed after a timeout, without such proof. It has no vote, so the quorum cannot need it. But
+  etcd allows one learner at a time, so it keeps every other instance from joining.
+
+The leader's agent acts at once. In case that agent is down, the other agents *stand in* for it after a delay
+(`may_stand_in`).
 """
 
 from __future__ import annotations
@@ -35,6 +40,8 @@ def remove_terminated_member(s: Situation) -> Decision | None:
     learners_first = sorted(membership.members, key=lambda member: (not member.is_learner, member.id))
     for member in learners_first:
         proof = s.proof_of_termination(member) if is_responsible_for(s, member, membership) else None
+        # `why_needed` is "" if the other voters that answer are a quorum without this member. `is_dead` spares the
+        # probe of those voters: the member casts no vote any more, so its removal takes none away.
         if proof is not None and not why_needed(s, member, REMOVE_DEAD):
             return do(RemoveMember(member.id, is_dead=True), f"{member}: {proof}")
 
@@ -48,9 +55,11 @@ def remove_stalled_learner(s: Situation) -> Decision | None:
         return None
 
     for learner in membership.learners:
+        # `progress.since` is when the learner last advanced or was in sync. None: this agent has not watched it yet.
         progress = s.memory.cluster.learners.get(learner.id)
         if learner.is_unmanaged or progress is None:
             continue
+        # The leader's agent needs only the timeout. Any other agent must also wait longer, and have more evidence.
         may_judge = s.observed.local_is_leader or _may_judge(s, learner, membership, progress)
         if may_judge and s.observed.now - progress.since >= learner_timeout(s):
             since = s.observed.timestamp(progress.since)
@@ -60,19 +69,20 @@ def remove_stalled_learner(s: Situation) -> Decision | None:
 
 
 def _may_judge(s: Situation, learner: Member, membership: Membership, progress: Progress) -> bool:
-    """Return whether an agent other than the leader's may treat this learner as stalled."""
+    """Return whether an agent other than the leader's may treat this learner as stalled, once it has timed out."""
     overdue = may_stand_in(progress.since + learner_timeout(s), s.observed)
 
-    # In an adopted cluster, no voter has an agent until the first of the fleet's members votes. So every agent judges.
+    # In a newly adopted cluster all voters are unmanaged, so the leader has no agent. Any other agent may then act.
     if not membership.managed_voters:
         return overdue and _is_other_member_of_own_cluster(s, learner, membership)
 
-    # The quorum's member list shows that a learner has never started, so any running member's agent can rely on it.
+    # The quorum's member list shows that a learner has never started, so this agent's own network cannot be the cause.
     if not learner.started:
         return s.running and _stands_in(s, learner, membership)
 
-    # A started learner's silence is not enough, because this agent may be the one that is cut off. The learner must
-    # answer without progress, or EC2 must say that its instance is stopped.
+    # A started learner's silence is not enough, because this agent may be the one that is cut off. So the local member
+    # must be a working voter (`is_settled`). And the learner must answer without making progress, or EC2 must say in
+    # this round that its instance is stopped.
     listing = described(s.observed.fleet)
     instance = None if listing is None else listing.find(InstanceId(learner.name))
     stopped = instance is not None and instance.state is InstanceState.STOPPED
@@ -80,7 +90,7 @@ def _may_judge(s: Situation, learner: Member, membership: Membership, progress: 
 
 
 def is_responsible_for(s: Situation, member: Member, membership: Membership) -> bool:
-    """Return whether this agent may act on the member's termination: it is the leader's, or stands in for that."""
+    """Return whether this agent may act on the member's termination: it is the leader's agent, or stands in for it."""
     return s.observed.local_is_leader or _stands_in(s, member, membership)
 
 

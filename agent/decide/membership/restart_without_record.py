@@ -1,8 +1,11 @@
 """Restarts etcd although the bucket lacks its generation, so that an emptied bucket does not end the quorum.
 
-In that case `alert_on_bucket_behind_disk` decides every round, and the ordinary restart further down the rule table
-is never reached. So this rule comes just before that alert. `agent.decide.shared.missing_generation` says when the
-start is safe.
+If the disk names a generation that the bucket has no record of, the rule `alert_on_bucket_behind_disk` decides every
+round. The ordinary restart further down the rule table is then never reached. So this rule comes just before that
+alert. Whenever it returns None for such a disk, etcd is not started, and the alert follows.
+
+Without the record, the bucket cannot say whether the generation was replaced. `why_not_to_start` therefore looks for a
+successor in the members' answers, the agents' reports and the snapshots.
 """
 
 from __future__ import annotations
@@ -29,22 +32,26 @@ OBSTACLES = (
     check_restart_version,
     await_certificates,
 )
-"""The rules that keep any etcd from restarting. They come after this rule in the table, so it has to ask them itself.
-A new rule of that kind belongs here too."""
+"""The rules that keep any etcd from restarting. They come after `restart_without_record` in the table, so that rule has
+to ask them itself. Any decision of theirs forbids the start, but is not itself carried out. A new rule of that kind
+belongs here too."""
 
 
 def restart_without_record(s: Situation) -> Decision | None:
     """Restart this instance's own member when the bucket lacks its generation, and nothing shows another cluster."""
     identity = s.identity
+    # `is_foreign`: the bucket belongs to a cluster in another account or region.
     if identity is None or not lacks_own_generation(s.observed, s.memory) or s.observed.is_foreign:
         return None
 
-    # Only a member that has served on this instance restarts: its cluster ID tells its cluster from any other.
+    # Only this instance's own, unfenced member restarts. It must have a cluster ID, because without a record only that
+    # ID tells its cluster from any other.
     if identity.instance != s.me.instance or identity.stage is Stage.FENCED or identity.cluster_id is None:
         return None
     if isinstance(s.observed.membership, Membership) and s.own_entry(s.observed.membership) is None:
-        return None  # it was removed
+        return None  # a quorum answers, and its member list lacks this member
 
+    # The ordinary rule builds the start. It returns None if etcd runs, or the disk has no data of its own.
     restart = restart_in_place(s)
     if restart is None or why_not_to_start(s, identity) or any(rule(s) for rule in OBSTACLES):
         return None

@@ -1,4 +1,12 @@
-"""Rules for a running etcd: record its IDs on disk and in the bucket, correct its peer URL, clear inherited alarms."""
+"""Keeps the identity file, the bucket and the cluster up to date once the local etcd runs.
+
+The four rules are independent. Each makes one correction, and returns None if none is needed or a fact is unknown:
+
+- `record_member_id` notes in the identity file that the first start or the join has succeeded.
+- `write_formed` notes in the bucket that the generation has had a quorum, which lets other instances join.
+- `correct_own_address` updates the member list after etcd has started at a new address.
+- `clear_inherited_alarm` lets the cluster accept writes again after a restore, or an abandoned `recover`.
+"""
 
 from __future__ import annotations
 
@@ -25,6 +33,7 @@ def record_member_id(s: Situation) -> Decision | None:
         return None
     if not s.running or isinstance(local, Unknown):
         return None
+    # A learner's identity file has its member ID since the join. An initial member's has None, so any ID is accepted.
     if identity.member_id not in (None, local.member_id):
         why = f"this instance joined as member {identity.member_id}, but the local etcd runs as {local.member_id}"
         return do(AlertOperator("another etcd runs at this address: stop it", Reason.WRONG_MEMBER_ID), why)
@@ -57,6 +66,8 @@ def write_formed(s: Situation) -> Decision | None:
     if record is None or identity is None:
         return None
 
+    # Written once, a wrong cluster ID would stay. So the chain must be complete: the quorum that answers is the local
+    # etcd's cluster, that cluster is the one on this disk, and this disk belongs to the record's generation.
     etcd_is_in_that_cluster = (
         isinstance(s.observed.local, MemberStatus) and s.observed.local.cluster_id == membership.cluster_id
     )
@@ -84,10 +95,12 @@ def correct_own_address(s: Situation) -> Decision | None:
 
     listens_at = s.process.peer_urls if isinstance(s.process, EtcdRunning) else ()
     entry = s.own_entry(membership)
+    # A learner is left alone, because etcd before 3.5.31 promotes a learner whose URL is updated.
     if not listens_at or entry is None or entry.is_learner:
-        return None  # etcd before 3.5.31 would promote a learner whose URL is updated
+        return None
 
-    # etcd may listen on both an old and a new port. The configured one is preferred then.
+    # etcd may listen on both an old and a new port. The configured one, `s.me.peer_url`, is preferred then. One round
+    # puts that URL into the member list, and a later one into the identity file.
     own_url = s.me.peer_url if s.me.peer_url in listens_at else listens_at[0]
     if own_url not in entry.peer_urls:
         because = f"this member is listed at {', '.join(entry.peer_urls)}, but etcd listens at {own_url}"
@@ -108,14 +121,16 @@ def clear_inherited_alarm(s: Situation) -> Decision | None:
     if not s.observed.local_is_leader or isinstance(membership, Unknown) or isinstance(s.observed.alarms, Unknown):
         return None
 
-    # `recover` raises STOP_ALARM to stop puts before it replaces this generation. If the command was abandoned, the
-    # alarm must end. But first its hold must be gone, and the bucket must show that it wrote no record.
+    # Before `recover` replaces this generation, it stops the writes with a hold and with STOP_ALARM, a NOSPACE alarm of
+    # its own. If the command was abandoned, the alarm must end. But a write that is accepted just before a replacement
+    # would be lost. So the hold must be gone (`is_stopped` is False), and this round must have read the newest record.
+    # Had the command written a newer one, an earlier rule would have fenced this member.
     if STOP_ALARM in s.observed.alarms:
         may_be_replaced = is_stopped(s) or isinstance(s.observed.head, Unknown)
         return None if may_be_replaced else do(Disarm(STOP_ALARM), "`recover` has left its alarm behind")
 
-    # A restored cluster inherits the alarms in its snapshot, and would refuse writes forever. If the database is still
-    # full, the next write raises the alarm again.
+    # A restored cluster inherits the alarms in its snapshot, and would refuse writes for ever. Such an alarm names a
+    # member that is not in the member list. If the database is still full, the next write raises the alarm again.
     for alarm in s.observed.alarms:
         if alarm.kind is AlarmKind.NOSPACE and membership.find(alarm.member) is None:
             return do(Disarm(alarm), f"member {alarm.member}, which raised {alarm.kind}, is of an older generation")

@@ -48,26 +48,30 @@ PLAIN = 0
 def index_to_restore_at(s: Situation, record: GenerationRecord, outage: str) -> int | Decision:
     """Return the raft index. While the claims leave it open, return a wait or the action that spends a claim.
 
-    `outage` is appended to the reason of a wait.
+    The caller has written this instance's claim already. `outage` is a text that is appended to the reason of a wait.
     """
     claims = s.observed.claims
     if isinstance(claims, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"the raft index of the restore depends on the claims, which are {claims}")
 
-    # 1. Raised, if the members that might still restore plainly are no quorum.
+    # 1. Raised, if the members that might still restore plainly are no quorum. Those are all initial members without a
+    #    raised claim, including those that have no claim yet.
     quorum = quorum_of(len(record.founders))
     raised = sum(claim.raised for claim in claims)
     if len(record.founders) - raised < quorum:
         return record.start_index
 
-    # 2. Plain, if a quorum's claims are plain. If the generation has formed although the claims leave the index open,
-    #    some were deleted, and its members' index is unknown. Plain is safe then too: at worst this member lags.
+    # 2. Plain, if a quorum's claims are plain. Also if the generation has formed: its members started on claims that
+    #    settled the index, so some claims must have been deleted since, and the index that they chose is unknown.
+    #    Plain is safe with either choice. At worst this member lags, and receives the leader's snapshot.
     plain = len(claims) - raised
     has_formed = isinstance(s.observed.formed, Formed) or isinstance(s.observed.membership, Membership)
     if plain >= quorum or has_formed:
         return PLAIN
 
-    # 3. Wait for the missing claims: while no quorum has claimed, or while their instances may still write them.
+    # 3. Wait for the missing claims. One may be spent at once if its instance is down, and otherwise `founding_grace`
+    #    after this member's own claim. None is spent while fewer than a quorum have claimed: a spent member never
+    #    starts, so those that have claimed must be able to form the generation without it.
     missing = sorted(record.founders.keys() - {claim.instance for claim in claims})
     is_overdue = s.observed.now - (s.memory.recovery.claimed_since or s.observed.now) >= s.policy.founding_grace
     spendable = [instance_id for instance_id in missing if _is_down(s, instance_id)]
@@ -92,15 +96,17 @@ def waits_in_vain(s: Situation, record: GenerationRecord) -> bool:
 
     It must then give up its slot, because a proof of loss waits for every initial member that may still start.
     """
-    # For a generation with a source, the loop reads all claims only when this member is about to restore.
+    # A generation without a source has no restore to wait for. For one with a source, the loop reads all claims only
+    # when this member is about to restore. So known `claims` mean that this member is at that step.
     if record.seed is None or isinstance(s.observed.claims, Unknown):
         return False
 
+    # `gone` is empty if a fact is unknown, so in doubt the member keeps its slot.
     gone = written_off(record.founders, s.observed, s.memory, s.policy)
     return len(record.founders) - len(gone) < quorum_of(len(record.founders))
 
 
 def _is_down(s: Situation, name: InstanceId) -> bool:
-    """Return whether a recent listing shows the instance as neither pending nor running."""
+    """Return whether a recent listing shows the instance as neither pending nor running. False if it is unlisted."""
     instance = None if s.recent_fleet is None else s.recent_fleet.find(name)
     return instance is not None and instance.state not in UP
