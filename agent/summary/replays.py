@@ -1,4 +1,8 @@
-"""Puts into words what a generation's record says about the replay of the log archive, and about unused data."""
+"""Puts into words what a generation's record says about the replay of the log archive, and about unused data.
+
+A recovery notes in the new record's `provenance` why writes may have been lost. `status` and `history` show these
+sentences to the operator.
+"""
 
 from __future__ import annotations
 
@@ -16,13 +20,15 @@ LONGEST_REASON = 500
 class Replay:
     """The use of the log archive in the recovery that created a generation."""
 
-    text: str
-    ended_early: bool = False
+    text: str  # a sentence for the operator
+    ended_early: bool = False  # the replay failed or stopped before the archive's end, so writes may be lost
 
 
 def replay_in(record: GenerationRecord) -> Replay | None:
-    """Return what the recovery did with the log archive. None: it did not need it, and its result is not in doubt."""
+    """Return what the recovery did with the log archive, and any doubt about its result. None: nothing is to say."""
     replay = _use_of_archive(record)
+    # `doubt` says why the restored data may differ from the lost cluster's. A rescue of a surviving member's raft log
+    # can have such a doubt too, so it is stated even if the log archive was not used.
     doubt = record.provenance.replay_doubt
     if not doubt:
         return replay
@@ -34,11 +40,14 @@ def replay_in(record: GenerationRecord) -> Replay | None:
 
 
 def _use_of_archive(record: GenerationRecord) -> Replay | None:
+    """Return whether and how far the log archive was replayed, or None if the record tells of no replay."""
     provenance = record.provenance
     subject = f"the recovery into generation {record.generation}"
     if provenance.archive_was_off:
         return Replay(f"{subject} did not read the log archive, which was off")
 
+    # `until` is None if the restored data is not the result of a replay. `stopped` says why a replay failed or ended
+    # early, and is empty if none did.
     until = provenance.replayed_until
     stopped = clipped(provenance.replay_stopped or "", LONGEST_REASON)
     if until is None:
@@ -51,7 +60,7 @@ def _use_of_archive(record: GenerationRecord) -> Replay | None:
 
 def passed_over_in(record: GenerationRecord, most_characters: int = 2 * LONGEST_REASON) -> str:
     """Return a sentence about the data that the recovery did not use, or "" if there was none."""
-    lines = record.provenance.passed_over
+    lines = record.provenance.passed_over  # one for each disk, snapshot or log archive that was skipped
     if not lines:
         return ""
     named = clipped("; ".join(clipped(line, LONGEST_REASON) for line in lines), most_characters)

@@ -1,4 +1,8 @@
-"""The steps of advice that several problems share. `agent.model.decision.advice` defines a step."""
+"""The steps of advice that several problems share. `agent.model.decision.advice` defines a step.
+
+A step only tells the operator what to do: nothing here acts. Its `effect` says what the step achieves, and `only_if`
+is a condition that the operator must judge first.
+"""
 
 from __future__ import annotations
 
@@ -30,8 +34,8 @@ END_STOP = advice.run(
     "etcd-asg-agent hold off",
     effect="it undoes the stop, or completes the recovery if that is already decided",
     only_if="`recover` no longer runs",
-    # `recover` notes its new record in the hold, and `hold off` then completes that recovery. The note may have been
-    # added since the hold was read, so the step always has the warning.
+    # Once `recover` has decided on its new record, it notes that record in the hold. `hold off` then completes the
+    # recovery, which may lose writes. The note may be newer than the summary, so the step always has this warning.
     may_lose_writes=True,
 )
 """Ends the hold with which `recover` has stopped the cluster's writes, if that command was killed."""
@@ -40,18 +44,20 @@ END_STOP = advice.run(
 def wait(who: str, what: str, policy: Policy, *instances: str, plus: timedelta = timedelta(0)) -> Step:
     """Return a wait that may last five times `timing.join_timeout` (5 x 2 min by default), and `plus` more.
 
-    That leaves time for all that follows too: a launch, a recovery and several joins. `instances` are those that the
-    wait depends on: a hold of one of them replaces the wait.
+    The time is generous, because it covers all that follows too: a launch, a recovery and several joins. The step reads
+    "wait: `who` will `what`". `instances` are those that the wait depends on: if one of them is on hold,
+    `problems/waits.py` advises to end that hold instead.
     """
     return replace(advice.wait(who, what, 5 * policy.join_timeout + plus), instances=instances)
 
 
 def if_late(step: Step) -> Step:
+    """Return the step as one to take only if the problem's wait becomes overdue."""
     return replace(step, only_if=LATE)
 
 
 def cluster_holds(summary: Summary) -> list[ActiveHold]:
-    """Return the holds that pause all agents, and not just that of one instance."""
+    """Return the holds that pause all agents, and not just that of one instance. Unread holds count as none."""
     return [hold for hold in summary.holds or () if hold.instance is None]
 
 
@@ -62,6 +68,7 @@ def release(hold: ActiveHold) -> Step:
     """
     effect = "the agents repair nothing on hold"
     only_if = "the hold is no longer needed"
+    # A hold is the write stop of `recover`, an object in the bucket, a group's tag, or an instance's tag.
     if hold.stops_writes:
         return END_STOP
     if hold.since is not None:  # it is in the bucket; a tag has no time
@@ -78,6 +85,7 @@ def doctor(*instances: str, and_then: str = "repair what it finds") -> Step:
 
 def a_working_voter(summary: Summary) -> list[str]:
     """Return the instance on which to run a command that needs the local etcd, as a list of one or none."""
+    # A member whose data differs from the majority's is left out, because its data is wrong.
     working = (row for row in summary.members if row.votes and row.works and row.differs_since is None)
     return [row.instance for row in working if not row.unmanaged][:1]
 
@@ -98,6 +106,7 @@ def restart_agent(*instances: str) -> Step:
 
 def bring_back(rows: Iterable[Row]) -> Advice:
     """Return the steps that bring silent instances back: one for all instances that need the same step."""
+    # `_way_back` returns one of the functions below. The instances are grouped by it, and it is called once per group.
     needs = [(_way_back(row), row.instance) for row in rows]
     ways_in_order = (advice.start, start_agent, restart_agent, _reach, _start_etcd)
     names_by_way = {way: [name for needed_way, name in needs if needed_way is way] for way in ways_in_order}
@@ -110,6 +119,8 @@ def _way_back(row: Row) -> Callable[..., Step]:
         return _start_etcd
     if row.ec2 in (InstanceState.STOPPING, InstanceState.STOPPED):
         return advice.start
+    # The agent is known to be the fault if it is stuck while etcd is not silent, or if its port refuses connections
+    # (`DOWN`) on a running instance. Otherwise the cause is unknown.
     if row.agent is AgentState.STUCK and row.etcd is not EtcdState.SILENT:
         return restart_agent
     return start_agent if row.agent is AgentState.DOWN and row.ec2 == InstanceState.RUNNING else _reach

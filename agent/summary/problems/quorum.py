@@ -8,8 +8,14 @@ If the members have lost their quorum, the advice is the first of these that app
 4. Only an operator can go on: bring the missing instances back, or give them up as a last resort.
 5. Otherwise wait: the agents restart etcd, form the cluster, or prove the loss.
 
-A *way back* is a step that revives an instance. A *last resort* is a step with a condition that may lose writes.
-A *way out* is what an agent advises if its proof of loss is blocked for good (`views.Recovery.way_out`).
+The module uses these words:
+
+- A *way back* is a step that revives an instance. A *last resort* is a step with a condition that may lose writes.
+- A *proof* (`evidence.proofs`) is one agent's attempt to prove the loss. It is finished only if it is `proven_lost`.
+  Until then, `waits_for` has the instances that block it, and `way_out` has the steps with which an operator can
+  unblock it. `forgotten` has the instances that EC2 no longer knows, which no operator can bring back.
+- An exclusion applies to the loss of one generation. `evidence.excluded` and `proof.excluded` concern the present loss.
+  `unfenced(evidence)` has the instances that were excluded from the previous generation, and may still have its data.
 """
 
 from __future__ import annotations
@@ -43,11 +49,16 @@ VOLUMES_MOVE = "a volume then moves to the next instance in its zone"
 
 
 def of_quorum(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
-    """Yield the problems while this instance sees no quorum. The health says whether the members still have one."""
+    """Yield the problems while this instance sees no quorum.
+
+    `no_quorum_since` says only that too few voters name a leader to this instance, which may be cut off. The health
+    says whether the members have a quorum: it is DEGRADED if an agent's view shows that they do, UNKNOWN if this
+    instance could not ask enough of them, and otherwise NO_QUORUM.
+    """
     if summary.no_quorum_since is None:
         return
     if summary.health is not Health.NO_QUORUM and lockouts(evidence):
-        return  # the refused login explains it, and is a problem of its own
+        return  # the members refuse this agent's login, which `members.of_lockout` states
 
     silent = [row for row in summary.members if row.votes and row.etcd is EtcdState.SILENT and not row.is_gone]
     own_round_has_quorum = any(
@@ -98,7 +109,8 @@ def with_ways_back(first: Problem, no_quorum: Sequence[Problem]) -> Problem:
     if not last_resorts:
         return first.advising(*advice) if ways_back else first
 
-    to_try_first = [step for step in harmless if step not in advice]  # a last resort's condition may refer to them
+    # A last resort's condition may refer to the other harmless steps, so those are added before it.
+    to_try_first = [step for step in harmless if step not in advice]
     return first.advising(*advice, *to_try_first, *last_resorts)
 
 
@@ -121,6 +133,7 @@ def _concerns_only_others(step: Step, advice: Advice) -> bool:
 
 def _without_quorum(summary: Summary, evidence: Evidence, lost_at: datetime) -> Iterator[Problem]:
     """Yield the problems of a cluster that has no quorum since `lost_at`."""
+    # An activity's `entry` is its entry in the runbook, and so identifies what the agent waits for or alerts.
     counting_down = next((view for view in evidence.views if view.activity.entry == Kind.HUNG_INSTANCES.entry), None)
     if counting_down is not None:
         yield _of_countdown(counting_down, summary, evidence, lost_at)
@@ -139,8 +152,8 @@ def _without_quorum(summary: Summary, evidence: Evidence, lost_at: datetime) -> 
 
 def _of_countdown(counting_down: AgentView, summary: Summary, evidence: Evidence, lost_at: datetime) -> Problem:
     """Return the problem while an agent counts down to letting the group terminate the hung instances."""
-    # The wait's deadline needs only an upper limit: the grace, plus the longest time until a backup is overdue. The
-    # exact time is in the agent's own reason, which the problem quotes.
+    # The wait's deadline needs only an upper limit: the grace, plus the longest time until a backup is overdue, with or
+    # without a log archive. The exact time is in the agent's own reason, which the problem quotes.
     policy = evidence.policy
     grace = policy.hung_grace or GRACE_WITH_KEPT_VOLUMES  # if it is not set, the agents count down only with volumes
     gaps = (longest_backup_gap(policy, policy.quota_bytes, archives=archives) for archives in (False, True))
@@ -158,7 +171,8 @@ def _skip_countdown(counting_down: AgentView, summary: Summary, evidence: Eviden
 
     That step may lose writes. But a source for the recovery remains: an agent counts down only once it knows one.
     """
-    # Members that still store backups are only cut off, and their hooks are what protects their writes.
+    # Members that still store backups are only cut off, and their hooks are what protects their writes. So the step
+    # needs a recent view that says that the backups have ceased.
     proof = counting_down.recovery
     if counting_down not in evidence.recent_views or proof is None or not proof.backups_have_ceased:
         return ()
@@ -226,6 +240,7 @@ def _for_older_agents(evidence: Evidence) -> Advice:
 
 def _with_timer(problem: Problem, evidence: Evidence, lost_at: datetime) -> Problem | None:
     """Add until when the proof of loss waits for instances that EC2 does not know. Return None if there are none."""
+    # Such an instance counts as terminated only after a wait. An exclusion spares the rest of that wait.
     until = max((proof.forgotten_until for proof in evidence.proofs if proof.forgotten_until is not None), default=None)
     names = sorted({name for proof in evidence.proofs for name in proof.forgotten if name in proof.waits_for})
     if until is None or not names:
@@ -250,7 +265,7 @@ def _damage(evidence: Evidence) -> str:
 
 
 def _awaited_volumes(summary: Summary, evidence: Evidence) -> list[Volume]:
-    """Return the kept volumes without an instance that the recovery waits for."""
+    """Return the kept volumes that the recovery waits for, and that no instance has taken yet."""
     proofs = evidence.proofs
     away = [volume for volume in summary.moving if volume.instance is None]
     # Once an agent has a proof, that proof says which volumes count: an operator may have excluded some.
@@ -269,7 +284,8 @@ def _of_volumes(summary: Summary, evidence: Evidence, awaited: Sequence[Volume],
     launches = wait(GROUP, "launch an instance for each volume, and the agents then recover", evidence.policy)
     gives_up = exclusion_if_gone([volume.volume for volume in awaited])
 
-    # A volume on a terminating instance without an agent becomes free only once that instance has ended.
+    # An agent releases its volume by completing the terminating hook. Without an agent, the volume stays on its
+    # instance until the hook has timed out, so the wait must allow for that time.
     if names := [str(volume.last_instance) for volume in awaited if awaits_hook_timeout(volume, summary)]:
         ends = f"terminate {' and '.join(names)}, whose agent does not answer"
         if any(when_it_ends(name, evidence) for name in names):
@@ -319,19 +335,22 @@ def _silent_members(summary: Summary, evidence: Evidence) -> set[str]:
 
 
 def _may_be_needed(row: Row, evidence: Evidence) -> bool:
-    """Return whether a silent member stands for an instance or a machine that an operator should bring back."""
+    """Return whether the advice should name this silent member as one to bring back."""
     if row.ec2 or row.unmanaged:
         return True
 
-    # EC2 does not list its instance. If it has never started, the row has only an address, and names no instance.
-    # And the next generation does not need a member of the replaced one.
+    # EC2 does not list the member's instance (`row.ec2` is None). The member is then left out in two cases:
+    # - It has never started. Its row has only an address, so there is no instance to name.
+    # - A newer record has replaced its generation. That counts only once EC2 has listed the fleet: before that,
+    #   `row.ec2` is None for every member.
     is_known_to_be_replaced = bool(evidence.machines) and is_replaced(evidence)
     return row.started and not is_known_to_be_replaced
 
 
 def _given_up(evidence: Evidence) -> frozenset[str]:
     """Return the excluded instances that the advice leaves out, even if a proof of loss waits for them."""
-    # An exclusion holds for one loss. Suppose that C was excluded from generation 1, and 2 has not formed yet:
+    # An exclusion applies to one loss only. Suppose that instance C was excluded from generation 1, and that
+    # generation 2 has not formed yet:
     # - If B is missing too, its return may form generation 2. Nothing needs C then, so the advice leaves it out.
     # - If only C is missing, it blocks the proof about generation 2, and the advice must name it.
     head = evidence.facts.generation
@@ -345,22 +364,26 @@ def _given_up(evidence: Evidence) -> frozenset[str]:
 
 def _needs_an_operator(row: Row, summary: Summary, evidence: Evidence) -> bool:
     """Return whether an operator can bring this instance back, and nothing else will."""
+    # `OLDER`: the agent answers, but its release shares no view. A moving member returns on another instance.
     agent_will_report = row.agent in (AgentState.OLDER, AgentState.STARTING)
     cannot_return_here = row.is_gone or row.moving
     if agent_will_report or cannot_return_here:
         return False
+    # No agent recovers during a handover, so the operator is then told to bring an unmanaged member back too.
     return not row.unmanaged or _in_handover(summary, evidence)
 
 
 def _in_handover(summary: Summary, evidence: Evidence) -> bool:
     """Return whether a handover keeps the agents from recovering.
 
-    It does so until an operator excludes the unmanaged members, which an agent's proof then shows.
+    It does so until an operator excludes the unmanaged members, and one agent's proof shows that exclusion.
+    If no agent has a proof, no exclusion is known.
     """
     return summary.handover is not None and all(proof.awaits_unmanaged for proof in evidence.proofs)
 
 
 def _lacks_its_agent(row: Row) -> bool:
+    """Return whether the instance has a member, and its agent is down or stuck. Its etcd may still answer."""
     return row.member is not None and row.agent in (AgentState.DOWN, AgentState.STUCK)
 
 
@@ -396,7 +419,10 @@ def _for_an_operator(summary: Summary, evidence: Evidence) -> Advice:
 
 
 def _check_of_hung_disks(summary: Summary, evidence: Evidence) -> Advice:
-    """Return the step for voters that name a leader while no read succeeds, if there are any."""
+    """Return the step that checks the disks, if voters name a leader while an agent's reads keep failing.
+
+    Members whose disks hang go on naming their leader, so they do not count as silent or missing.
+    """
     voters = [row.instance for row in summary.members if row.etcd is EtcdState.ANSWERS and row.role is Role.VOTER]
     reads_fail = any(view.reads_fail for view in evidence.views)
     return (check_of_disks(voters),) if voters and reads_fail else ()
@@ -415,19 +441,20 @@ def _steps_in_handover(ways_back: Advice, summary: Summary, evidence: Evidence) 
     members = [row.instance for row in summary.members if row.member and not row.is_gone]
     check = repair("check that the members' etcds run, and reach each other", *members)
 
-    # Take only the repairs from an agent's way out, because a handover has its own commands to recover. One is the
-    # repair of an etcd that runs and answers nothing. It adds to the ways back, and replaces none: without a quorum,
-    # an intact member answers nothing after a restart either.
+    # Take only the repairs from an agent's way out, because a handover has its own commands to recover. A way out may
+    # say to repair an etcd that runs and answers nothing. That etcd may be intact: without a quorum, a restarted etcd
+    # answers nothing either. So the repairs follow the ways back, and do not replace them.
     repairs = (step for step in _way_out(evidence) if step.do is Do.REPAIR)
     return *(ways_back or [check]), *repairs, *_recovery_in_handover(evidence)
 
 
 def _termination(missing: Sequence[Row], summary: Summary, evidence: Evidence) -> Step:
-    """Return the last resort, which lets the agents prove the loss."""
+    """Return the last resort: to terminate the `missing` instances, so that the agents can prove the loss."""
     names = [row.instance for row in missing]
     broken = f"{'it is' if len(names) == 1 else 'they are'} beyond repair"
 
-    # The quick termination of a hung instance skips its hook, so it is offered only if a source is known to remain.
+    # An instance may hang if it runs, and its agent's port neither answers nor refuses (`UNKNOWN`). The quick
+    # termination of a hung instance skips its hook, so it is offered only if a source for the recovery would remain.
     may_hang = any(row.ec2 == InstanceState.RUNNING and row.agent is AgentState.UNKNOWN for row in missing)
     has_source = keeps_all_voters(summary) or any(proof.has_source for proof in evidence.proofs)
     if may_hang and has_source:
@@ -438,7 +465,10 @@ def _termination(missing: Sequence[Row], summary: Summary, evidence: Evidence) -
 
 
 def _steps_to_revive(missing: Sequence[Row], excluded: set[str]) -> Advice:
-    """Return the steps that bring the missing instances back, except those in `excluded`."""
+    """Return the steps that bring the missing instances back.
+
+    The instances in `excluded` get a step that gives them up again instead.
+    """
     ways_back = steps.bring_back(row for row in missing if row.instance not in excluded)
 
     # An instance that was excluded from the replaced generation is not started: it might serve that generation again.
@@ -451,7 +481,8 @@ def _steps_to_revive(missing: Sequence[Row], excluded: set[str]) -> Advice:
 def _way_out(evidence: Evidence) -> Advice:
     """Return the first way out that an agent advises, or no step.
 
-    A way out is skipped if its first step is about an instance whose etcd is only starting.
+    A way out is skipped if its first step is about an instance whose etcd is only starting. That etcd may still answer
+    without an operator.
     """
     starting = {view.instance for view in evidence.views if not view.etcd_is_up and not view.cannot_run}
     ways_out = (proof.way_out for proof in evidence.proofs if proof.way_out)
@@ -487,7 +518,10 @@ def _recovery_in_handover(evidence: Evidence) -> Advice:
 
 
 def _may_be_cut_off(summary: Summary) -> bool:
-    """Return whether the voters that are silent without a known cause could be a quorum."""
+    """Return whether the other voters may have a quorum that this instance cannot reach.
+
+    That is so if a quorum of the voters gives no answer from etcd or the agent, and EC2 does not show why.
+    """
     voters = [row for row in summary.members if row.votes]
     silent = [voter for voter in voters if voter.etcd is EtcdState.SILENT and voter.agent is AgentState.UNKNOWN]
     return sum(row.ec2 in (None, InstanceState.RUNNING) for row in silent) >= quorum_of(len(voters))

@@ -1,6 +1,8 @@
 """Finds what heals each time, but keeps happening: exits of etcd, and losses of the leadership.
 
 Each agent records these setbacks of its own member in the history, which the agents share and keep across restarts.
+`Exits` notices an exit in the rounds. `of_exits` and `of_leadership` count the recorded setbacks of all members.
+
 The problems do not degrade the cluster: only time ends them, and a script may be waiting for `status --check` to pass.
 """
 
@@ -33,21 +35,23 @@ TOGETHER = timedelta(seconds=10)
 
 @dataclass(frozen=True, slots=True)
 class Exits:
-    """What the rounds have shown of the local etcd's exits."""
+    """What the rounds have shown of the local etcd's exits. The summariser adds `found` to the history."""
 
     has_answered: bool = False  # etcd has answered since this agent last started it
     found: Change | None = None  # the exit that the last round has shown, to be recorded once
 
     def after(self, round_: Round) -> Exits:
+        """Return the state after this round. A start of etcd resets `has_answered`, and may show an exit."""
         if isinstance(round_.decision.action, StartEtcd) and round_.result.outcome is Outcome.DONE:
             return Exits(found=_exit_before(round_, had_answered=self.has_answered))
         return Exits(self.has_answered or isinstance(round_.observation.local, MemberStatus))
 
 
 def _exit_before(start: Round, *, had_answered: bool) -> Change | None:
-    """Return the exit after which this round has started etcd, unless it was deliberate or its status is unknown.
+    """Return the exit of etcd that preceded the round `start`, or None if it does not count as a setback.
 
-    An exit is recorded at the next start. Only one start follows it, so a restart of the agent counts none twice.
+    An exit is recorded in the round that starts etcd again. Only one start follows each exit, so a restart of the agent
+    counts none twice. `had_answered` says whether the etcd that exited had answered since its start.
     """
     observed = start.observation
     memory = start.memory
@@ -56,11 +60,12 @@ def _exit_before(start: Round, *, had_answered: bool) -> Change | None:
     if not isinstance(process, EtcdStopped) or not process.is_unplanned:
         return None
 
-    # The agent's own stop may have ended with SIGKILL, and then looks unplanned. An exit counts as such a stop unless
-    # it is known to be later than the last one.
+    # The agent's own stop may have ended with SIGKILL, and then looks unplanned. So if the agent has tried to stop
+    # etcd, the exit is a setback only if it is known to be later than the last such attempt.
     stop = memory.attempts.last(StopEtcd | ReloadEtcd)
     was_stopped = stop is not None and (exited_at is None or exited_at <= stop.at)
-    # An etcd that exits before it has ever answered has failed to start, which has alerts of its own.
+    # An etcd that exits by itself before it has ever answered has failed to start, which has alerts of its own. An etcd
+    # that a signal has killed, as for lack of memory, counts in any case.
     failed_to_start = not process.was_killed and not had_answered
     if was_stopped or failed_to_start:
         return None
@@ -68,7 +73,7 @@ def _exit_before(start: Round, *, had_answered: bool) -> Change | None:
     kind = Setback.OUT_OF_MEMORY if process.out_of_memory else Setback.EXIT
     return kind.of(
         observed.me.instance,
-        observed.dated(exited_at) or observed.wall,
+        observed.dated(exited_at) or observed.wall,  # `dated` turns a monotonic time into a wall time
         f"etcd on {observed.me.instance} {process.ending}",
     )
 
@@ -96,6 +101,7 @@ def of_exits(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
 
 
 def of_leadership(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
+    """Yield the problem of a cluster whose leaders keep losing the leadership, whichever members they are."""
     losses = _recent(summary, evidence, LOSSES_WITHIN, Setback.LOST_LEADERSHIP)
     if len(losses) >= TIMES:
         what = f"the leadership is unstable: {len(losses)} unplanned elections within {duration(LOSSES_WITHIN)}"

@@ -1,6 +1,8 @@
 """Finds the settings that an operator has changed, but that are not in force yet.
 
-A setting passes from the file to the agent when the agent restarts, and on to etcd when etcd restarts.
+A setting passes from the file to the agent when the agent restarts, and on to etcd when etcd restarts. Each agent's
+view shows both gaps: `settings_file.changed` has the settings that the agent has not loaded, and `restart.applies` has
+those that the agent has loaded and its etcd has not.
 
 None of these problems degrades the cluster. A script that restarts one member at a time waits in between for
 `status --check` to pass, which it never would while the other members' restarts are due.
@@ -49,7 +51,11 @@ def of_pending_restarts(summary: Summary, evidence: Evidence) -> Iterator[Proble
 
 
 def step_to_raised_quota(instance: str, summary: Summary, evidence: Evidence) -> Step | None:
-    """Return the restart, if this instance's agent has loaded a higher quota than its etcd runs with."""
+    """Return the step that restarts etcd, if that would raise the quota on this instance. Otherwise return None.
+
+    `database_space.py` advises this step for a database that is too large. The step covers every member whose restart
+    is due.
+    """
     # `installation` has the quota of the agent's settings, and the view itself that of the running etcd.
     is_raised = any(
         view.instance == instance and view.installation is not None and view.installation.quota_bytes > view.quota_bytes
@@ -60,7 +66,10 @@ def step_to_raised_quota(instance: str, summary: Summary, evidence: Evidence) ->
 
 
 def _outdated(summary: Summary, evidence: Evidence) -> dict[str, tuple[str, ...]]:
-    """Return which settings a restart of etcd would change, by instance. Only members that stay count."""
+    """Return which settings a restart of etcd would change, by instance.
+
+    A terminating member is left out, and so is one whose agent does not say what a restart would change.
+    """
     staying = {row.instance for row in summary.members if row.member is not None and not row.terminating}
     restarts = {view.instance: view.restart for view in evidence.views if view.instance in staying}
     return {name: restart.applies for name, restart in restarts.items() if restart is not None and restart.applies}
@@ -75,12 +84,14 @@ def _restart(names: Sequence[str], summary: Summary) -> Step:
         by_hand = "run `systemctl stop etcd` there, one instance at a time: its agent starts etcd with the new settings"
         return repair(f"{by_hand}. Clients are not served meanwhile", *names)
 
+    # Without names, `restart` restarts every member.
     is_every_member = len(names) == sum(row.member is not None for row in summary.members)
     command = " ".join(("etcd-asg-agent restart", *(() if is_every_member else names)))
     return run(command, effect="it applies the new settings to one member at a time")
 
 
 def _changes(by_instance: Mapping[str, Sequence[str]]) -> str:
+    """Return the settings that have changed on any instance, in words: "a, b, c and 2 more"."""
     changed = sorted({name for names in by_instance.values() for name in names})
     more = f" and {len(changed) - MOST_NAMED} more" if len(changed) > MOST_NAMED else ""
     return ", ".join(changed[:MOST_NAMED]) + more

@@ -1,5 +1,8 @@
 """What the summary says at each of the two sites after `recover --from-copy` (`agent.model.bucket.sites`).
 
+That command restores the cluster from its bucket copy at a new site. It fences the old site with a last record in the
+old bucket, whose cause is `MOVED`. While the old region is down, that record cannot be written.
+
 The old site, once it is fenced, says that the cluster has moved (`move`). The new site warns until the old one is
 fenced (`unfenced`).
 """
@@ -21,14 +24,15 @@ from agent.summary.views import Facts
 
 
 def moved_to(facts: Facts) -> str | None:
-    """Return the new site if the newest record only fences this one, and else None."""
+    """Return the new site's name if this site is fenced. Return None if it is not, or if no record has been read."""
     head = facts.generation
     # An older agent that has read the record does not pass on the site's name.
     return (head.moved_to or "another site") if head is not None and head.cause == MOVED else None
 
 
 def move(summary: Summary, evidence: Evidence) -> Problem:
-    """Return the problem of the old site. Nothing there is to be repaired or recovered."""
+    """Return the problem of the old site, whose `summary.moved_to` is set. Nothing there is to be repaired."""
+    # The fence is only a record, so members may still serve. They can do so only while they have a quorum.
     serving = [row.instance for row in summary.members if row.works] if summary.no_quorum_since is None else []
     still = f", but {' and '.join(serving)} still {'serves' if len(serving) == 1 else 'serve'}" if serving else ""
     problem = Kind.MOVED.problem(f"the cluster has moved to {summary.moved_to}{still}")
@@ -40,7 +44,8 @@ def unfenced(evidence: Evidence) -> Iterator[Problem]:
 
     It does not degrade the cluster: a region may be down for days, and scripts wait for `status --check` to pass.
     """
-    # A settlement is the object in the bucket which says that the old site is fenced, or excluded by an operator.
+    # `old_site` is None unless the cluster comes from a bucket copy. A settlement is the object in the bucket which
+    # says that the old site is fenced, or excluded by an operator. Only a settlement that was read ends the warning.
     if evidence.old_site is None or isinstance(evidence.settlement, Settlement):
         return
 
@@ -48,6 +53,7 @@ def unfenced(evidence: Evidence) -> Iterator[Problem]:
     if isinstance(evidence.settlement, Unknown):
         what = f"both sites may serve: whether the old site is fenced is unknown ({evidence.settlement.cause})"
 
+    # `old_site.command` is the same `recover --from-copy` that has restored the cluster.
     fence = run(
         evidence.old_site.command, effect=f"it only fences the old site now; {steps.AS_OPERATOR}, {OTHER_ACCOUNT}"
     )

@@ -1,4 +1,13 @@
-"""Finds the problems with TLS: connections that fail, certificates that expire soon, and restarts that are due."""
+"""Finds the problems with TLS: connections that fail, certificates that expire soon, and restarts that are due.
+
+Each agent examines its own instance, and shares a `TlsView`. A text in that view is empty if nothing is wrong.
+The advice depends on two things:
+
+- Who renews a certificate. With `tls.mode = "ca"` the agent does, from the cluster's own CA. With "files", the
+  operator installs the certificates and the bundles of CAs.
+- etcd uses a new certificate without a restart, but reads the CAs only at its start. After a change of the CAs, its
+  restart is due (`reload_due`). Until then it rejects the certificates of a new CA (`rejects_valid`).
+"""
 
 from __future__ import annotations
 
@@ -43,7 +52,8 @@ class _Affected:
 
 def failing_connections(evidence: Evidence) -> Iterator[Problem]:
     """Yield a problem for each kind of handshake that fails. Connections that are already open may hide that."""
-    # A fault of the agent's own certificate follows below, and `new_clients.py` has the handshakes without an answer.
+    # `client_fault` says why a new connection to the client port fails. It has three kinds of cause: the agent's own
+    # certificate (the last case below), a handshake without an answer (`new_clients.py`), and all others (this case).
     if clients := _affected(evidence, lambda tls: "" if tls.is_agents_fault or tls.is_unanswered else tls.client_fault):
         what = f"new clients cannot connect to {clients.listed}: {clients.why}"
         yield Kind.CLIENT_TLS_FAILS.problem(what).advising(_repair(evidence, clients.names))
@@ -69,7 +79,8 @@ def tls_warnings(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     # An instance whose handshakes already fail has that problem instead of a warning.
     working = {name: tls for name, tls in evidence.tls.items() if not tls.client_fault and not tls.peer_fault}
 
-    # A certificate that expires together with its CA is left to the CA's warning.
+    # The view has an expiry only if it is near, so each one deserves a warning. Only the earliest is stated. A
+    # certificate that expires together with its CA is left to the CA's warning, because no renewal would help.
     renewable = {name: tls.certificate for name, tls in working.items() if _shared_expiry(evidence, tls) is None}
     if first := _first_expiry(renewable, summary.at):
         name, what = first
@@ -100,6 +111,7 @@ def due_restarts(evidence: Evidence) -> Iterator[Problem]:
     if not due:
         return
 
+    # The agents restart etcd by themselves, unless it could not reconnect, or would start as another minor version.
     what = f"etcd must restart on {', '.join(due)} to load the changed CAs"
     if blocked := _affected(evidence, lambda tls: tls.reload_obstacle):
         what += f", but could not reconnect from {blocked.names[0]}: {blocked.why}"
@@ -139,7 +151,11 @@ def _shared_expiry(evidence: Evidence, view: TlsView) -> datetime | None:
 
 
 def _repair(evidence: Evidence, instances: list[str]) -> Step:
-    """Return the step for failing handshakes, by the state of the first of these instances."""
+    """Return the step for failing handshakes on these instances. The state of the first instance chooses it.
+
+    The causes are tried in this order: the cluster's CA has expired; etcd has outdated CAs, and rejects valid
+    certificates; the bundles have changed since etcd started; or else the certificate needs a renewal.
+    """
     view = evidence.tls[instances[0]]
     if (end := _shared_expiry(evidence, view)) is not None and end <= evidence.now:
         return run("etcd-asg-agent tls init", effect=REPLACE_AUTHORITY)

@@ -3,8 +3,9 @@
 A finding (`Vanished`) names one lost backup, and a time before the loss. With that time, `--as-of` reads the backups
 from the old versions in the bucket. `agent.daemon.summary.backup_check` keeps the state and makes the requests.
 
-A backup counts as lost only if no agent may have expired it. So the least retention in the fleet applies. An agent
-whose retention is unknown counts as keeping the least possible. design.md, section 7.3, lists what is not noticed.
+A backup counts as lost only if no agent may have expired it. So each `policy` that the caller passes has the least
+retention in the fleet (`retention_in_fleet`). An agent whose retention is unknown counts as keeping the least possible.
+When in doubt, nothing is stated: design.md, section 7.3, lists what is not noticed.
 """
 
 from __future__ import annotations
@@ -55,11 +56,14 @@ class Listing:
     began: datetime  # the start of that round, by the monotonic clock
     ended: datetime  # its end; S3 answered somewhere in between
     wall: datetime  # `began` by the wall clock
-    generation: int  # the highest that the agent has ever seen, because the records may have been deleted too
+    generation: int  # the highest that the agent has ever seen; the bucket's records may have been deleted too
 
     @property
     def backups(self) -> list[ListedSnapshot]:
-        """The valid snapshots, except those of a future generation or time, which an operator is meant to remove."""
+        """The valid (`sound`) snapshots whose loss would count.
+
+        A snapshot of a future generation or time is left out, because an operator is meant to remove it.
+        """
         valid = (
             snapshot for snapshot in self.snapshots if snapshot.sound and snapshot.name.generation <= self.generation
         )
@@ -73,7 +77,7 @@ def lost_snapshots(before: Listing, after: Listing, policy: Policy) -> list[Snap
     if after.ended - before.began >= KEEP_UNUSABLE_FOR:
         return []
 
-    # 1. The backups that are no longer there as they were.
+    # 1. The backups that are no longer there as they were. An untouched snapshot has aged by at least `least_passed`.
     least_passed = (after.began - before.ended - AGE_TOLERANCE).total_seconds()
     valid = {snapshot.name: snapshot for snapshot in after.snapshots if snapshot.sound}
     changed = {
@@ -121,7 +125,10 @@ def whole_at(before: Listing, lost: SnapshotName, policy: Policy) -> datetime:
 
 
 def _is_unchanged(was: ListedSnapshot, now: ListedSnapshot | None, passed_seconds: float) -> bool:
-    """Return whether a snapshot is still the same object. `now` is None if it is gone, or no longer valid."""
+    """Return whether a snapshot is still the same object. `now` is None if it is gone, or no longer valid.
+
+    `passed_seconds` is the least time that has passed between the two listings.
+    """
     if now is None or now.stored_bytes != was.stored_bytes:
         return False
     # An object that is overwritten gets a new date, so its snapshot is younger than it should be by now.
@@ -129,7 +136,7 @@ def _is_unchanged(was: ListedSnapshot, now: ListedSnapshot | None, passed_second
 
 
 def _stored(listed: Iterable[ListedSnapshot]) -> set[SnapshotName]:
-    """Return the snapshots that retention has counted: those with a manifest, and the bad ones.
+    """Return the snapshots that retention may have counted: those with a manifest (`committed`), and the bad ones.
 
     Before a bad snapshot was marked, it may have made an older one expire.
     """
@@ -143,12 +150,15 @@ def _stored(listed: Iterable[ListedSnapshot]) -> set[SnapshotName]:
 class SeenChunks:
     """What an agent knows of the chunks in the bucket. Times are wall times.
 
-    A missing chunk is noticed in two ways:
+    The agent notices a missing chunk in two ways:
 
     - The *check* in `backup_check` asks for the oldest chunk that is `needed`, at most every few minutes. If that is
       missing, `lost` tells a loss from an expiry. The check ends with `after_loss`, or else with `after_check`.
     - The shipper *tests* that the chunks after the newest snapshot exist (`Continuation`), and `after` notes each
       result. A failed test is a *doubt*. The next check then does not wait, and lists the newest chunks too.
+
+    The bucket is *whole* while no chunk is missing. A finding needs such a time for `--as-of`: `whole_at` comes from
+    the checks, and `continued_at` from the tests.
     """
 
     following: Mapping[SnapshotName, Place] = field(default_factory=dict)
@@ -174,22 +184,24 @@ class SeenChunks:
     def after(self, round_: Round) -> SeenChunks:
         """Return what is known after this round."""
         observed = round_.observation
-        base = round_.memory.snapshots.manifest
-        header = observed.shipping.newest
+        base = round_.memory.snapshots.manifest  # of the newest snapshot that the agent knows
+        header = observed.shipping.newest  # of the newest chunk that the shipper knows
         test = observed.shipping.continuation
         seen = replace(self, round_at=observed.wall, continuation=test)
 
         # 1. A new test of the shipper. Two results may be equal, but each test makes a new object: hence `is not`.
-        # The test ran after the previous round, so the chunks were whole at that round.
+        # The test ran after the previous round, so the chunks were whole at that round. While a doubt is open, that
+        # time does not advance: `lost` needs a time from before the failed test.
         if test is not None and test is not self.continuation:
             passed = test.is_whole and not self.is_doubted
             continued_at = self.round_at if passed else self.continued_at
             doubts = self.doubts if test.is_whole else self.doubts + 1
             seen = replace(seen, continued_at=continued_at, doubts=doubts)
 
-        # 2. If the newest snapshot has no chunk in `following` yet, note the newest chunk for it. After a loss, the
-        # chunk that the shipper knows may be gone too, so wait for a different one. That need not be a higher one: the
-        # numbers begin again if all chunks are gone.
+        # 2. If the newest snapshot has no chunk in `following` yet, note the newest chunk for it, provided that a
+        # replay on the snapshot can end with that chunk (`leads_to`). After a loss, the chunk that the shipper knows
+        # may be gone too, so wait until it knows a different one. The test is `!=` and not `>`, because the numbers
+        # begin again if all chunks are gone.
         if header is not None:
             seen = replace(seen, newest=(header.generation, header.number))
             is_new = seen.newest != self.newest_at_loss
@@ -205,17 +217,23 @@ class SeenChunks:
 
     def needed(self, listed: Sequence[ListedSnapshot], policy: Policy) -> list[Place]:
         """Return the chunks of `following` that no agent can have expired before this listing, oldest first."""
+        # `certain_starts` gives the snapshots for which every agent's retention keeps the later chunks too.
         starts = certain_starts(_stored(listed), policy) & {snapshot.name for snapshot in listed if snapshot.sound}
         return sorted(chunk for name, chunk in self.following.items() if name in starts)
 
     def lost(self, missing: Place, listed: Sequence[ListedSnapshot], policy: Policy, now: datetime) -> Vanished | None:
-        """Return the finding for a chunk that was missing before this listing, or None if it may have expired."""
+        """Return the finding for the chunk `missing`, or None if retention may have expired it.
+
+        `listed` has the snapshots, listed after the chunk was found missing. So it shows any newer snapshot that
+        allowed the expiry.
+        """
         generation, number = missing
         at = self.whole_at
 
-        # Retention keeps a needed chunk and all later ones of its generation. Any other chunk may have expired.
         if at is None:
-            return None
+            return None  # no chunk has been noted since the agent's start, or since the last loss
+
+        # Retention keeps a needed chunk and all later ones of its generation. Any other chunk may have expired.
         needed = self.needed(listed, policy)
         if not any(of_generation == generation and first <= number for of_generation, first in needed):
             return None
@@ -232,7 +250,7 @@ class SeenChunks:
         return replace(self, whole_at=at, examined=at_its_start.doubts)
 
     def after_loss(self) -> SeenChunks:
-        """Return the state after a finding. It begins again with the next chunk, so that one deletion is found once."""
+        """Return the state after a finding. It forgets the noted chunks, so that one deletion is found only once."""
         return replace(self, following={}, newest_at_loss=self.newest, whole_at=None, examined=self.doubts)
 
 
@@ -257,7 +275,12 @@ def least(*retentions: Retention) -> Retention:
 
 
 def retention_in_fleet(asked: Collection[Target], answers: Mapping[str, AgentAnswer]) -> Retention:
-    """Return the least retention that an agent may apply now. Only the agents of members expire backups."""
+    """Return the least retention that an agent may apply now.
+
+    `asked` has the instances that the summary has asked for their views, and `answers` has the results by instance.
+    """
+    # Only the agents of members expire backups. Such an agent may run unless EC2 lists its instance as one on which no
+    # agent is `expected`, such as a stopped one.
     members = [target for target in asked if target.member is not None and not target.member.is_unmanaged]
     running = (target.instance for target in members if target.machine is None or target.machine.expected)
 
@@ -266,12 +289,14 @@ def retention_in_fleet(asked: Collection[Target], answers: Mapping[str, AgentAns
     if not members or any(answer.view is None and answer.state is not AgentState.DOWN for answer in of_members):
         return LEAST_POSSIBLE
 
+    # A view without a retention is of an older release. An agent without a member counts too, which can only lower
+    # the result.
     stated = [answer.view.retention or LEAST_POSSIBLE for answer in answers.values() if answer.view is not None]
     return least(*stated) if stated else LEAST_POSSIBLE
 
 
 def merged(findings: Iterable[Vanished | None], now: datetime) -> Vanished | None:
-    """Return the findings of the last day as one, or None if there is none."""
+    """Return the findings that were noticed within `STATED_FOR` as one, or None if there is none."""
     recent = [found for found in findings if found is not None and abs(now - found.last_noticed_at) < STATED_FOR]
     if not recent:
         return None

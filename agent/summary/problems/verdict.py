@@ -4,6 +4,9 @@
 verdict, and its advice the summary's. Only a problem that *degrades* the cluster lowers the health, and so fails
 `status --check`. Scripts wait for that check to pass, so a mere warning, or a state that an operator has chosen, does
 not degrade.
+
+A summary that an agent makes goes through `with_verdict`. If no agent answers, a command makes a summary from EC2 and
+the bucket, and calls `with_verdict_from_aws`.
 """
 
 from __future__ import annotations
@@ -57,20 +60,26 @@ NEW_FOR = timedelta(hours=1)
 """These three times are those of the alerts EtcdNoSnapshot, EtcdSnapshotOld and EtcdNewGeneration."""
 
 A_YEAR = 365 * 86400
-"""Seconds. It bounds a duration that another agent states."""
+"""In seconds. It bounds a duration that another agent states, so that subtracting it from a time cannot overflow."""
 
 NOTHING_TO_DO = "Nothing to do."
 NOTHING_LOST = "No acknowledged write was lost: the recovery had the kept volume of every voter."
 
 
 def with_verdict(summary: Summary, evidence: Evidence, before: Summary | None) -> Summary:
-    """Return the summary with its problems and its verdict. Its health is, so far, only that of the quorum."""
-    # A cluster that has moved away, or is not this fleet's, must get no advice to repair it here.
+    """Return the summary with its problems and its verdict.
+
+    The given summary's health says only whether there is a quorum. `before` is the previous summary, which says how
+    long each wait has lasted.
+    """
+    # A cluster that has moved away must get no advice to repair it here. Nor must a cluster that is not yet or no
+    # longer this fleet's, because of a handover (`stands_aside`).
     if summary.moved_to is not None:
         return _moved(summary, evidence)
     if summary.handover is not None and summary.stands_aside:
         return _standing_aside(summary, evidence, next_step(summary.handover, summary.backups.snapshots))
 
+    # What a full database would lack is shown with the backups, and is no problem yet.
     backups = replace(summary.backups, lacks_at_quota=instances.lacks_at_quota(summary, evidence))
     summary = replace(summary, backups=backups)
 
@@ -177,7 +186,8 @@ def with_verdict(summary: Summary, evidence: Evidence, before: Summary | None) -
 def with_verdict_from_aws(summary: Summary, evidence: Evidence, *first: Problem) -> Summary:
     """Return a summary that no agent has made, with the problems that EC2 and the bucket show.
 
-    `first` has the most urgent problems, and at least one: what is known about the quorum.
+    `first` has the most urgent problems, and at least one: what is known about the quorum. The caller has set the
+    health, and the problems do not change it.
     """
     if summary.moved_to is not None:
         return _moved(summary, evidence)
@@ -207,7 +217,10 @@ def lacks_notices(summary: Summary) -> bool:
 
 
 def with_notices(summary: Summary, notices: Iterable[Notice]) -> Summary:
-    """Return the summary of an agent that has not read the notices, such as an older one, with their problems."""
+    """Return an agent's summary with the problems that these notices explain.
+
+    A command reads the notices itself if the agent's summary `lacks_notices`, as that of an older release does.
+    """
     of_certificates = tuple(_without_certificate(summary, notices))
     if not of_certificates or summary.stands_aside or summary.moved_to is not None:
         return summary
@@ -242,9 +255,10 @@ def _with_sentence(
 
 
 def _standing_aside(summary: Summary, evidence: Evidence, step: Problem) -> Summary:
-    """Return the summary of a fleet that waits for a cluster, or has handed its cluster over. `step` is the phase.
+    """Return the summary of a fleet that waits for a cluster, or has handed its cluster over.
 
-    The cluster is in other hands, so neither its quorum nor its backups are this fleet's problem.
+    The cluster is in other hands, so neither its quorum nor its backups are this fleet's problem. `step` is the problem
+    that states the handover's phase and its next step. It becomes the verdict.
     """
     # Clients' certificates no longer concern a fleet that has handed its cluster over. But a group that still waits,
     # such as a second site, may have issued some in advance, and these expire.
@@ -283,11 +297,13 @@ def _moved(summary: Summary, evidence: Evidence) -> Summary:
 
 def _agent_alerts(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """Yield one problem for all agents that raise the same alert."""
-    # An alert is outdated if its round is old, or saw a quorum that is gone by now. Its steps may then do harm.
+    # An alert is outdated if its round is old, or saw a quorum that is gone by now. Its steps may then do harm. So
+    # unless one of the alerting agents is `current`, `unconfirmed` replaces risky advice with a check.
     current = {
         view.instance for view in evidence.recent_views if not (view.quorum and summary.health is Health.NO_QUORUM)
     }
 
+    # An activity has a `hint` only if it is an alert. The alert about a full database is left to `database_space`.
     alerting: dict[Activity, list[str]] = {}
     for row in summary.members:
         if row.activity is not None and row.activity.hint is not None and not database_space.covers_alert_of(row):
@@ -326,7 +342,8 @@ def _without_certificate(summary: Summary, notices: Iterable[Notice]) -> Iterato
     degrades = _needs_repair(summary) or any(notice.instance in with_member for notice in concerned)
     yield from (replace(problem, degrades=degrades) for problem in of_notices(concerned))
 
-    # A voter that still answers does so on an open connection. Its faulty certificate keeps new clients out.
+    # A notice with a `fault` is about a certificate that exists and is unusable, and etcd uses the same one. A voter
+    # that still answers does so on a connection that was already open, so new clients cannot connect to it.
     answering_voters = {row.instance for row in summary.members if row.votes and row.etcd is EtcdState.ANSWERS}
     if names := sorted(notice.instance for notice in concerned if notice.fault and notice.instance in answering_voters):
         what = f"new clients cannot connect to {', '.join(names)}: etcd has the same certificate as the agent"
@@ -334,18 +351,23 @@ def _without_certificate(summary: Summary, notices: Iterable[Notice]) -> Iterato
 
 
 def _causes(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
-    """Yield one problem for all agents that meet the same `Cause`. An agent's alert says more, and replaces it."""
+    """Yield one problem for all agents that meet the same `Cause`: a fault of files, settings or permissions.
+
+    The cause of an agent that raises an alert (it has a `hint`) is left out, because the alert says more.
+    """
     by_cause: dict[Cause, list[str]] = {}
     for view in evidence.views:
         if view.cause is not None and view.activity.hint is None:
             by_cause.setdefault(view.cause, []).append(view.instance)
 
+    # An agent that cannot begin its first round has no view. Its answer says only what it waits for.
     for name, agent in evidence.agents.items():
         if agent.waits_for:
             by_cause.setdefault(of_waiting_agent(agent.waits_for), []).append(name)
 
     for cause, names in by_cause.items():
         what = _needing_an_operator(names, cause.what)
+        # A cause that `blocks` keeps the agent from repairing the cluster. That matters only while a repair is needed.
         degrades = cause.blocks and _needs_repair(summary)
         problem = Kind.NEEDS_OPERATOR.problem(what, degrades=degrades, cause_entry=cause.entry)
         yield problem.advising(repair(cause.fix, *names))
@@ -377,6 +399,7 @@ def _outages(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
 
 
 def _etcd_alarms(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
+    """Yield the problems of etcd's alarms: corrupt data, the write stop of `recover`, and a full database."""
     alarms = {kind for row in summary.members for kind in row.alarms}
     if "CORRUPT" in alarms:
         problem = Kind.CORRUPTION.problem("etcd found corrupt data, and refuses requests")
@@ -396,6 +419,7 @@ def _backups(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     if snapshots is None or summary.no_quorum_since is not None:
         return
 
+    # `later` names a snapshot of a generation that has no record here yet.
     if snapshots.later is not None:
         what = f"{snapshots.later} is of a later generation, so the agents would not recover this one"
         move = repair("move it out of snapshots/", only_if="it is another cluster's")
@@ -403,6 +427,7 @@ def _backups(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
         replaces = run(restore, only_if="its generation is to replace this one", may_lose_writes=True)
         yield Kind.STRAY_SNAPSHOT.problem(what).advising(move, replaces)
 
+    # Ages count up to `read_at`, the time of the listing, because a snapshot may have been stored since.
     if snapshots.newest is None:
         if head is not None and head.created_at is not None and snapshots.read_at - head.created_at > NO_SNAPSHOT_FOR:
             what = f"generation {head.number} has had no snapshot"
@@ -509,6 +534,7 @@ def _after_recovery(head: Generation, now: datetime) -> Step | str:
         restore = "restore one of `etcd-asg-agent snapshot list` with `etcd-asg-agent recover --from NAME`"
         return repair(f"write it again, or {restore}", only_if="clients had stored data")
     if head.wholly_lost:
+        # This is the number of the previous generation, of which the agents found no data. They restored older data.
         took_writes = f"generation {head.wholly_lost} took writes"
         return repair("all are lost: it left no usable snapshot or disk", only_if=took_writes)
     if head.had_every_volume:
@@ -524,5 +550,6 @@ def _after_recovery(head: Generation, now: datetime) -> Step | str:
     if head.backup_at is not None:
         return repair(f"check whether writes were lost: the restored backup is of {timestamp(head.backup_at, now)}")
 
+    # The generation began with a surviving member's disk, or the time of its backup is unknown.
     outage_at = head.outage_at or head.created_at or now
     return repair(f"check whether the last writes before {timestamp(outage_at, now)} were lost")

@@ -32,10 +32,10 @@ from agent.summary.volumes import awaits_hook_timeout, is_booting
 
 @dataclass(frozen=True, slots=True)
 class Worker:
-    """An agent that might end the move."""
+    """An agent that might end the move, by taking the volume, by starting its member, or by retiring it."""
 
     instance: str
-    is_able: Callable[[AgentView], bool]  # whether its last round shows what that work needs
+    is_able: Callable[[AgentView], bool]  # says from the agent's view whether it can do its part
 
 
 def of_move(row: Row, volume: Volume, summary: Summary, evidence: Evidence) -> Problem:
@@ -45,6 +45,8 @@ def of_move(row: Row, volume: Volume, summary: Summary, evidence: Evidence) -> P
     else:
         state, advice = _arrived(volume, volume.instance, summary, evidence)
 
+    # `awaits_hook_timeout`: the volume is on a terminating instance whose agent does not complete the hook. At the
+    # timeout, a group may retain that instance instead of terminating it, and the volume would then never move.
     if awaits_hook_timeout(volume, summary) and evidence.may_be_retained(row.instance):
         advice = _if_retained(advice, row, summary)
     what = f"the member of {row.instance} is moving with {volume.volume} {state}"
@@ -54,7 +56,8 @@ def of_move(row: Row, volume: Volume, summary: Summary, evidence: Evidence) -> P
 def _if_retained(advice: Advice, row: Row, summary: Summary) -> Advice:
     """Return the advice for a volume whose old instance has no agent, and is retained by its group or may be.
 
-    Only its termination frees the volume, and lets the agents replace the member. Starting it would end no move.
+    The volume stays on that instance until an operator terminates it. If the group has retained the instance, the
+    termination replaces `advice`. If it only may do so, the termination is added with that condition.
     """
     if holds := steps.cluster_holds(summary):
         return tuple(map(steps.release, holds))  # no termination is advised during a hold
@@ -67,7 +70,7 @@ def _if_retained(advice: Advice, row: Row, summary: Summary) -> Advice:
 def _unattached(volume: Volume, summary: Summary, evidence: Evidence) -> tuple[str, Advice]:
     """Return the end of the problem's sentence, and the advice, for a volume that no instance has taken."""
     attach = f"attach {volume.volume} to the next instance in {volume.zone}"
-    limit = evidence.policy.volume_wait
+    limit = evidence.policy.volume_wait  # after this long without a new instance, the agents retire the volume
     if awaits_hook_timeout(volume, summary):
         attach += f" once {volume.last_instance} is terminated"
         limit += longest_hook(volume.last_instance, evidence)
@@ -90,6 +93,7 @@ def _arrived(volume: Volume, host: str, summary: Summary, evidence: Evidence) ->
     if advice := _relying_on([Worker(host, _may_have_data)], starts, summary, evidence):
         return f"to {host}, silent", advice
 
+    # No step was returned, so the volume has arrived without data that can serve. The member must be replaced.
     replaces = steps.wait(steps.AGENTS, "replace the member", evidence.policy, host, plus=evidence.policy.volume_wait)
     remove = repair(f"remove it with `etcd-asg-agent etcdctl member remove {volume.member}`")
     advice = _relying_on(_retirers(summary), replaces, summary, evidence)
@@ -113,7 +117,9 @@ def _takers(volume: Volume, summary: Summary) -> list[Worker]:
 
 
 def _may_have_data(view: AgentView) -> bool:
-    """Return whether the agent has unfenced data, or does not say, and is not staying out of a handover."""
+    """Return whether the agent may have a member's data, which it needs to start a member or to retire a volume."""
+    # `may_serve` is the generation of the agent's unfenced data: 0 if it has none, and None if its release does not
+    # say. An agent that `stays_out` of a handover has no data, whatever its release.
     return view.may_serve != 0 and not stays_out(view)
 
 

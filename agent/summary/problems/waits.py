@@ -1,5 +1,9 @@
 """Makes sure that `status` advises to wait only while waiting can help.
 
+A *wait* is a step of advice that says to do nothing until the agents or the group have done something. Its `seconds`
+say how long that may take. Each summary is made anew, so it recognises a wait by its text (its *subject*), and keeps
+the time that it has lasted in an `Awaited`.
+
 Each wait gets a deadline (its *end*), and gives way to other advice in these cases:
 
 - The cluster is on hold, or needs an operator for something else.
@@ -21,7 +25,10 @@ from agent.summary.problem_kinds import Kind
 from agent.summary.values import Awaited, Problem, Summary
 
 LONGEST_GAP = timedelta(seconds=90)
-"""A wait begins again after this long without a summary, or after this long in which no summary has advised it."""
+"""The longest pause through which a wait keeps its time.
+
+In a pause, either no summary is made, or the summaries advise other waits. After a longer one, the time begins at 0.
+"""
 
 MOST_AWAITED = 24
 """How many waits a summary remembers, and a view shares."""
@@ -30,9 +37,10 @@ MOST_AWAITED = 24
 def with_ends(
     problems: Sequence[Problem], summary: Summary, evidence: Evidence, before: Summary | None
 ) -> tuple[tuple[Problem, ...], tuple[Awaited, ...]]:
-    """Return the problems of the cluster's repair with their waits judged, and how long each wait has lasted.
+    """Return the problems with each wait given a deadline or replaced, and how long each wait has lasted.
 
-    The problems for an operator come first. `before` is the previous summary, which has the waits' times so far.
+    `problems` are those of the cluster's repair, the most urgent first. In the result, a problem that degrades the
+    cluster and needs an operator comes before the waits. `before` is the previous summary, with the waits' times.
     """
     waits = {problem: step for problem in problems if (step := _wait_in(problem)) is not None}
     if not waits:
@@ -71,18 +79,20 @@ def _subject(wait: Step) -> str:
 
 def _instead_of_waiting(others: Sequence[Problem], waits: Mapping[Problem, Step], summary: Summary) -> Advice:
     """Return what the operator has to do before any wait can end, or no step."""
-    # A hold counts if it is on the whole cluster (its instance is None), or on an instance that a wait names.
+    # A hold counts if it is on the whole cluster (its instance is None), or on an instance that a wait names. Holds
+    # that have not been read count as none.
     concerned = {None, *(name for step in waits.values() for name in step.instances)}
     holds = tuple(steps.release(hold) for hold in summary.holds or () if hold.instance in concerned)
 
-    # The other problems of the repair advise no wait, so they need an operator. They count only if they degrade the
-    # cluster, and then come before a hold.
+    # `others` advise no wait, so they need an operator. The first of them that degrades the cluster gives the advice.
+    # If none does, the advice is to end the holds.
     return next((problem.advice for problem in others if problem.degrades), holds)
 
 
 def _awaited(subjects: Sequence[str], evidence: Evidence, before: Summary | None) -> dict[str, Awaited]:
     """Return for how long each subject has been awaited, here or by another agent, without a break in the waiting."""
     # This agent's own times. After a long gap, or a step of the clock, the previous summary no longer counts.
+    # `idle` is the time since a summary last advised the subject. It grows here, and a present subject resets it below.
     earlier: list[Awaited] = []
     if before is not None and timedelta(0) <= evidence.now - before.at <= LONGEST_GAP:
         passed = (evidence.now - before.at).total_seconds()
@@ -112,7 +122,8 @@ def _with_end(problem: Problem, wait: Step, awaited: Awaited, summary: Summary, 
         ending = replace(wait, until=evidence.now - waited + limit)
         return problem.advising(*(ending if step is wait else step for step in problem.advice))
 
-    # The steps that were announced for this case lose their condition. Without any, `doctor` looks for the cause.
+    # The wait is overdue. Its problem may have steps for this case, with the condition `LATE`: they lose that
+    # condition, and come first. Without such steps, `doctor` looks for the cause.
     late = [replace(step, only_if="") for step in problem.advice if step.only_if == steps.LATE]
     suspects = _suspects(wait, summary)
     others = [step for step in problem.advice if step is not wait and step.only_if != steps.LATE]
@@ -132,13 +143,17 @@ def _suspects(wait: Step, summary: Summary) -> list[str]:
 
 def _still_awaited(suspects: Sequence[str], evidence: Evidence) -> str:
     """Return what an agent waits for, in brackets, or "" if none waits. A suspect's agent is preferred."""
+    # An activity has an entry in the runbook only while its agent waits or alerts.
     waiting = [view for view in evidence.views if view.activity.entry is not None]
     view = min(waiting, key=lambda view: view.instance not in suspects, default=None)
     return "" if view is None else f" (on {view.instance}: {view.activity.because})"
 
 
 def _failures(evidence: Evidence, most_urgent: Problem) -> Iterator[Problem]:
-    """Yield each agent that keeps failing. A failure has no runbook entry, so it takes that of the most urgent wait."""
+    """Yield a problem for each agent that keeps failing at a step of the repair.
+
+    A failure names no entry in the runbook, so its problem points to the entry of `most_urgent`, the first wait.
+    """
     for view in evidence.views:
         if (failure := view.failure) is not None:
             what = f"the agent on {view.instance} keeps failing: {failure.error} ({failure.because})"
