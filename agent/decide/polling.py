@@ -4,8 +4,10 @@ Every round reads the local disk, process and etcd. The leader's agent also read
 while something is in progress, or when an interval has passed. A rule does not apply if a fact that it needs was not
 read, so a mistake here costs time and never safety.
 
-A `_…_every` function returns the interval of one read, or None for no read. It is called before the reads of AWS, so
-`observed` has only the local facts, and the other members' status if they were asked. The rest comes from `memory`.
+A `_…_every` function returns the interval of one read, or None for no read. Its first case that applies decides. It is
+called before the reads of AWS, so `observed` has only the local facts, and the other members' status if they were
+asked. The rest comes from `memory`. `observed.local` is the local etcd's status, and `observed.membership` is known
+only if a quorum has answered through that etcd.
 
 The policy offers these intervals, here with their defaults:
 
@@ -18,11 +20,14 @@ The policy offers these intervals, here with their defaults:
     groups_interval            5 min    between its reads of the groups
     head_interval              5 min    between a serving member's checks for a newer generation
 
-Three words recur:
+These terms recur:
 
 - A member is *settled* if it is a voter with a leader, and a quorum answers through it (`is_settled`).
 - A voter's *turn* is its place in the order in which the voters take snapshots, counted from 0 (`backup_turns`).
 - In a large fleet, the agents without a member form a *queue*, and those far back read less often (`large_fleet`).
+- A *standby* is a learner in a cluster that has all the voters it needs (`is_standby`).
+- An agent is *without a cluster* if no quorum answers, and no election explains that (`without_a_cluster`).
+- The bucket *lacks the own generation* if the disk's generation is later than any record, as after it was emptied.
 """
 
 from __future__ import annotations
@@ -79,8 +84,8 @@ CUT_OFF_EVERY = timedelta(seconds=1)
 """Between the rounds of an agent that cannot reach S3 while its etcd runs. Its generation may have been replaced."""
 
 METRICS_EVERY = timedelta(seconds=10)
-"""Between reads of etcd's metrics, which have about 170 kB. A longer interval delays the move of the leadership away
-from a slow disk, which takes four reads."""
+"""Between reads of etcd's metrics, which have about 170 kB. It takes four reads to establish that the leader's disk is
+slow, so a longer interval would delay the transfer of the leadership."""
 
 TRUST_EVERY = timedelta(seconds=30)
 """Between handshakes that show which CAs the members trust. An etcd's CAs change only when it starts."""
@@ -90,7 +95,11 @@ TRUST_EVERY = timedelta(seconds=30)
 
 
 def is_due(fact: str, every: timedelta | None, observed: Observation, memory: Memory) -> bool:
-    """Return whether `every` has passed since the last read of `fact`, and so has any backoff after throttling."""
+    """Return whether `every` has passed since the last read of `fact`, and so has any backoff after throttling.
+
+    `fact` is the name of the Observation's field, such as "fleet". The memory keeps the times of reads under those
+    names. A fact without such a time is due at once, so an action makes a fact due by deleting its time.
+    """
     last = memory.polling.asked_at.get(fact)
     backoff = memory.polling.backoffs.get(fact)
     if every is None or (backoff is not None and observed.now < backoff.until):
@@ -112,13 +121,15 @@ def absence_timer_at_risk(observed: Observation, memory: Memory, policy: Policy)
     An instance counts as gone once EC2 has not known it for five minutes. That timer starts again if EC2 gives no
     answer for `LONGEST_EC2_GAP`, so under throttling it might never run out.
     """
-    # `listed_at` is empty unless such a timer runs. The timer is at risk from a quarter of the gap on, which leaves
-    # time for several attempts. Once the whole gap has passed, it is too late.
+    # `listed_at` has the times of EC2's answers, and is empty unless such a timer runs. The timer is at risk once the
+    # last answer is a quarter of the gap old, which leaves time for several attempts. After the whole gap, the timer
+    # starts again anyway.
     listed_at = memory.ec2.listed_at
     if not listed_at or not LONGEST_EC2_GAP / 4 < observed.now - listed_at[-1] <= LONGEST_EC2_GAP:
         return False
 
-    tried_at = memory.polling.asked_at.get("fleet")  # None if the last round made the fleet due, as a report does
+    # Even so, keep a short pause between attempts. `tried_at` is None if the last round made the fleet due at once.
+    tried_at = memory.polling.asked_at.get("fleet")
     may_try_again = tried_at is None or observed.now - tried_at >= min(policy.trouble_interval, policy.loop_interval)
     return (
         may_try_again
@@ -138,7 +149,11 @@ def bucket_every(_observed: Observation, memory: Memory, policy: Policy) -> time
 
 
 def bucket_rules_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
-    """The lifecycle rules are read until they allow the first generation. A recovery reads them with the claims."""
+    """The bucket's lifecycle rules are read until it is known that none can expire a record.
+
+    Until then, a bucket without records does not prove a first start. This schedule is only for the first generation:
+    a recovery that needs the rules reads them in `agent.loop.observe`.
+    """
     rules = memory.bucket.rules
     if not _may_form(observed, memory):
         return None
@@ -165,7 +180,10 @@ def _may_form(observed: Observation, memory: Memory) -> bool:
 
 
 def others_every(observed: Observation, memory: Memory, _policy: Policy) -> timedelta | None:
-    """The other members are asked if the local etcd gave no member list, and while this instance terminates."""
+    """The other members are asked if the local etcd gave no member list, and while this instance terminates.
+
+    This comes in addition to the regular check of a working cluster's members, which `agent.loop.observe` makes first.
+    """
     terminating = memory.lifecycle.terminating_since is not None
     return EVERY_ROUND if terminating or not isinstance(observed.membership, Membership) else None
 
@@ -178,7 +196,8 @@ def metrics_wanted(observed: Observation, memory: Memory) -> list[Member]:
     """Return the voters whose metrics may show a sick disk.
 
     - A silent voter may be blocked by its disk.
-    - The leader's agent measures its own member's syncs while the log moves. Once they are slow, it measures all.
+    - The leader's agent measures how long its own member takes to sync the raft log. If that is slow, it measures all
+      voters, to find a faster leader. A single voter has no other to hand the leadership to, and is not measured.
     """
     voters = observed.membership.voters if isinstance(observed.membership, Membership) else ()
     silent = [voter for voter in voters if isinstance(observed.answers.of.get(voter.id), Unknown)]
@@ -196,6 +215,7 @@ def metrics_wanted(observed: Observation, memory: Memory) -> list[Member]:
 
 
 def reports_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+    """The reports are read in every round without a cluster, because forming and recovering one depend on them."""
     return EVERY_ROUND if without_a_cluster(observed, memory, policy) else None
 
 
@@ -214,24 +234,28 @@ def head_every(observed: Observation, memory: Memory, policy: Policy) -> timedel
     if is_cut_off(observed, memory) and _has_member_stage(observed):
         return CUT_OFF_EVERY
 
-    # `formed.json` is read with the record, and joining instances wait for it. So the reads slow down only after it.
+    # `formed.json` is read with the record. Until it exists, instances that want to join are waiting for it. So the
+    # reads become rare only once the generation has formed.
     formed = memory.bucket.formed is not None and not lacks_own_generation(observed, memory)
     if formed and (is_settled(observed) or is_standby(observed, memory)):
         return min(_serving_head_interval(observed, memory, policy), policy.head_interval)
 
     if isinstance(observed.process, EtcdRunning) and _has_member_stage(observed):
         return policy.patient_interval  # serving or trying to: a newer generation would fence this member
-    return EVERY_ROUND  # during a long wait, the rounds themselves slow down
+    # This instance is starting, joining or fenced, or its etcd is stopped. During a long wait, the rounds slow down.
+    return EVERY_ROUND
 
 
 def _serving_head_interval(observed: Observation, memory: Memory, policy: Policy) -> timedelta:
     """Return how often a serving member's agent looks for a newer generation."""
-    unread = memory.bucket.head_unread  # why the last read failed, if it did
+    # `unread` says why the last read failed, if it did. An error from S3 or throttling is retried soon. A read without
+    # any answer is handled by the caller (`is_cut_off`), and an invalid or denied record by the last line.
+    unread = memory.bucket.head_unread
     if unread is not None and unread.why in (UnknownReason.FAILED, UnknownReason.THROTTLED):
         return policy.patient_interval
 
     # A quorum that has lost touch with a member or with AWS may look dead from outside. An operator may then exclude
-    # it and begin a new generation, and this one serves beside that until its agents read the record.
+    # its instances and begin a new generation. Both clusters would serve until the old one's agents read that record.
     has_lost_touch = (
         memory.cluster.silent_since
         or memory.outages.ec2 is not None
@@ -259,7 +283,10 @@ def _is_being_stopped(observed: Observation, memory: Memory) -> bool:
 
 
 def _recovering(observed: Observation, memory: Memory) -> bool:
-    """Return whether the generation was proven lost within `STAY_DOWN`. Each step of its recovery proves that again."""
+    """Return whether a recovery of the newest generation is under way: its loss was last proven within `STAY_DOWN`.
+
+    Each step of a recovery proves the loss again, from a listing of its own round.
+    """
     proven_at = memory.recovery.proven_lost_at
     head = memory.bucket.head
     if proven_at is None or head is None or head.generation != memory.recovery.proven_lost:
@@ -283,7 +310,7 @@ def snapshots_every(observed: Observation, memory: Memory, policy: Policy) -> ti
             return EVERY_ROUND
         return policy.patient_interval if _restores_a_snapshot(observed, memory) else None
 
-    # 1. A member without a turn takes no snapshots, and none begins beside another task.
+    # 1. A member without a turn takes no snapshots. While another task blocks it, no snapshot could begin either.
     turn = backup_turns.backup_turn(observed, memory)
     if turn is None or blocking_task(observed.work) is not None:
         return None
@@ -296,7 +323,8 @@ def snapshots_every(observed: Observation, memory: Memory, policy: Policy) -> ti
 
     newest = newest_snapshot(head, listed)
     age = snapshots.last_snapshot_age(head, listed)
-    # The last manifest read may still be that of the generation's source. The log archive cannot build on that one.
+    # The remembered manifest may still be that of the source, which belongs to an earlier generation. The log archive
+    # cannot build on that snapshot, so keep listing until a manifest of this generation has been read.
     manifest = memory.snapshots.manifest
     if newest is None or age is None or (manifest is not None and manifest.name.generation != head.generation):
         return _interval_without_snapshot(observed, memory, policy)
@@ -305,22 +333,24 @@ def snapshots_every(observed: Observation, memory: Memory, policy: Policy) -> ti
     if isinstance(observed.work, TaskEnded) and memory.snapshots.read_at < observed.work.at <= observed.now:
         return EVERY_ROUND  # to see the task's snapshot, and the older ones that can now expire
     if policy.nospace and _reports_nospace(observed):
-        return policy.patient_interval  # compaction may go up to the newest snapshot
+        return policy.patient_interval  # the agent frees a full database by compacting up to the newest snapshot
     if snapshots.archive_needs_snapshot(observed, manifest):
-        return policy.trouble_interval
+        return policy.trouble_interval  # the log archive cannot be replayed on the newest snapshot
     if snapshots.looks_rolled_back(observed, memory, manifest, head, listed):
-        return policy.patient_interval
+        return policy.patient_interval  # the cluster is behind a snapshot, which a new one may have to replace
     if snapshots.is_too_new(manifest, [observed.local]) or memory.cluster.differing:
-        # The newest snapshot may have to be replaced: it needs a later etcd, or may be of the member that differs.
+        # The newest snapshot may have to be replaced. Either it needs a later etcd version than the local one, or it
+        # may have been taken from a member that differs.
         return policy.patient_trouble_interval
 
     # 4. It is this voter's turn, and there are new writes. The listing shows whether another voter has saved them.
-    age += observed.now - memory.snapshots.read_at
+    age += observed.now - memory.snapshots.read_at  # `age` was as of the last listing
     is_own_turn = backup_turns.is_turn(observed, memory, policy, age, turn)
     if is_own_turn and not snapshots.is_up_to_date(observed.local, manifest, newest):
         return policy.patient_interval
 
     # 5. No snapshot is due. The agent that ships, or else the first voter, checks that the last one still exists.
+    #    `check_every` is None unless this agent has shipped chunks that follow that snapshot.
     shipped = observed.shipping.newest if observed.shipping.state is ShippingState.SHIPPING else None
     shipper_interval = check_every(manifest, shipped, policy.archive_interval, observed.wall)
     return shipper_interval or (IDLE_CHECK_EVERY if turn == 0 else None)
@@ -343,10 +373,11 @@ def _restores_a_snapshot(observed: Observation, memory: Memory) -> bool:
 
 
 def restore_test_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
-    """Return the interval for reading the record of the last restore test.
+    """Return the interval for reading the result of the last restore test from the bucket.
 
-    The first voter in the snapshot order reads it when a test seems due. An agent that last read a test that did
-    not pass keeps reading, first or not: its alert lasts until it sees a passed test, which the operator may have run.
+    The voter with turn 0 reads it when a test seems due, unless a test could not run a short while ago
+    (`restore_test_pauses`). Any agent that last read a failed or skipped test keeps reading (`restore_test_in_doubt`).
+    Its alert lasts until it sees a passed test, which the operator may have run.
     """
     every = policy.drill_interval
     if not every or not memory.snapshots.listed or isinstance(observed.work, TaskRunning):
@@ -368,7 +399,10 @@ def restore_test_every(observed: Observation, memory: Memory, policy: Policy) ->
 
 
 def dns_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
-    """The leader's agent reads the DNS records periodically. The other agents read them after a change of members."""
+    """The leader's agent reads the DNS records periodically.
+
+    A follower's agent reads them only after a change of members, in case the leader's agent has not updated them.
+    """
     if policy.dns is None or not is_settled(observed):
         return None
     if not observed.local_is_leader:
@@ -376,13 +410,19 @@ def dns_every(observed: Observation, memory: Memory, policy: Policy) -> timedelt
         waited = unchecked_for(observed, memory)
         return None if waited is None else min(waited / 2, policy.groups_interval)
 
-    # The agent of an unreachable voter may publish its address again, after the leader's agent has dropped it.
+    # Read more often until the records are known, and while a member is silent. The agent of an unreachable voter may
+    # publish its own address again, after the leader's agent has dropped that address.
     unsure = memory.routing.published is None or memory.cluster.silent_since
     return policy.patient_trouble_interval if unsure else policy.groups_interval
 
 
 def authorities_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
-    """The CAs are read rarely while the local certificates are fresh, because a rotation can wait."""
+    """The CAs are read rarely while the local certificates are fresh, because a rotation of the CA can wait.
+
+    They are read often if a certificate must be issued: it is missing, old or for another address or name, its file is
+    unusable, or the CA has to be tested before the root volume is replaced. `must_reload` means that etcd still has to
+    restart to load changed CAs.
+    """
     if not policy.issues_certificates:
         return None
 
@@ -400,8 +440,8 @@ def authorities_every(observed: Observation, memory: Memory, policy: Policy) -> 
 
 def trusting_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
     """Handshakes show which CAs each member trusts. They take milliseconds, and run in every round before a reload."""
-    # In a change of the TLS mode, an instance without certificates may create the first CA only if no member trusts
-    # one yet. Otherwise the CA was deleted, and a new one would not fit.
+    # `tls_also` is set during a change of the TLS mode. An instance without certificates may then create the first CA,
+    # but only if no member trusts one yet. If a member does, the CA was deleted, and a new one would not fit.
     if policy.tls_also and observed.issued is None:
         return EVERY_ROUND
     if not policy.issues_certificates or not isinstance(observed.local, MemberStatus):
@@ -415,7 +455,7 @@ def targets_every(observed: Observation, memory: Memory, policy: Policy) -> time
     if not policy.target_groups or not (is_settled(observed) or is_standby(observed, memory) or waits_to_join):
         return None
 
-    # AWS is about to reclaim this instance. Its rounds are needed for the member's removal.
+    # AWS reclaims this spot instance within a minute. The remaining rounds are needed for the member's removal.
     spot = memory.lifecycle.spot
     if spot is not None and spot.is_termination and spot.at - observed.wall < LEAVE_NOW_BELOW:
         return None
@@ -439,7 +479,11 @@ def _reports_nospace(observed: Observation) -> bool:
 
 
 def foreign_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
-    """The leader's agent reads the foreign reports hourly. During an alert it reads more often, to see its end soon."""
+    """The leader's agent reads the reports from other accounts or regions hourly.
+
+    A recent one means that another fleet uses this bucket by mistake, which raises an alert. The reads are then more
+    frequent, so that the alert ends soon after that fleet stops reporting.
+    """
     if not observed.local_is_leader:
         return None
     return policy.head_interval if foreign_agents(memory) else HOURLY_HEAD_INTERVALS * policy.head_interval
@@ -474,12 +518,12 @@ def hold_every(observed: Observation, memory: Memory, policy: Policy) -> timedel
     if _is_being_stopped(observed, memory):
         return EVERY_ROUND
     if isinstance(memory.bucket.hold, Unknown):
-        return policy.patient_interval
+        return policy.patient_interval  # no read has succeeded since the agent started
 
     record = memory.bucket.head
     handover = applying_to(record, memory.bucket.handover)
     if handover is None and record is not None and record.is_adopted:
-        return policy.trouble_interval  # `adopt` is storing its snapshot
+        return policy.trouble_interval  # `adopt` has written the record, and writes the handover after its snapshot
 
     is_normal = memory.bucket.hold is None and not (handover and handover.is_open)
     if not is_normal:
@@ -519,7 +563,11 @@ def growing_interval(since: datetime | None, now: datetime, least: timedelta, mo
 
 
 def may_prove_a_loss(observed: Observation, memory: Memory, policy: Policy) -> bool:
-    """Return whether no quorum answers, and the grace is over or a roll call runs. A proof of loss needs either."""
+    """Return whether a proof of loss could succeed now, as far as timing goes.
+
+    No quorum may answer. In addition, either no leader has been seen for `leaderless_grace`, or a roll call runs, which
+    can prove the loss sooner.
+    """
     since = memory.recovery.leaderless_since
     grace_is_over = since is not None and observed.now - since >= policy.leaderless_grace
     return (grace_is_over or bool(memory.recovery.roll_call)) and not isinstance(observed.membership, Membership)
@@ -551,8 +599,9 @@ def _wanted_fleet_interval(observed: Observation, memory: Memory, policy: Policy
     if is_standby(observed, memory):
         return policy.fleet_interval
 
-    # No working member is here. A plain restart needs no listing, unless etcd keeps exiting: its member may have been
-    # removed, and only EC2 knows where to ask.
+    # This instance has no working member. A restart of etcd on its own data needs no listing, unless etcd keeps
+    # exiting or the cluster is in trouble. If etcd keeps exiting, its member may have been removed. Only the other
+    # members can confirm that, and only EC2 knows their addresses.
     is_plain_restart = _restarts_in_place(observed) and not lacks_own_generation(observed, memory)
     has_lost_its_leader = memory.cluster.membership is not None and memory.recovery.leaderless_since is not None
     is_in_trouble = has_lost_its_leader or without_a_cluster(observed, memory, policy)
@@ -563,7 +612,11 @@ def _wanted_fleet_interval(observed: Observation, memory: Memory, policy: Policy
 
 
 def _may_need_protection(observed: Observation, memory: Memory, policy: Policy) -> bool:
-    """Return whether scale-in protection may have to change. That depends on desired capacity and lifecycle states."""
+    """Return whether this follower's agent must list the fleet to manage its instance's scale-in protection.
+
+    Protection may have to be removed if the instance has it. It may have to be set if a voter does not work, or if the
+    cluster can spare no voter. Both decisions need the desired capacity and the lifecycle states from a listing.
+    """
     voters = observed.membership.voters if isinstance(observed.membership, Membership) else ()
     unwell = any(not observed.answers.works(voter.id) for voter in voters)
     tolerates_no_failure = len(voters) - quorum_of(len(voters)) < 1
@@ -620,6 +673,9 @@ def keeps_failing(observed: Observation, memory: Memory) -> bool:
 
 
 def may_be_last_voter(observed: Observation, memory: Memory) -> bool:
-    """Return whether this terminating instance has a stopped etcd and no quorum. Its raft log must be saved at once."""
+    """Return whether this terminating instance has data, a stopped etcd and no quorum.
+
+    Its disk may then have the last copy of the newest writes, so its raft log must be saved before the instance ends.
+    """
     stopped = isinstance(observed.process, EtcdStopped) and _has_data(observed)
     return stopped and memory.lifecycle.terminating_since is not None and isinstance(observed.membership, Unknown)

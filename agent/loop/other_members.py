@@ -3,6 +3,9 @@
 Each `with_…` function is a step of a round (`agent.loop.observe`, `agent.loop.rounds`), and returns the observation
 with more facts. Answers arrive by URL. They are matched to members by the cluster ID and member ID that they contain,
 because another etcd may have taken an address over.
+
+`Statuses` are the answers by URL, from whatever etcd listens there. `Answers` are the same by member ID, and exist only
+with a member list that a quorum has confirmed. In the observation, `local` is the local etcd's status.
 """
 
 from __future__ import annotations
@@ -37,7 +40,10 @@ Statuses = Mapping[ClientUrl, MemberStatus | Unknown]
 
 
 def with_others(clients: Clients, observed: Observation, memory: Memory, policy: Policy) -> Observation:
-    """Add the other members' status. If the local etcd gave no member list, read it through one of them."""
+    """Add the other members' status, and whether any sees a leader.
+
+    If the local etcd gave no member list, read the list through another member.
+    """
     endpoints = _endpoints(observed, memory, policy)
     statuses = clients.etcd.statuses(endpoints) if endpoints else {}  # no other member may have a client URL yet
     others_see_a_leader = _any_voter_sees_a_leader(statuses, _cluster_id(observed, memory))
@@ -46,11 +52,13 @@ def with_others(clients: Clients, observed: Observation, memory: Memory, policy:
     if isinstance(membership, Unknown):
         membership = _membership_through(clients, observed, memory, statuses, policy)
 
-    # The bucket cannot say whether this disk's generation was replaced, but an answer from another cluster can.
+    # The bucket has no record of this disk's generation, as after it was emptied. So it cannot say whether that
+    # generation was replaced. An answer from another cluster shows that it was, and keeps the local etcd from starting.
     if lacks_own_generation(observed, memory):
         observed = replace(observed, other_clusters=_other_clusters(statuses, _cluster_id(observed, memory)))
 
-    # A member works if it has applied `due_index`, a raft index that this agent saw committed seconds ago.
+    # An answer alone does not show that a member works. It works if it has applied `due_index`, a raft index that this
+    # agent saw committed seconds ago. That index is computed from this round's answers too, so they are stored first.
     observed = replace(observed, membership=membership, answers=_answers(observed.local, membership, statuses))
     due_index = memory.health.due_in(observed)
     return replace(
@@ -65,6 +73,8 @@ def with_comparison(clients: Clients, observed: Observation, memory: Memory, pol
 
     A write during a Status call can leave its answer with a revision that does not belong to its raft index. So the
     members are asked a second time, and a contradiction counts only if the second answer proves it.
+
+    Call this after `with_others`, and only if the member list is known.
     """
     assert isinstance(observed.membership, Membership)
     members = observed.membership.members
@@ -72,6 +82,7 @@ def with_comparison(clients: Clients, observed: Observation, memory: Memory, pol
     if not memory.cluster.differing and not at_a_glance(members, first).differing():
         return observed
 
+    # The local etcd is asked again by its URL, like the others. So its first status is not passed to `_answers`.
     statuses = clients.etcd.statuses(sorted(set(answering_urls(observed, policy).values())))
     second = _answers(NOT_ASKED, observed.membership, statuses).of.values()
     return replace(observed, comparison=compare(members, first, second))
@@ -80,12 +91,13 @@ def with_comparison(clients: Clients, observed: Observation, memory: Memory, pol
 def with_findings(clients: Clients, observed: Observation) -> Observation:
     """Add the members that the other voters' agents have found to differ.
 
-    Findings are kept only in memory, so a new agent has none, and could let its learner copy a leader that differs.
+    Each agent keeps its findings only in memory. So the agent of a new instance has none, and could let its learner
+    copy a leader whose data is wrong. An agent that does not answer names no member, and does not delay the learner.
     """
     if clients.agents is None or isinstance(observed.membership, Unknown):
         return observed
 
-    # Asking the agent of a silent voter would only cost a timeout.
+    # Asking the agent of a silent voter would only cost a timeout. An agent is reached at its member's peer address.
     others = (voter for voter in observed.membership.managed_voters if voter.name != observed.me.instance)
     answering = (voter for voter in others if observed.answers.answered(voter.id))
     addresses = [urlsplit(voter.peer_urls[0]).hostname or "" for voter in answering]
@@ -93,7 +105,7 @@ def with_findings(clients: Clients, observed: Observation) -> Observation:
 
 
 def answering_urls(observed: Observation, policy: Policy) -> dict[MemberId, ClientUrl]:
-    """Return the client URL of each member that has answered in this round, the local one first."""
+    """Return the client URL of each member that has answered, the local one first. The member list must be known."""
     assert isinstance(observed.membership, Membership)
     own = (
         {observed.local.member_id: policy.client_url(observed.me.private_ip)}
@@ -122,12 +134,14 @@ def with_probe(
     if isinstance(statuses, Unknown):
         return statuses
 
-    # A member that was asked gets its new answer. Any other keeps its earlier one: in `probed` it would look silent.
+    # `probed` has an entry for every member, in which those that were not asked look silent. So a member that was asked
+    # gets its new answer, and any other keeps its answer from before the probe, if it has one.
     probed = _answers(NOT_ASKED, membership, statuses).of
     new_answers = {member.id: probed[member.id] for member in asked}
     answers = {**probed, **observed.answers.of, **new_answers}
 
-    # From here on, a member works only if it has applied the probe's raft index.
+    # The client has put the probe's raft index into the statuses, as their `due_index`. From here on, a member works
+    # only if it has applied that index.
     due_index = max((status.due_index for status in probed.values() if isinstance(status, MemberStatus)), default=0)
     return replace(observed, answers=Answers(answers).with_due(due_index))
 
@@ -140,7 +154,10 @@ def with_metrics(clients: Clients, observed: Observation, memory: Memory, policy
 
 
 def _other_clusters(statuses: Statuses, own: ClusterId | None) -> dict[ClientUrl, ClusterId]:
-    """Return the URLs at which an etcd of another cluster than `own` has answered, each with that cluster's ID."""
+    """Return the URLs at which an etcd of another cluster than `own` has answered, each with that cluster's ID.
+
+    If `own` is None, every cluster counts as another one. That is the safe side, because it prevents a restart.
+    """
     answered = ((url, status) for url, status in statuses.items() if isinstance(status, MemberStatus))
     return {url: status.cluster_id for url, status in answered if status.cluster_id != own}
 
@@ -148,7 +165,8 @@ def _other_clusters(statuses: Statuses, own: ClusterId | None) -> dict[ClientUrl
 def _any_voter_sees_a_leader(statuses: Statuses, cluster_id: ClusterId | None) -> bool:
     """Return whether a voter of this cluster names a leader. While the cluster's ID is unknown, any cluster counts.
 
-    `sees_a_leader` is false for a learner, which names its last leader forever.
+    That is the safe side: a leader that is seen can only delay a recovery. Learners do not count, because a learner
+    names its last leader forever. `sees_a_leader` is therefore false for them.
     """
     answered = [status for status in statuses.values() if isinstance(status, MemberStatus)]
     return any(status.sees_a_leader and status.cluster_id == (cluster_id or status.cluster_id) for status in answered)
@@ -169,7 +187,9 @@ def _endpoints(observed: Observation, memory: Memory, policy: Policy) -> Sequenc
     if membership is None or isinstance(observed.membership, Unknown):
         ips = _fleet_ips(observed, memory)
         if membership is not None and observed.fleet == NOT_ASKED and is_far_back_in_queue(observed, memory):
-            ips = []  # to spare a large fleet the connections, the known members are enough until the next listing
+            # In a large fleet, the agents without a member queue, and those far back list the fleet rarely. Between
+            # their listings they ask only the known members, so that not every agent connects to every instance.
+            ips = []
         initial_urls = record.founders.values() if record is not None else ()
         ips += [urlsplit(url).hostname for url in initial_urls]
         urls.update(url for ip in ips if ip for url in policy.client_urls(ip))
@@ -178,7 +198,10 @@ def _endpoints(observed: Observation, memory: Memory, policy: Policy) -> Sequenc
 
 
 def _fleet_ips(observed: Observation, memory: Memory) -> list[str | None]:
-    """Return the addresses of the instances that are up. A complete listing, even an old one, beats a partial one."""
+    """Return the addresses of the instances that are up. An instance without an address gives None.
+
+    A complete listing is preferred, even an old one. A partial answer has only the instances that were asked for by ID.
+    """
     complete = observed.fleet if isinstance(observed.fleet, Fleet) else memory.ec2.fleet
     fleet = complete or described(observed.fleet) or memory.ec2.described
     return [] if fleet is None else [instance.private_ip for instance in fleet.up]
@@ -202,7 +225,8 @@ def _membership_through(
     if not answered:
         return Unknown(UnknownReason.UNREACHABLE, "no other member answers")
 
-    # 2. Only this cluster's voters can give its list: a learner refuses the read.
+    # 2. Only this cluster's voters can give its list: a learner refuses the read. If `cluster_id` is None, no voter
+    #    matches, so the list of a cluster that may be another one is never used.
     voter_urls = [url for url, status in answered.items() if status.cluster_id == cluster_id and not status.is_learner]
     if not voter_urls and any(status.cluster_id == cluster_id for status in answered.values()):
         return Unknown(UnknownReason.FAILED, "no other voter answers, only a learner")
@@ -217,7 +241,7 @@ def _membership_through(
         membership = try_read(partial(clients.etcd.membership, url))
         if isinstance(membership, Membership):
             return membership
-        last = membership
+        last = membership  # if all reads fail, the last failure is returned
 
     return last
 
@@ -243,7 +267,11 @@ def _cluster_id(observed: Observation, memory: Memory) -> ClusterId | None:
 
 
 def _answers(local: MemberStatus | Unknown, membership: Membership | Unknown, statuses: Statuses) -> Answers:
-    """Return the status of each member in the member list, with Unknown for those that did not answer."""
+    """Return the status of each member in the member list, with Unknown for those that did not answer.
+
+    `local` is the local etcd's status. Pass `NOT_ASKED` if `statuses` already has it. Without a member list the result
+    is empty, as if no member had been asked.
+    """
     if isinstance(membership, Unknown):
         return Answers()
 
