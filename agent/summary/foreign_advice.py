@@ -1,7 +1,11 @@
 """Limits the advice that the summary takes from another agent's view.
 
-A script may run the commands in the summary's advice. But a view needs no login, so it may be forged, and it may be
-outdated. So an unknown command becomes mere text, and an outdated view advises no command or termination outright.
+A script may run the commands in the summary's advice, so two dangers are kept from it:
+
+- A view needs no login, so it may be forged. `with_known_commands` is applied to each view that is received. It turns
+  a command that no rule advises into mere text.
+- A view may be outdated. `unconfirmed` is applied to the alert of such a view. It withdraws advice that would run a
+  command or terminate an instance without a condition.
 """
 
 from __future__ import annotations
@@ -13,6 +17,7 @@ from agent.model.decision.advice import Advice, Do, Step, repair
 from agent.summary.views import AgentView
 
 _NAME = r"[\w][\w.:/=+@-]*"
+"""The ID of what is to be excluded. It cannot begin with "-", so it cannot be a further option."""
 KNOWN_COMMANDS = re.compile(
     rf"etcd-asg-agent recover( --exclude {_NAME})*"
     r"|etcd-asg-agent recover (--records|--at REVISION|--from (empty|NAME|SOURCE|MANIFEST))"
@@ -22,12 +27,16 @@ KNOWN_COMMANDS = re.compile(
 )
 """Every command that a rule advises. Add a rule's new command here: tests/kit/examples/advice.py checks that.
 
+The words in capitals are placeholders, which the advice has literally. A value for `restore-object` may be no further
+option, and no `file:` or `fileb:` URL, for which the AWS CLI would read a local file.
+
 Any other command, such as a later version's, is shown in a sentence, and is no step that a script would run.
 """
 
 
 def with_known_commands(view: AgentView) -> AgentView:
     """Return the view with checked advice: each step that runs an unknown command has become mere text."""
+    # A view has advice in three places: its alert, and the `advice` and the `way_out` of its proof of loss.
     activity = replace(view.activity, advice=_checked(view.activity.advice))
     recovery = view.recovery
     if recovery is not None:
@@ -36,30 +45,36 @@ def with_known_commands(view: AgentView) -> AgentView:
 
 
 def _checked(advice: Advice) -> Advice:
+    """Return the steps with each unknown command turned into text, and with the risk of an empty start marked."""
     return tuple(
         _only_shown(step) if step.do is Do.RUN and not is_known(step) else _with_its_risk(step) for step in advice
     )
 
 
 def _with_its_risk(step: Step) -> Step:
-    """Mark `recover --from empty` as losing writes, whatever the view claims. So it is never offered for pasting."""
+    """Return the step, marked as losing writes if it runs `recover --from empty`, whatever the view claims.
+
+    A step with that mark is never offered for pasting.
+    """
     return replace(step, may_lose_writes=True) if step.command[-2:] == ("--from", "empty") else step
 
 
 def is_known(step: Step) -> bool:
+    """Return whether the step's whole command is one of `KNOWN_COMMANDS`."""
     return KNOWN_COMMANDS.fullmatch(" ".join(step.command)) is not None
 
 
 def _only_shown(step: Step) -> Step:
-    """Return a step that quotes this step in words, and has no command."""
+    """Return a step that quotes this step in words. A `repair` step is only a sentence, and has no command."""
     return replace(repair(f"check this advice before you take it: {step}"), may_lose_writes=step.may_lose_writes)
 
 
 def unconfirmed(advice: Advice, instance: str) -> Advice:
     """Return what remains of the advice in an outdated view of this instance.
 
-    A termination or a command may be impossible to undo. If such a step has no condition for the operator to judge,
-    the whole advice gives way to a check of that instance.
+    A termination or a command may be impossible to undo. It is kept only if it has a condition (`only_if`), which the
+    operator judges by the present state. If one such step has none, the whole advice is replaced by one step: to check
+    that instance.
     """
     if all(step.only_if or step.do not in (Do.TERMINATE, Do.RUN) for step in advice):
         return advice

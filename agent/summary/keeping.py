@@ -1,15 +1,18 @@
 """Decides which of the recorded changes an agent copies to the bucket for `history`, and when.
 
-`agent.daemon.history_keeper` makes the uploads. An incident's changes go out within seconds, because the instance may
-be gone soon. The longer they keep coming, the more of them share an upload:
+A *change* is one line of that history, such as an exit of etcd. `unsaved` says which changes to upload, and `Pace`
+says when. `agent.daemon.history_keeper` makes the uploads.
+
+An incident's changes go out within seconds, because the instance may be gone soon. The longer they keep coming, the
+more of them share an upload:
 
     uploads in the last 6 hours   pause before the next
     fewer than 30                 2 s
     fewer than 60                 1 min
     more                          10 min
 
-When the agent stops, or asks for its own instance to be replaced, an upload waits for no pause. That holds until there
-are 100 uploads in those 6 hours.
+An agent is *in a hurry* when it stops, or has just asked for its own instance to be replaced. It then uploads without
+a pause, unless it has made 100 uploads in those 6 hours already.
 
 So an agent uploads fewer than 300 times a day while etcd crashes all day. A cent buys 2,000 uploads.
 """
@@ -35,14 +38,19 @@ LONGEST_RETRY = timedelta(minutes=5)
 
 
 def unsaved(changes: Iterable[Change], saved: Collection[Change], wall: datetime) -> tuple[Change, ...]:
-    """Return the changes that the bucket should have and lacks, oldest first, and in the form that it stores."""
-    # A generation's record is in the bucket already, with what its recovery did.
+    """Return the changes that the bucket should have and lacks, oldest first, and at most the newest `MOST_KEPT`.
+
+    Both `saved` and the result have the form that the bucket stores: shortened, and without clients' data.
+    """
+    # `history` reads some subjects, such as a recovery, from the generation's record, which is in the bucket already.
     wanted = (change for change in changes if change.subject not in IN_THE_RECORD)
 
-    # An expired change must not come back. And `history` rejects a whole object if a change in it is more than
-    # `LARGEST_SKEW` ahead of S3's clock. Half of that is left as a margin for this instance's own clock.
+    # The bucket deletes a change after `EXPIRES_AFTER`, and it must not be uploaded again then. A change from the
+    # future is left out too: `history` rejects a whole object if a change in it is more than `LARGEST_SKEW` ahead of
+    # S3's clock. Only half of that is allowed here, because this instance's own clock may be ahead as well.
     current = (change for change in wanted if -LARGEST_SKEW / 2 <= wall - change.at < EXPIRES_AFTER)
 
+    # `for_viewers` gives the stored form. Two changes may be equal in that form, and `fromkeys` keeps only one.
     lacking = (change for change in dict.fromkeys(map(for_viewers, current)) if change not in saved)
     return tuple(sorted(lacking, key=lambda change: change.at))[-MOST_KEPT:]
 
@@ -53,7 +61,7 @@ class Pace:
 
     uploads: tuple[datetime, ...] = ()  # those that succeeded
     failures: int = 0  # in a row
-    failed_at: datetime | None = None
+    failed_at: datetime | None = None  # of the last of those failures
 
     def allows(self, now: datetime, *, in_a_hurry: bool) -> bool:
         """Return whether an upload may begin. `in_a_hurry`: the instance or its agent is about to end."""
@@ -64,12 +72,14 @@ class Pace:
         if in_a_hurry and len(recent) < MOST_IN_A_HURRY:
             return True
 
+        # Wait for the table's pause or for the retry's, whichever is longer, counted from the last attempt.
         pause = next((pause for below, pause in PAUSES if len(recent) < below), LONGEST_PAUSE)
         doublings = min(self.failures, 10)  # ten exceed `LONGEST_RETRY` already, and many more would overflow
         retry = min(SHORTEST_PAUSE * (1 << doublings), LONGEST_RETRY)
         return now - max(attempts) >= max(pause, retry)
 
     def after_upload(self, now: datetime) -> Pace:
+        """Return the pace after a successful upload, which ends a series of failures."""
         return Pace((*self._recent(now), now))
 
     def after_failure(self, now: datetime) -> Pace:

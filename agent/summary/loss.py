@@ -2,10 +2,13 @@
 
 The result is the line `at risk` of `status`: the cluster's recovery point.
 
-No single agent knows that figure. One agent ships the log. The others *stand by*, and know only which entries they
-have found missing. An agent whose member is cut off may still call itself the shipper, and an agent whose member is
-frozen or stalled finds nothing to ship. So only the agents of working voters that reach the quorum count, and of these
-only the ones that know the highest chunk.
+No single agent knows that figure. Each agent has a *shipper*, whose state is in its view. One shipper writes the
+chunks. The others *stand by*, and know only which entries they have found missing. An agent whose member is cut off may
+still say that it ships, and an agent whose member is frozen or stalled finds nothing to ship. So only the agents of
+working voters that reach the quorum count. Those of them that know the highest chunk are called *informed*.
+
+`loss` goes through the cases, from the one with the least knowledge to the usual one, in which the log archive is a
+moment behind the members.
 """
 
 from __future__ import annotations
@@ -23,7 +26,11 @@ from agent.summary.values import LogArchive, Snapshots
 from agent.summary.views import AgentView, Shipper
 
 PRECEDENCE = (State.SHIPPING, State.DENIED, State.UNSUPPORTED, State.FAILING, State.STANDBY, State.WAITING, State.OFF)
-"""The cluster has the first of these states that an agent has."""
+"""The archive's state is the first of these that an informed agent has.
+
+One agent that ships is enough, so `SHIPPING` comes first. Without one, an agent's trouble comes before the states of
+the agents that merely do not ship.
+"""
 
 UNUSED = (State.OFF, State.UNSUPPORTED, State.DENIED)
 """The states in which the archive is not expected to work. They are no problem."""
@@ -60,8 +67,9 @@ def loss(
 ) -> Loss:
     """Return what would be lost now.
 
-    `voters` has the instances of the working voters. `statuses` has the members' answers, and is empty without a
-    quorum, because a silent member may then have more. `before` is the log archive of the previous summary.
+    `voters` has the instances of the working voters. `statuses` has the members' answers to Status. The caller leaves
+    it empty without a quorum, because a silent member may then have later writes than any that answers. `before` is
+    the log archive of the previous summary.
     """
     views = [view for view in _on_own_clock(evidence) if view.instance in voters and view.quorum]
     informed = _best_informed(views, evidence)
@@ -88,12 +96,13 @@ def loss(
         return Loss(_seconds(since_snapshot), waiting, is_protected=False)
     if archive is None:
         return Loss(_seconds(since_snapshot), None)
+    # If the archive is not expected to work, snapshots are all the backup that there is, and they count as protection.
     if archive.state in UNUSED:
         return Loss(_seconds(since_snapshot), archive, is_protected=True)
 
     # 5. The log archive should work, but its chunks cannot be replayed. Only the snapshot counts.
     assert since_snapshot is not None, "there is a snapshot"
-    _, shipper = informed[0]
+    _, shipper = informed[0]  # there is one, because `archive` is not None; all informed agents know the same chunk
     if gap := _why_not_replayable(views, shipper):
         return _with_backlog(since_snapshot, _waiting(archive, gap), evidence, before)
 
@@ -110,6 +119,8 @@ def loss(
 
 def _why_not_replayable(views: Sequence[AgentView], newest: Shipper) -> str:
     """Return why the newest series of chunks cannot be replayed on a snapshot, or "" if it can."""
+    # The agents may know different things of the same series. Only the one that ships checks for missing chunks, so a
+    # single `lacks_chunks` outweighs what the others say.
     shippers = [view.shipper for view in views if view.shipper and view.shipper.series == newest.series]
     if any(shipper.lacks_chunks for shipper in shippers):
         return LACKS_CHUNKS
@@ -122,7 +133,11 @@ def _waiting(archive: LogArchive, why: str) -> LogArchive:
 
 
 def _with_backlog(lost: timedelta, archive: LogArchive, evidence: Evidence, before: LogArchive | None) -> Loss:
-    """Return the loss while the archive lacks entries. It protects new writes only if it ships, and is not overdue."""
+    """Return the `Loss` of `lost` seconds, for a log archive that does not have every write in a usable form.
+
+    An archive that ships is *behind* if `lost` is above `archive_overdue_after`. Any other is behind with any loss.
+    Only an archive that ships and is not behind protects new writes. `behind_since` carries over between summaries.
+    """
     is_shipping = archive.state is State.SHIPPING
     is_behind = lost > (evidence.policy.archive_overdue_after if is_shipping else timedelta(0))
     if is_behind:
@@ -159,7 +174,8 @@ def _archive(informed: _Informed, evidence: Evidence) -> LogArchive | None:
 
     # If all agents stand by, the cluster is idle, and one of them ships the next write.
     shown = State.SHIPPING if state is State.STANDBY else state
-    # A denial only turns the archive off if it has no chunk. Otherwise the role has lost a statement: a failure.
+    # A role that was never allowed to write chunks just does not use the archive. But if there is a chunk, the role has
+    # lost a permission that it had, and that is a failure.
     if state is State.DENIED and shipper.chunk > 0:
         shown = State.FAILING
 
@@ -187,6 +203,7 @@ def _without_quorum(evidence: Evidence, snapshots: Snapshots) -> timedelta | Non
     ):
         return None if _may_be_a_rescue(evidence, snapshots) else _age_of_snapshot(evidence, snapshots)
 
+    # No agent reaches a quorum, so the shippers of all views count here.
     shippers = [
         view.shipper
         for view in _on_own_clock(evidence)
@@ -194,8 +211,8 @@ def _without_quorum(evidence: Evidence, snapshots: Snapshots) -> timedelta | Non
     ]
     saved_until = restorable.snapshot_until
     if restorable.archive_until is not None and not any(shipper.lacks_chunks for shipper in shippers):
-        # The last chunk may be part of a backlog, and hold much older writes than its time suggests. So the archive
-        # counts only up to the earliest write that is still missing, by a shipper that knows that chunk.
+        # The last chunk may be part of a backlog, and hold much older writes than its time suggests. A shipper that
+        # knows that chunk says since when writes are still missing, and the archive counts only up to that time.
         backlog = (
             shipper.unsaved_since for shipper in shippers if shipper.chunk >= restorable.chunk and shipper.unsaved_since
         )
@@ -209,7 +226,8 @@ def _without_quorum(evidence: Evidence, snapshots: Snapshots) -> timedelta | Non
 def _may_be_a_rescue(evidence: Evidence, snapshots: Snapshots) -> bool:
     """Return whether the newest snapshot may have been made after the quorum was lost, by a rescue or a replay.
 
-    The time in its name is then that of its making, and its last write may be much older.
+    The time in its name is then that of its making, and its last write may be much older. This is ruled out only if a
+    quorum has answered this agent since the snapshot was taken.
     """
     newest = snapshots.newest
     quorum_at = evidence.roster.confirmed_at
@@ -234,6 +252,7 @@ def _since_snapshot(evidence: Evidence, statuses: Sequence[MemberStatus], snapsh
 def _age_of_snapshot(evidence: Evidence, snapshots: Snapshots) -> timedelta | None:
     """Return the age of the newest snapshot or, without one, of the generation. None: it is unknown."""
     if (newest := snapshots.newest) is not None:
+        # `taken_at` is by an instance's clock, which may be ahead. So use the earlier of it and S3's time.
         return _at_least_a_second(evidence.now - min(newest.stored_at, newest.taken_at or newest.stored_at))
 
     # If no snapshot has the data that the generation began with, writes from before it are at risk too.
@@ -253,12 +272,13 @@ def _unsaved_since(informed: _Informed, now: datetime, before: LogArchive | None
     """Return since when writes may be in no chunk: the earliest time that an agent names."""
     times = [shipper.unsaved_since for _, shipper in informed]
 
-    # An agent that stands by names no time until it misses an entry. Then count from when the archive was last seen
-    # complete.
+    # An agent that stands by has no `unsaved_since` until it misses an entry. If no agent has one, count from the
+    # latest time at which an agent has seen the archive complete (`saved_at`).
     if not any(times):
         times.append(max((shipper.saved_at for _, shipper in informed if shipper.saved_at), default=None))
 
-    # A shipper may hang. So the time in the previous summary stands until there is a new chunk.
+    # A shipper that hangs keeps its last state, and must not hide the growing backlog. So the time in the previous
+    # summary stands until there is a new chunk.
     _, best_shipper = informed[0]
     if before is not None and before.chunk == best_shipper.chunk:
         times.append(before.unsaved_since)

@@ -1,6 +1,16 @@
 """Reads the JSON of an agent's `/status` for display: its summary, and the lines about that agent itself.
 
-`status` also reads an older agent, which runs until it is restarted after an upgrade. So any field may be missing.
+`status` in `telemetry/` makes that JSON. These are the fields that are read here:
+
+- `summary`: what the agent says about the whole cluster;
+- `instance`, `observation`, `decision` and `hold`: the agent's last round;
+- `recovery`: the state of its proof of loss. It is present only while the agent tries to prove one;
+- `hazards`: the settings in AWS that endanger the quorum;
+- `version_notes`: lines about etcd's version;
+- `waiting`: what the agent waits for, such as "for the first round to end". It is present only before that round.
+
+The command `status` also reads an older agent, which runs until it is restarted after an upgrade. So any of these
+fields may be missing.
 """
 
 from __future__ import annotations
@@ -40,7 +50,8 @@ def shown_summary(status: Mapping[str, Any]) -> Summary | None:
 def beside_hazards(summary: Summary | None, hazards: Mapping[str, Any]) -> Summary | None:
     """Return the summary with a `todo` that does not say "Nothing to do" while a hazard needs its fix.
 
-    A hazard is a setting in AWS that endangers the quorum. `/status` has the hazards outside the summary.
+    A hazard is a setting in AWS that endangers the quorum. `/status` has the hazards outside the summary. A summary
+    with problems stays unchanged, because its `todo` is about those problems.
     """
     if summary is None or summary.problems or not hazards.get("found"):
         return summary
@@ -48,7 +59,7 @@ def beside_hazards(summary: Summary | None, hazards: Mapping[str, Any]) -> Summa
 
 
 def attachments_in(status: Mapping[str, Any]) -> dict[str, Attachments]:
-    """Return the hooks and target groups that the agent has seen, by group."""
+    """Return the hooks and target groups of each Auto Scaling group, or {} if the status has none in a known form."""
     try:
         return msgspec.convert((status.get("hazards") or {}).get("attachments"), dict[str, Attachments])
     except msgspec.ValidationError:
@@ -56,13 +67,19 @@ def attachments_in(status: Mapping[str, Any]) -> dict[str, Attachments]:
 
 
 def observed(status: Mapping[str, Any], fact: str) -> Mapping[str, Any]:
-    """Return a field of the last round's `Observation`, or {} if it is missing or is no JSON object."""
+    """Return a field of the last round's `Observation`, or {} if it is missing or is no JSON object.
+
+    A failed read is an object too, with the key `unknown` in place of the fact's own keys.
+    """
     value = (status.get("observation") or {}).get(fact)
     return value if isinstance(value, dict) else {}
 
 
 def reader_in(status: Mapping[str, Any]) -> Reader:
-    """Return the reader of an agent's own status, who may paste a command of the AWS CLI on any machine."""
+    """Return the `Reader` that adapts the advice for an operator who looks at this agent's own status.
+
+    It adds the agent's region to each command of the AWS CLI, because the operator may paste that on any machine.
+    """
     region = (observed(status, "me").get("location") or {}).get("region")
     return Reader(aws_options=("--region", region) if region else ())
 
@@ -76,13 +93,17 @@ def why_no_summary(status: Mapping[str, Any]) -> str:
     """Return why the status has no summary, as the end of a sentence."""
     if "waiting" in status:
         return f"the agent is waiting {status['waiting']}."
+    # A release that makes summaries always sends the key, if only with null.
     if "summary" in status:
         return "the agent has no summary of the cluster. If that lasts, see its log."
     return "the running agent is older than this command; restart it to see the cluster."
 
 
 def agent_facts(status: Mapping[str, Any]) -> Iterator[tuple[str, list[str]]]:
-    """Yield what the local agent does or waits for and why, with any hazards and unknown facts, under their labels."""
+    """Yield the lines about the agent itself, under their labels. A label without lines is left out.
+
+    They say what the agent does or waits for and why, which hazards it has found, and which of its reads have failed.
+    """
     return ((label, lines) for label, lines in _agent_facts(status) if lines)
 
 
@@ -92,7 +113,7 @@ def _agent_facts(status: Mapping[str, Any]) -> Iterator[tuple[str, list[str]]]:
     recovery = status.get("recovery")
     hold = status.get("hold") or {}
     if (summary := summary_in(status)) is not None and summary.stands_aside:
-        recovery = None  # the cluster is not this fleet's to recover
+        recovery = None  # before an adoption or after a release, the cluster is not this fleet's to recover
 
     yield "instance", [status.get("instance", "unknown")]
 
@@ -130,7 +151,7 @@ def _decision(
     waiting = f"waiting {status['waiting']}" if "waiting" in status else "-"
     because = decision.get("because", waiting)
 
-    # Leave out an alert's reason and hint if the summary above has stated that alert.
+    # Only an alert has a hint. If the summary states that alert as a problem, do not repeat its reason and its hint.
     hint = (decision.get("details") or {}).get("hint")
     is_in_summary = bool(hint and summary and _covers(summary, because, decision.get("runbook") or ""))
     for label, lines in reasons(because, recovery):
@@ -141,12 +162,17 @@ def _decision(
 
 
 def _covers(summary: Summary, because: str, runbook: str) -> bool:
-    """Return whether the summary states this alert. It states a full database in its own, more exact words."""
+    """Return whether the summary states the alert that has this reason and this link to the runbook.
+
+    The problem for an alert reads "i-0abc needs an operator: REASON", so it ends with the reason. A full database is
+    the exception: the summary states it in its own, more exact words, so that alert is recognised by its link.
+    """
     is_full_database = runbook.endswith(f"#{Kind.DATABASE_FULL.entry}")
     return is_full_database or any(problem.what.endswith(because) for problem in summary.problems)
 
 
 def _running_task(observation: Mapping[str, Any]) -> list[str]:
+    """Return one line about the task that is running, or no line if none is."""
     work = observation.get("work") or {}
     if work.get("state") != "working":
         return []
@@ -154,7 +180,8 @@ def _running_task(observation: Mapping[str, Any]) -> list[str]:
 
 
 def unknown_facts(observation: Mapping[str, Any], recovery: Mapping[str, Any] | None) -> list[str]:
-    """Return a line for each failed read, unless it has one among the blockers of the recovery."""
+    """Return a line for each failed read, unless `reasons` prints that read as a blocker of the recovery."""
+    # A blocker's `who` names what the proof waits for. That may be a fact that could not be read.
     blockers = {blocker["who"] for blocker in recovery["blockers"]} if recovery else set()
     failed_reads = {
         name: value["unknown"] for name, value in observation.items() if isinstance(value, dict) and "unknown" in value
@@ -181,7 +208,7 @@ def _hazards(hazards: Mapping[str, Any]) -> Iterator[tuple[str, list[str]]]:
         fix = f"fix: {hazard['command']}", f"     it needs the credentials of {who}"
         yield "hazard", [hazard["fact"], f"so:  {hazard['consequence']}", *fix]
 
-    # What could not be read gets one line for each cause.
+    # The settings that could not be read get one line for each cause. A read that was not made is no failure.
     unread_by_cause = dict[str, list[str]]()
     for what, unknown in (hazards.get("unknown") or {}).items():
         if unknown["why"] != UnknownReason.NOT_ASKED:

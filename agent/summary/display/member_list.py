@@ -2,8 +2,12 @@
 
 Each row begins as `silent_row`, and `answering` overwrites some columns if the member has answered.
 
-A machine that cannot ask etcd reads the rows from an agent's `/status` (`member_rows`). The summary in that status says
-which members answer. The agent's last round adds their peer URLs, and the raft progress of those that it asked.
+A machine that cannot ask etcd reads the rows from an agent's `/status` (`member_rows`). That status has up to three
+things about a member:
+
+- its `Row` in the summary, which says whether the member answers;
+- its *entry* in a member list that the agent's last round has read, which adds the peer URLs;
+- its *answer* to etcd's Status call, if that round has asked it, which adds the raft term and the applied index.
 """
 
 from __future__ import annotations
@@ -27,7 +31,8 @@ def member_rows(status: Status) -> list[dict[str, Any]]:
     summary = summary_in(status)
     entries = {entry["id"]: entry for entry in _entries(status)}  # a more direct source overwrites the others
 
-    # The last round of a stuck agent is old, so its members' answers are left out.
+    # `answers.of` has the members that the round has asked, and `local` is the agent's own etcd. A failed call has no
+    # `member_id`. The last round of a stuck agent is old, so all its answers are left out.
     is_stuck = summary is not None and any(
         row.instance == summary.instance and row.agent is AgentState.STUCK for row in summary.members
     )
@@ -38,16 +43,21 @@ def member_rows(status: Status) -> list[dict[str, Any]]:
         listed = observed(status, "membership").get("members") or ()
         return [_of_round(entry, answers.get(entry["id"])) for entry in listed]
 
+    # The summary also has rows for instances without a member, which are left out.
     # An ID has up to 16 hexadecimal digits. Padded with zeros, the texts sort as the numbers do.
     rows = sorted((row for row in summary.members if row.member), key=lambda row: str(row.member).zfill(16))
     return [_of_summary(row, entries.get(row.member, {}), answers.get(row.member, {})) for row in rows]
 
 
 def _entries(status: Status) -> Iterator[Mapping[str, Any]]:
-    """Yield the members in each list that the round has read: the reports', the local etcd's, and last a quorum's."""
+    """Yield the entries of every member list that the round has read, from the least direct source to the most.
+
+    The sources are the agents' reports in the bucket, the local etcd (`own_list`), and a quorum (`membership`).
+    """
     observation = status.get("observation") or {}
     reports = observation.get("reports")
     own_list = observation.get("own_list")
+    # A fact that could not be read is no JSON list, and adds nothing.
     for filed in reports if isinstance(reports, list) else ():
         yield from filed["report"]["members"]
     yield from own_list if isinstance(own_list, list) else ()
@@ -56,6 +66,7 @@ def _entries(status: Status) -> Iterator[Mapping[str, Any]]:
 
 def _of_summary(row: Row, entry: Mapping[str, Any], answer: Mapping[str, Any]) -> dict[str, Any]:
     """Return a member's columns from its summary row. Its `entry` in a member list and its `answer` may be empty."""
+    # `silent_row` shows a member without a name as never started.
     name = row.instance if row.started else ""
     peers = entry.get("peer_urls", ())
     columns = silent_row(name, row.member, peers, is_learner=row.role is Role.LEARNER) | {"unmanaged": row.unmanaged}
@@ -69,7 +80,7 @@ def _of_summary(row: Row, entry: Mapping[str, Any], answer: Mapping[str, Any]) -
 def _of_round(entry: Mapping[str, Any], answer: Mapping[str, Any] | None) -> dict[str, Any]:
     """Return a member's columns from the last round alone, for the first release, which has no summary."""
     columns = silent_row(entry["name"], entry["id"], entry["peer_urls"], is_learner=entry["is_learner"])
-    if answer is None:  # the round may not have asked this member
+    if answer is None:  # the round may not have asked this member, so it cannot be called silent
         return columns | {"answers": "unknown"}
     facts = (answer[key] for key in ("version", "db_size_bytes", "raft_term", "applied_index"))
     return columns | answering(*facts, leads=answer["leader"] == entry["id"])

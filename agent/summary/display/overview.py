@@ -1,4 +1,13 @@
-"""Reduces a cluster's status to its one line in the command `clusters`."""
+"""Reduces a cluster's status to its one line in the command `clusters`.
+
+The command makes an `Overview` from the best source that it can read:
+
+- `of_agent`: an agent has answered with its `/status`;
+- `of_aws`: no agent has answered, so the command has made a summary from EC2 and the bucket;
+- `of_failure`: there is no summary at all, for example because the cluster's bucket is unknown.
+
+`cells` and `tone` then give the texts and the colour of that line.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +42,7 @@ class Overview:
     voters: Voters | None = None
     etcd_versions: tuple[str, ...] = ()
     agent_versions: tuple[str, ...] = ()
-    unsaved_seconds: int | None = None
+    unsaved_seconds: int | None = None  # the seconds of writes that would be lost with all disks
     saved_until: datetime | None = None  # the start of those seconds; set only without a quorum
 
 
@@ -50,17 +59,22 @@ def of_agent(cluster: str, url: str, status: Status) -> Overview:
 
 
 def of_aws(cluster: str, url: str, summary: Summary, state: AwsState, why_no_agent: Unknown) -> Overview:
-    """Return the line of a cluster of which no agent answers, with the age of its backups."""
+    """Return the line of a cluster of which no agent answers. Its detail has all problems, and the backups' ages.
+
+    `state` is what the command has read from EC2 and the bucket, and `summary` was made from it.
+    """
     overview = _of(cluster, url, summary)
     snapshots = summary.backups.snapshots
     if summary.moved_to is not None:
         return overview  # the cluster runs at another site, so the age of the backups here does not matter
 
-    # If AWS proves nothing, the first problem only says that no agent answers. Say why none does instead.
+    # If EC2 and the bucket do not show the health, the first problem only says that no agent answers. Say why none
+    # does instead. A fleet that `stands_aside` is meant to have no member, so its first problem is kept.
     aws_proves_nothing = summary.health is Health.UNKNOWN and not summary.stands_aside
     notes = [why_no_agent.detail if aws_proves_nothing else overview.detail]
     notes += [problem.what for problem in summary.problems[1:]]
 
+    # The backups: a failed read of the newest record, the newest snapshot, and the newest chunk of the log archive.
     if isinstance(state.observed.head, Unknown):
         notes.append(f"the bucket: {state.observed.head.cause}")
     if snapshots is not None:
@@ -77,7 +91,7 @@ def _of(cluster: str, url: str, summary: Summary) -> Overview:
     detail = ""
     if summary.problems:
         first = summary.problems[0]
-        # A reader without options only rewords the text: "this instance" becomes "that instance".
+        # The text was written for the agent's own instance. `Reader` turns "this instance" into "that instance".
         detail = Reader().text(f"{first.what}{wording.since(first.since, summary.at)}")
 
     return Overview(
@@ -115,4 +129,5 @@ def _at_risk(overview: Overview) -> str:
 
 
 def tone(overview: Overview) -> Tone:
+    """Return the colour of the line. A healthy cluster that has a problem is shown as a warning."""
     return wording.tone_for(overview.health, has_problems=bool(overview.detail))

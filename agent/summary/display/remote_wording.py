@@ -35,28 +35,34 @@ _LOCAL_PHRASE = re.compile(rf"(?<!\S)(?:{'|'.join(_REPLACEMENTS)})(?![\w/-])")
 _OWN_COMMAND = re.compile(rf"`({PROGRAM} (?!runbook)[^`]+)`(?! on | there)")
 """Matches a command of this program in backticks that needs the reader's options.
 
-A command that is followed by "on" or "there" runs on an instance, and needs none. `runbook` takes no settings.
+A command that is followed by "on" or "there" is to be run on an instance, which has its own settings and needs no
+options. The command `runbook` takes no settings.
 """
 _AWS_COMMAND = re.compile(r"(?<![^\s`])aws (?=(?:autoscaling|ec2|s3api) )")
-"""Matches the first word of a command of the AWS CLI."""
+"""Matches the word `aws` at the start of a command of the AWS CLI.
+
+It matches only before these services, so that `aws` in another sense stays. Add a service here if advice names it.
+"""
 
 _TEXTS = ("verdict", "todo", "what", "only_if")
-"""The fields with sentences, in a summary, a problem or a step."""
+"""The keys that hold sentences: `verdict` and `todo` of a summary, `what` of a problem or a step, and a step's
+`only_if`."""
 
 
 @dataclass(frozen=True, slots=True)
 class Reader:
     """The operator who reads a status, described by the options with which they have named the cluster."""
 
-    own_options: tuple[str, ...] = ()  # for this program
-    aws_options: tuple[str, ...] = ()  # for the AWS CLI
+    own_options: tuple[str, ...] = ()  # for this program, such as `--cluster NAME`
+    aws_options: tuple[str, ...] = ()  # for the AWS CLI, such as `--region REGION`
 
     def text(self, text: str, quoted: Collection[str] = ()) -> str:
-        """Return the text for this reader.
+        """Return the text with the local phrases replaced, and with this reader's options in its commands.
 
         The parts in `quoted` stay unchanged: a person wrote them, such as the reason of a hold.
         """
-        # If rewording would change a quote, reword only the pieces around it.
+        # If rewording would change a quote, split the text at that quote, and reword only the pieces around it. Each
+        # piece is checked for the other quotes in the same way.
         for quote in quoted:
             if quote and quote in text and self.text(quote) != quote:
                 return quote.join(self.text(part, quoted) for part in text.split(quote))
@@ -72,6 +78,8 @@ class Reader:
         if not isinstance(value, dict):
             return value
 
+        # A summary contains problems, and a problem contains the steps of its advice. Reword those first, and then the
+        # sentences of this object itself.
         reworded = value | {key: self.summary(value[key]) for key in ("problems", "advice") if key in value}
         reworded |= {key: self.text(value[key]) for key in _TEXTS if isinstance(value.get(key), str)}
         # A step that names instances runs its command there, without the reader's options.
@@ -80,7 +88,7 @@ class Reader:
         return reworded
 
     def command(self, words: Sequence[str]) -> list[str]:
-        """Return a command that names no instance to run on, with this reader's options."""
+        """Return the words of a command with this reader's options. Another program's command stays unchanged."""
         program = words[0] if words else ""
         if program == "aws":
             # These options go after the operation, as in `aws ec2 start-instances --region R --instance-ids I`.
@@ -90,4 +98,5 @@ class Reader:
 
 
 def _with(command: str, options: Sequence[str]) -> str:
+    """Return the command with the options appended, quoted for a shell."""
     return f"{command} {shlex.join(options)}".rstrip()

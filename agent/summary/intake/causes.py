@@ -1,6 +1,8 @@
 """Finds the faults of an instance that only an operator can mend: a file, a program, a setting or a permission.
 
-Such a fault is a `Cause`. It goes into the agent's view, and `status` says "i-0abc needs an operator".
+Such a fault is a `Cause`. It goes into the agent's view, and `status` says "i-0abc needs an operator". A cause has a
+text, a fix, and the name of its entry in the runbook. It `blocks` if it keeps the agent from repairing the cluster,
+that is, from bringing back the quorum or a missing member. Only such a cause can make the cluster count as degraded.
 
 The agent keeps trying, so its rounds alternate between starts, reads and waits, and no single round shows every fault.
 `Causes` therefore remembers a cause until the same check passes, or has not been made for `LONGEST_GAP`.
@@ -32,7 +34,10 @@ CONFIRMED_AFTER = timedelta(seconds=3)
 """A local fault must be seen twice, this far apart: a file may be missing while it is replaced."""
 
 STAYS_UP_AFTER = timedelta(seconds=5)
-"""An etcd that has run for this long has got past its start. Only after `STABLE_AFTER` does it count as stable."""
+"""An etcd that has run for this long has started successfully, which ends a cause that kept it from starting.
+
+A cause of repeated exits needs a longer run to end: `STABLE_AFTER`.
+"""
 
 EXITS_FOR_A_CAUSE = 3
 """How many exits of etcd in a row are a cause.
@@ -44,7 +49,7 @@ A healthy join may fail once or twice, as during a downgrade, or while a peer's 
 # - `head` and `fleet`, which `outages.py` judges;
 # - the other reads of AWS, because a role that still has an earlier release's IAM policy may be denied them.
 LOCAL_READS = ("disk", "process", "etcd_version", "issued")
-"""The reads of this instance's disk, etcd and certificates."""
+"""The reads of this instance's disk, its etcd, and the certificates that its agent has issued."""
 NEEDED_READS = (
     "bucket",
     "formed",
@@ -92,7 +97,7 @@ class _Series:
 class Causes:
     """The causes that have not ended, by the check that found each."""
 
-    series: Mapping[object, _Series] = field(default_factory=dict)
+    series: Mapping[object, _Series] = field(default_factory=dict)  # by the key that `_checks` gives the check
 
     def after(self, round_: Round) -> Causes:
         """Return the causes after this round."""
@@ -119,6 +124,7 @@ class Causes:
 
 
 def has_stayed_up(observed: Observation, memory: Memory) -> bool:
+    """Return whether the local etcd is running, and has been for `STAYS_UP_AFTER`."""
     return observed.now - (memory.etcd.running_since or observed.now) >= STAYS_UP_AFTER
 
 
@@ -131,12 +137,14 @@ def _checks(round_: Round) -> Iterator[tuple[object, Cause | None]]:
     observed = round_.observation
     memory = round_.memory
 
-    # 1. The reads of this instance. While etcd runs, a failed read blocks a repair only if it is that of the disk.
+    # 1. The reads of this instance. Every round makes them. A malformed result is a cause here too, because a retry
+    # reads the same file or program. While etcd runs, a failed read blocks a repair only if it is that of the disk.
     for name in LOCAL_READS:
         blocks = name == "disk" or not isinstance(observed.process, EtcdRunning)
         yield name, _of_failure(getattr(observed, name), UnknownReason.MALFORMED, blocks=blocks)
 
-    # 2. Can etcd start? It can if it has stayed up, or answers. On a terminating instance it need not.
+    # 2. Can etcd start? It can if it has stayed up, or answers. On a terminating instance it need not. An etcd that
+    # has only just started shows nothing yet, so the earlier cause stays.
     etcd_answers = not isinstance(observed.local, Unknown)
     if has_stayed_up(observed, memory) or etcd_answers or memory.lifecycle.terminating_since:
         yield "start", None
@@ -149,18 +157,20 @@ def _checks(round_: Round) -> Iterator[tuple[object, Cause | None]]:
     elif isinstance(observed.process, EtcdStopped):
         yield "exits", _of_exits(observed, observed.process, memory)
 
-    # 4. Does a wait keep etcd down? A report or a heartbeat only interrupts a wait, and does not show its end.
+    # 4. Does a rule keep etcd down by waiting? The agent files reports and sends heartbeats in the middle of such a
+    # wait. A round with one of those actions does not show that the wait has ended, so the earlier cause stays.
     if not isinstance(round_.decision.action, actions.FileReport | actions.HeartbeatHook):
         yield "restart", _of_blocked_restart(observed, round_.decision)
 
-    # 5. The reads of AWS.
+    # 5. The reads of AWS. Not every round makes them, and a read that was not made keeps its earlier cause.
     for name in (*NEEDED_READS, *OTHER_READS):
         if FACTS[name] == "s3" and memory.outages.bucket is not None:
             yield name, None  # `outages.py` reports the bucket's outage once, in place of all its reads
         elif (fact := getattr(observed, name)) != NOT_ASKED:
             yield name, _of_failure(fact, blocks=name in NEEDED_READS)
 
-    # 6. Has AWS denied the last snapshot? The last task stays in the observation long after it has ended.
+    # 6. Has AWS denied the last snapshot? No repair needs that snapshot, so the cause does not block. The last task
+    # stays in the observation long after it has ended, so only a recent one counts.
     if isinstance(observed.work, TaskEnded) and isinstance(observed.work.task, TakeSnapshot):
         is_recent = observed.now - observed.work.at <= LONGEST_GAP
         was_denied = _is_denied_by_aws(observed.work.trouble)
@@ -172,11 +182,12 @@ def _checks(round_: Round) -> Iterator[tuple[object, Cause | None]]:
 
 def _of_start(observed: Observation, process: EtcdStopped, memory: Memory) -> Cause | None:
     """Return what keeps the stopped etcd from starting or joining, or None. The most exact cause comes first."""
+    # One of the TLS files cannot be used.
     if isinstance(observed.tls, LocalTls) and observed.tls.files.unusable:
         fix = "install a valid file that etcd's user can read"
         return Cause(observed.tls.files.unusable, fix, Reason.UNFIT_FLAG.value)
 
-    # The agent has looked for the cause of a failed start (`obstacle`), or has failed to look.
+    # `obstacle` is the agent's own search for what keeps etcd from starting. It has found something, or has failed.
     if isinstance(observed.obstacle, StartFailure):
         alert = ALERTS[observed.obstacle.kind]
         is_handled = observed.obstacle.kind is StartFailureKind.DISK  # the rules replace a failed disk, or alert
@@ -190,7 +201,8 @@ def _of_start(observed: Observation, process: EtcdStopped, memory: Memory) -> Ca
     if exits_on_setup and not memory.etcd.damage and not _has_lost_its_data(observed):
         return Cause(process.cause, f"{CORRECT}. `journalctl -u etcd` has the details", Reason.ETCD_CRASHES.value)
 
-    # The agent's own certificate or login fails. That is expected while it has yet to issue its certificates.
+    # The agent cannot ask the members, because its own certificate or login fails. That is expected while it has yet
+    # to issue its certificates (`issued` is None).
     awaits_certificates = observed.issued is None
     membership = observed.membership
     if isinstance(membership, Unknown) and membership.why is UnknownReason.OURS and not awaits_certificates:
@@ -205,7 +217,8 @@ def _of_blocked_restart(observed: Observation, decision: actions.Decision) -> Ca
     disk = observed.disk
     identity = disk.identity if isinstance(disk, Disk) and disk.data is Data.PRESENT else None
 
-    # Data that has moved here from another instance does not count: if it does not start, its member is replaced.
+    # The identity file names another instance if the data has moved here on a kept volume. Such data does not count:
+    # if it does not start, its member is replaced.
     has_own_member = identity is not None and identity.instance == observed.me.instance
     is_down = isinstance(observed.process, EtcdStopped) and has_own_member
     if not is_down or not isinstance(action, actions.Wait) or action.blocker not in FIXES_OF_BLOCKED_RESTART:
@@ -230,6 +243,7 @@ def _has_lost_its_data(observed: Observation) -> bool:
 
 def _keeps_exiting(observed: Observation, memory: Memory) -> bool:
     """Return whether etcd keeps exiting while the others have a quorum, and no rule is about to heal that."""
+    # `unexplained_exits` counts only the exits since a start failure was last found, or etcd's version changed.
     etcd = memory.etcd
     if etcd.unexplained_exits < EXITS_FOR_A_CAUSE or not isinstance(observed.membership, Membership):
         return False
@@ -237,14 +251,15 @@ def _keeps_exiting(observed: Observation, memory: Memory) -> bool:
     # A damaged member joins again with new data, and a terminating instance is replaced.
     will_be_healed = bool(etcd.damage) or memory.lifecycle.terminating_since is not None
 
-    # An etcd that has run for long has stopped exiting. That is not so for one that has yet to join: a join may run
-    # for long, and still fail.
+    # An etcd that has run for `STABLE_AFTER` has stopped exiting. That is not so if it had no data at its last exit.
+    # It is then still joining, and a join may run for long and still fail.
     is_stable = observed.now - (etcd.running_since or observed.now) >= STABLE_AFTER and not etcd.exited_without_data
     return not will_be_healed and not is_stable and not isinstance(observed.local, MemberStatus)
 
 
 def _of_exits(observed: Observation, process: EtcdStopped, memory: Memory) -> Cause | None:
-    """Return the exits as the cause, unless a more exact one is known, or the member rejoins by itself."""
+    """Return the repeated exits as the cause, or None if a more exact one is known or the member rejoins by itself."""
+    # `lost_entries` means that the disk is an old copy. The agent mends that by joining again with new data.
     if process.lost_entries or _of_start(observed, process, memory) is not None:
         return None
 
@@ -268,8 +283,9 @@ def _of_action(action: actions.Action, trouble: Unknown | None) -> Cause | None:
     if trouble is None or isinstance(action, MAY_BE_DENIED):
         return None
 
-    # Many refusals go away by themselves, such as etcd's refusal of an early promotion, or a group's refusal of a
-    # heartbeat while no hook waits. Only a denial, a fault of this instance, or a failed start or stop is lasting.
+    # Many refusals go away by themselves, such as etcd's refusal of an early promotion. Only three kinds of failure
+    # can last: a denial by AWS, a fault of this instance (`OURS`), and a failed start or stop of etcd. A heartbeat is
+    # exempt from the second kind, because its group refuses it whenever no hook waits.
     is_local = trouble.why is UnknownReason.OURS and not isinstance(action, actions.HeartbeatHook)
     starts_or_stops = isinstance(action, actions.StartEtcd | actions.StopEtcd)
     lasts = _is_denied_by_aws(trouble) or is_local or starts_or_stops
@@ -283,7 +299,8 @@ def _is_denied_by_aws(trouble: Unknown | None) -> bool:
 def _of_failure(fact: object, *further_reasons: UnknownReason, blocks: bool = True) -> Cause | None:
     """Return the cause if `fact` is an Unknown that no retry ends, and else None.
 
-    That is a denial, a fault of this instance (`OURS`), or one of the `further_reasons`.
+    That is a denial, a fault of this instance (`OURS`), or one of the `further_reasons`. A denial by AWS gets the fix
+    `ALLOW`. Any other failure, also a denial by something other than AWS, gets `CORRECT`.
     """
     if not isinstance(fact, Unknown) or fact.why not in (UnknownReason.DENIED, UnknownReason.OURS, *further_reasons):
         return None

@@ -1,7 +1,11 @@
 """Finds the step of a repair at which an agent keeps failing, so that `status` stops advising to wait for it.
 
-A *repair* is whatever gives the cluster its quorum or a missing member back. A single failure does not count, because
-the agent tries again. Only a series of failures of the same step does.
+A *repair* is whatever gives the cluster its quorum or a missing member back. A *step* of it is one class of action or
+task, such as `AddLearner`. A single failure does not count, because the agent tries again. Only a series of failures
+of the same step does.
+
+`Failures.after` takes in each round, and `Failures.lasting` goes into the agent's view. A failure here may have any
+reason. `causes.py` finds the faults that are known to need an operator.
 """
 
 from __future__ import annotations
@@ -54,6 +58,7 @@ class Failures:
     def after(self, round_: Round) -> Failures:
         """Return the series after this round. A success ends the series of its step."""
         series = dict(self.series)
+        # Each failure extends the series of its step, and keeps the time at which that series began.
         for kind, at, failure in _attempts(round_):
             before = series.pop(kind, None)
             if failure is not None:
@@ -64,17 +69,22 @@ class Failures:
 
     @property
     def lasting(self) -> Failure | None:
-        """The latest failure of the first series that has gone on for `LASTING`, or None."""
+        """The latest failure of a series that has gone on for `LASTING`, or None. Only one series is reported."""
         lasting = (series for series in self.series.values() if series.last_at - series.first_at >= LASTING)
         return next((series.failure for series in lasting), None)
 
 
 def _attempts(round_: Round) -> Iterator[tuple[type, datetime, Failure | None]]:
-    """Yield the last task and the round's action, if a repair needs them: the class, the time, and any failure."""
+    """Yield the last task and the round's action, if they are steps of a repair.
+
+    Each comes as its class, its time, and its failure. None in place of the failure ends the series of that step.
+    """
     observed = round_.observation
     action = round_.decision.action
     result = round_.result
 
+    # 1. The last task, if it prepares a recovery's source. It stays in the observation after it has ended, and is
+    # yielded again in each round. Its time stays the same, so that does not lengthen the series.
     work = observed.work
     if isinstance(work, TaskEnded) and isinstance(work.task, RescueLog | ReplayArchive | FetchSource | RestoreSource):
         # A final failure proves the data unusable. The task is then not tried again, so it does not keep failing.
@@ -84,6 +94,7 @@ def _attempts(round_: Round) -> Iterator[tuple[type, datetime, Failure | None]]:
             failure = Failure(error=trouble.detail or str(trouble), because="it prepares data for a recovery")
         yield type(work.task), work.at, failure
 
+    # 2. This round's action. It has failed if it was refused, or got no answer (`MAYBE`).
     if isinstance(action, NO_REPAIR):
         return
 

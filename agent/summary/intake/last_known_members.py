@@ -1,4 +1,8 @@
-"""Chooses the newest member list that can be had without a quorum. It is for display: no rule uses it."""
+"""Chooses the newest member list that can be had without a quorum. It is for display: no rule uses it.
+
+An agent that starts during an outage has never had a list from a quorum. The summary then shows one from the local
+etcd, its data, an agent's report, a snapshot's manifest or `formed.json`.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +26,7 @@ class LastKnownMembers:
     """A member list that no quorum has confirmed."""
 
     source: str  # where it was read, for the operator
-    cluster_id: ClusterId | None
+    cluster_id: ClusterId | None  # None: its source does not name the cluster
     index: int  # the raft index that its source had reached; 0: unknown
     members: tuple[MemberEntry, ...]
     generation: int | None = None  # if its source names one
@@ -37,14 +41,15 @@ def last_known_members(observed: Observation) -> LastKnownMembers | None:
     if not lists:
         return None
 
-    # A disk or a report may be of an older generation, and its raft index says nothing about this one.
+    # A disk or a report may be of an older generation, and its raft index says nothing about this one. So keep only
+    # the lists of one cluster: the one in `formed.json` or, if that is absent or unread, that of the first list.
     formed = known_or(observed.formed, None)
     record = known_or(observed.head, None)
     cluster_id = lists[0].cluster_id if formed is None else formed.cluster_id
     current = [known for known in lists if known.cluster_id == cluster_id]
     if not current:
         return None
-    best = max(current, key=lambda known: known.index)
+    best = max(current, key=lambda known: known.index)  # of equal indexes, the most direct source wins
 
     # An initial member that has never started has no name in the list. The record names its instance.
     named = tuple(replace(member, name=instance_of(member, record, formed)) for member in best.members)
@@ -52,7 +57,8 @@ def last_known_members(observed: Observation) -> LastKnownMembers | None:
 
 
 def _lists(observed: Observation) -> Iterator[LastKnownMembers]:
-    """Yield every list, the most direct source first."""
+    """Yield every list that this round has read, the most direct source first. A list may be empty."""
+    # The local etcd's own list needs no quorum. `survey` is what the agent has read from etcd's files.
     if isinstance(observed.local, MemberStatus) and not isinstance(observed.own_list, Unknown):
         yield LastKnownMembers(
             "this instance's etcd", observed.local.cluster_id, observed.local.committed_index, observed.own_list
@@ -66,12 +72,15 @@ def _lists(observed: Observation) -> Iterator[LastKnownMembers]:
         index = 0 if report.position is None else report.position.committed_index
         yield LastKnownMembers(source, report.cluster_id, index, report.members, report.generation)
 
+    # The newest snapshot that could be restored. It may be of an earlier generation.
     if isinstance(manifest := observed.manifest, Manifest):
         source = f"the snapshot of {timestamp(manifest.name.taken_at)}"
         yield LastKnownMembers(
             source, manifest.cluster_id, manifest.end.index, manifest.members, manifest.name.generation
         )
 
+    # The last resort lacks every later change of the members, and has no raft index. `formed.json` has the IDs of the
+    # first voters, and the record has their peer URLs (`founders`).
     if isinstance(observed.formed, Formed) and isinstance(observed.head, GenerationRecord):
         urls = {name: (url,) for name, url in observed.head.founders.items()}
         voters = tuple(MemberEntry(id_, name, urls.get(name, ())) for id_, name in observed.formed.voters.items())

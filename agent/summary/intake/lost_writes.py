@@ -1,6 +1,9 @@
 """Reads from a generation's record which acknowledged writes its recovery can have lost.
 
-After a recovery, `status` uses these facts to say what the operator should check (`_after_recovery` in verdict.py).
+After a recovery, `status` uses these facts to say what the operator should check (`problems/verdict.py`).
+
+The record's `seed` is its source snapshot, and its `provenance` is the evidence that its writer had. Any field of that
+evidence may be None. The cause "quorum-lost" marks a recovery by the agents, as opposed to one by an operator.
 """
 
 from __future__ import annotations
@@ -19,6 +22,7 @@ def had_every_volume(record: GenerationRecord) -> bool:
 
     The source was then the longest log, or a snapshot that has all of it, so no acknowledged write was lost.
     """
+    # Only the agents' proof of loss records this evidence. Without all of it, do not claim that nothing was lost.
     provenance = record.provenance
     if (
         record.cause.kind != "quorum-lost"
@@ -29,6 +33,7 @@ def had_every_volume(record: GenerationRecord) -> bool:
         return False
 
     voters = {str(member.id) for member in provenance.members if not member.is_learner}
+    # Each voter needs a report of an intact raft log with a known position, and without a stated trouble.
     # Count only the volumes that the ledger names. A clone has another ID, and may lack acknowledged entries.
     kept = (report for report in provenance.reports.values() if report.volume in provenance.volumes)
     intact = (report for report in kept if report.data == ReportedData.INTACT and report.position)
@@ -43,8 +48,8 @@ def wholly_lost(record: GenerationRecord) -> int:
     """
     source = source_snapshot_of(record)
 
-    # After an invalid record, generation 7 may follow 5. So the record names the lost generation. An earlier release's
-    # record does not, but such a release skips no number either.
+    # The lost generation is not always the previous number: if record 6 is invalid, generation 7 may replace 5. So the
+    # record names the lost generation. A record of an earlier release does not, but such a release skips no number.
     named = record.provenance.lost_generation
     lost = named if named is not None and named < record.generation else record.generation - 1
 
@@ -55,15 +60,19 @@ def wholly_lost(record: GenerationRecord) -> int:
 def backup_at(record: GenerationRecord) -> datetime | None:
     """Return the time up to which the restored backup has the writes, or None if that is unknown.
 
-    That is the end of the replay, or else the time of the stored snapshot that the agents chose. The time of any other
-    source says nothing: it may have been made for the recovery, long after its last write.
+    After a replay of the log archive, that is the time at which the replay ended in the log. Otherwise it is the time
+    of the stored snapshot that the agents chose (`seed.source` is "snapshot"). A rescue or an operator's source gives
+    no time: it may have been made for the recovery, long after its last write.
     """
     source = source_snapshot_of(record) if record.seed is not None and record.seed.source == "snapshot" else None
     return record.provenance.replayed_until or (None if source is None else source.taken_at)
 
 
 def outage_at(record: GenerationRecord) -> datetime | None:
-    """Return the time at which the last of the surviving members lost its leader, or None if no report says."""
+    """Return the time at which the last of the surviving members lost its leader, or None if no report says.
+
+    `status` advises to check the writes just before that time. A report without a member ID is not of a member.
+    """
     reports = (record.provenance.reports or {}).values()
     return max(
         (report.leaderless_since for report in reports if report.member_id and report.leaderless_since), default=None

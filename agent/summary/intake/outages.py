@@ -1,4 +1,8 @@
-"""Finds the services of AWS that an agent keeps failing to read."""
+"""Finds the services of AWS that an agent keeps failing to read: the bucket and EC2.
+
+Without them the agent changes no member, so its view names each such outage, and `status` reports it. The memory has
+the unbroken series of failed reads of each service. This module decides whether such a series counts as an outage.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +18,10 @@ from agent.summary.views import Outage
 LASTING = timedelta(minutes=1)
 """How long the reads must have failed to be an outage, unless `SOONER` has their reason."""
 SOONER = {UnknownReason.DENIED: timedelta(0), UnknownReason.OURS: CONFIRMED_AFTER}
-"""The shorter times for the reasons that only an operator can end."""
+"""The shorter times for the reasons that only an operator can end.
+
+A denial counts at once. A fault of this instance (`OURS`) must be seen twice, because it may be a passing one.
+"""
 
 SECOND = timedelta(seconds=1)
 
@@ -32,12 +39,14 @@ def outages_in(observed: Observation, memory: Memory) -> tuple[Outage, ...]:
     outages = []
     for service, failed_reads in ((BUCKET, memory.outages.bucket), (EC2, memory.outages.ec2)):
         if failed_reads is None:
-            continue
+            continue  # the last read has succeeded, or there was none
 
-        trouble = failed_reads.why
+        trouble = failed_reads.why  # the `Unknown` of the last read; its own `why` is the reason
+        # An agent reads a service only while it needs it. So an old failure says nothing about the present.
         is_current = observed.now - failed_reads.last_at <= LONGEST_GAP
         has_lasted = failed_reads.last_at - failed_reads.first_at >= SOONER.get(trouble.why, LASTING)
-        is_invalid_record = (service, trouble.why) == (BUCKET, UnknownReason.MALFORMED)  # it has an alert of its own
+        # A malformed answer of the bucket means that the newest record is invalid, which has an alert of its own.
+        is_invalid_record = (service, trouble.why) == (BUCKET, UnknownReason.MALFORMED)
         if is_current and has_lasted and not is_invalid_record:
             seconds = (observed.now - failed_reads.first_at) // SECOND
             outages.append(Outage(service, trouble.why.value, trouble.detail, seconds))

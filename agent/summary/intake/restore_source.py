@@ -1,6 +1,7 @@
 """Works out what a recovery from the bucket alone would restore, by asking the rules that choose a recovery's source.
 
-Without a quorum, `status` uses the result to say until when the writes are backed up (`summary/loss.py`).
+Without a quorum, `status` uses `restorable_in` to say until when the writes are backed up (`summary/loss.py`).
+`lacks_start` tells it whether even the data that a generation began with has no backup.
 """
 
 from __future__ import annotations
@@ -26,12 +27,15 @@ def restorable_in(observed: Observation, head: GenerationRecord | None) -> Resto
     if head is None or isinstance(archive, Unknown) or isinstance(observed.snapshots, Unknown):
         return None
 
+    # `choice.source` is the best source without a replay: a `Restore` if that is a stored snapshot. `choice.replay` is
+    # a `Reach` if the log archive may lead further.
     choice = choose(observed, head)
     if not isinstance(choice.source, Restore) or choice.source.snapshot.name.generation != head.generation:
         return None
 
-    # 1. The snapshot. Its time comes from an instance's clock, which may be ahead. So it counts only up to the time
-    # at which S3 stored the snapshot. A rescue gives no time: its raft log may be much older than the rescue.
+    # 1. The snapshot. Its stated time comes from an instance's clock, which may be ahead. So it counts only up to the
+    # time at which S3 stored the snapshot. A snapshot that a replay has made states the end of that replay. One that a
+    # rescue has made gives no time, because its raft log may be much older than the rescue.
     manifest = choice.source.snapshot
     age = max((snapshot.age_seconds for snapshot in observed.snapshots if snapshot.name == manifest.name), default=0.0)
     stated_at = manifest.name.taken_at if manifest.replayed is None else manifest.replayed.at
@@ -54,12 +58,16 @@ def lacks_start(head: GenerationRecord, listed: Collection[ListedSnapshot]) -> b
     An adopted cluster before its first snapshot is an example. A loss of all disks would then take that data too, and
     not only the writes since the record.
     """
+    # A snapshot of this generation has the data that the generation began with.
     best = best_snapshot(head, listed)
     if best is not None and best.generation == head.generation:
         return False
 
-    # The generation has no snapshot of its own. If it served before its record, only such a snapshot has its data.
+    # The generation has no snapshot of its own. An adopted cluster was serving before its record, and so was one whose
+    # record `recover --records` has written again. No snapshot of an earlier generation is known to have their data.
     if head.cause.kind in (ADOPTED, REWRITTEN):
         return True
-    # Otherwise it began empty, or with its source snapshot, which a recovery must still be able to use.
+
+    # Any other generation began empty (no `seed`), or with its source snapshot. That source covers the start only if it
+    # is still the snapshot that a recovery would choose.
     return head.seed is not None and best != source_snapshot_of(head)

@@ -3,6 +3,8 @@
 - the `Roster`: the members that are asked for the next summary;
 - the agent's view (`view_of`), which it shares with the other agents;
 - the facts that the round has read from AWS (`facts_of`). They travel in the view too.
+
+Most functions here only copy from the round into a record of `summary/views.py`, where each field is explained.
 """
 
 from __future__ import annotations
@@ -71,7 +73,7 @@ class KnownMember:
     address: str
     client_url: ClientUrl
     is_learner: bool
-    started: bool
+    started: bool  # it has a name, from its own start or from the record that names it as an initial member
     is_unmanaged: bool
 
 
@@ -85,11 +87,12 @@ class Roster:
     members: tuple[KnownMember, ...] = ()
     cluster_id: ClusterId | None = None
     confirmed_at: datetime | None = None  # when a quorum answered with it; None: it is from a disk or the bucket
-    generation: int | None = None  # whose members they are; 0: those in an imported snapshot; None: unknown
+    generation: int | None = None  # that these members belong to; 0: they are from an imported snapshot; None: unknown
     is_unrecorded: bool = False  # the bucket names another cluster, as after a restore by hand
 
     @property
     def instances(self) -> frozenset[str]:
+        """The IDs of the members' instances, as far as they are known. Unmanaged members are left out."""
         return frozenset(member.instance for member in self.members if member.instance and not member.is_unmanaged)
 
     @property
@@ -101,6 +104,7 @@ class Roster:
         observed = round_.observation
         if isinstance(observed.membership, Membership):
             return self.confirmed(observed.membership, observed.wall, round_, policy)
+        # No quorum has answered. A list that a quorum has confirmed earlier is never replaced by an unconfirmed one.
         if self.confirmed_at is not None or (last := last_known_members(observed)) is None:
             return self
 
@@ -116,7 +120,11 @@ class Roster:
         return Roster(members, cluster_id, now, self._generation_of(cluster_id, last), is_unrecorded)
 
     def _generation_of(self, cluster_id: ClusterId | None, last: Round) -> int | None:
-        """Return the generation that the bucket or the disk names for this cluster, or named earlier."""
+        """Return the number of the generation that has this cluster ID, or None if it is unknown.
+
+        The bucket names it if it is the newest generation, and the identity file if it is that of the local data.
+        Otherwise this roster's own number stands, provided that the cluster is the same.
+        """
         bucket = last.memory.bucket
         disk = last.observation.disk
         local = last.observation.local
@@ -126,7 +134,8 @@ class Roster:
         if bucket.head is not None and bucket.formed is not None and bucket.formed.cluster_id == cluster_id:
             return bucket.head.generation
 
-        runs_here = isinstance(local, MemberStatus) and local.cluster_id == cluster_id  # the disk may not name it yet
+        # The identity file may not have the cluster ID yet. The etcd that runs on its data then shows the ID.
+        runs_here = isinstance(local, MemberStatus) and local.cluster_id == cluster_id
         if isinstance(disk, Disk) and disk.identity and (runs_here or disk.identity.cluster_id == cluster_id):
             return disk.identity.generation
 
@@ -135,6 +144,8 @@ class Roster:
 
 def _known(member: Member | MemberEntry, memory: Memory, policy: Policy) -> KnownMember:
     """Return the member with its instance, its address, and the URL at which to ask it."""
+    # The address is the host in a peer URL. A `MemberEntry` has no client URLs, and neither has a member that has never
+    # started. The URL is then made from that address and this agent's settings.
     address = next((endpoint[0] for url in member.peer_urls if (endpoint := endpoint_of(ClientUrl(url)))), "")
     announced = member.client_urls if isinstance(member, Member) else ()
     instance = instance_of(member, memory.bucket.head, memory.bucket.formed)
@@ -152,7 +163,8 @@ def _known(member: Member | MemberEntry, memory: Memory, policy: Policy) -> Know
     if handover is None or (named := handover.find(member)) is None:
         return known
 
-    # Prefer the URL in the handover's entry. Several unmanaged members may advertise the URL of one load balancer.
+    # The handover lists this member. Prefer the URL that it gives, because several unmanaged members may advertise the
+    # URL of one load balancer.
     return replace(known, instance=member.name or named.name, client_url=named.client_url or client_url)
 
 
@@ -160,7 +172,10 @@ def _known(member: Member | MemberEntry, memory: Memory, policy: Policy) -> Know
 
 
 def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> views.AgentView:
-    """Return the view of a round. The summariser adds what outlasts a round, such as the facts and the changes."""
+    """Return the view of a round. `proof` is the agent's latest proof of loss, or None if it attempts none.
+
+    The caller adds what outlasts a round, such as the facts and the changes.
+    """
     observed = round_.observation
     memory = round_.memory
     manifest = memory.snapshots.manifest
@@ -195,7 +210,7 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> vi
         risky_flags=_risky_flags(observed, memory, policy),
         outages=outages_in(observed, memory),
         tls=_tls(observed, memory),
-        always_fences=True,  # tells `recover` that this release does so; an older agent's view has the default, False
+        always_fences=True,  # tells `recover` that this release always fences replaced data; older ones may not
         cannot_run=is_damaged or memory.etcd.unexplained_exits >= CRASH_LOOP_EXITS,
         etcd_is_up=observed.now - (memory.etcd.running_since or observed.now) > policy.leaderless_grace,
         damage=memory.etcd.damage,
@@ -210,7 +225,8 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> vi
 def _differing(observed: Observation, memory: Memory) -> tuple[views.DifferingMember, ...]:
     """Return the members that this agent has found to differ, unless its findings may be outdated."""
     # Only the agent of a working voter (`is_settled`) compares the members, so only its findings are current.
-    # They are still shared during an election, because a joining agent needs them most right after one.
+    # During an election, no voter counts as working. The findings are still shared for that short time, because the
+    # agent of a joining member needs them most right after an election.
     since = memory.etcd.unsettled_since
     may_be_electing = (
         isinstance(observed.local, MemberStatus) and since is not None and observed.now - since < LONGEST_ROUND
@@ -225,7 +241,8 @@ def _differing(observed: Observation, memory: Memory) -> tuple[views.DifferingMe
 def _generation_it_may_serve(observed: Observation) -> int:
     """Return the generation of the local data, or 0 if etcd is stopped and there is no data that it could start on.
 
-    Data that cannot be identified counts as the first generation, so it never passes for fenced.
+    The other agents use this to tell whether this instance has fenced the data of a replaced generation. Data that
+    cannot be identified counts as the first generation, so it never passes for fenced.
     """
     if isinstance(observed.disk, Unknown):
         return FIRST_GENERATION
@@ -240,6 +257,7 @@ def _generation_it_may_serve(observed: Observation) -> int:
 
 def _restart(observed: Observation, memory: Memory, policy: Policy) -> views.RestartView:
     """Return what the command `restart` needs to know of the local etcd."""
+    # `delay` says what a requested restart still waits for, so the rules are asked only if there is a request.
     situation = build_situation(observed, memory, policy) if observed.requested_restart else None
     delay = why_not_now(situation) if situation else ""
     return views.RestartView(
@@ -267,7 +285,8 @@ def _tls(observed: Observation, memory: Memory) -> views.TlsView | None:
     certificate = _expiry(tls.expiring_soon(observed.wall, is_authority=False))
     authority = _expiry(tls.expiring_soon(observed.wall, is_authority=True))
 
-    # If etcd rejects a certificate that the files accept on every port, it still trusts the CAs that it started with.
+    # etcd loads its CAs only at its start. If it rejects a certificate that the files accept on every port, it still
+    # trusts those old CAs, unless the CA files (`bundles`) are known not to have changed.
     etcd_rejects = any(refusal is not None and refusal.by_etcd for refusal in (tls.client_refusal, tls.peer_refusal))
     may_be_outdated = tls.bundles_changed is not False  # True or unknown
     rejects_valid = (
@@ -298,11 +317,12 @@ def _expiry(certificate: CertificateInUse | None) -> views.Expiry | None:
 def _shipper(observed: Observation, memory: Memory) -> views.Shipper:
     """Return the state of this agent's log shipping, with the newest chunk if it knows one."""
     shipping = observed.shipping
-    header = observed.shipping.newest
+    header = observed.shipping.newest  # of the newest chunk that this agent has written or read
     manifest = memory.snapshots.manifest
 
     trouble = "" if shipping.trouble is None else shipping.trouble.detail or shipping.trouble.cause
     denial = None if shipping.trouble is None else shipping.trouble.denial
+    # A denial names the IAM statement that would allow the call, if the instance role lacks one.
     role_lacks_statements = denial is not None and denial.sid == "WriteLogArchive"
     shipper = views.Shipper(
         shipping.state.value, trouble, observed.dated(shipping.unsaved_since), lacks_statements=role_lacks_statements
@@ -334,10 +354,13 @@ def _recovery(proof: Lost | NotProven, round_: Round, policy: Policy) -> views.R
     observed = round_.observation
     memory = round_.memory
     generation = 0 if memory.bucket.head is None else memory.bucket.head.generation
+
+    # A complete proof needs no operator. Each list is cut to `MAX_INSTANCES`, which keeps the view small.
     if isinstance(proof, Lost):
         forgotten = tuple(sorted(proof.forgotten)[:MAX_INSTANCES])
         return views.Recovery(proven_lost=True, generation=generation, forgotten=forgotten)
 
+    # The proof is blocked. Say by which instances and kept volumes, and what an operator has excluded already.
     volumes = [entry.volume for entry in missing_volumes(observed, memory.bucket.head, policy)]
     awaited = awaited_volumes(observed, memory, policy)
     excluded = excluded_ids(known_or(observed.exclusions, ()), observed)
@@ -369,8 +392,8 @@ def _forgotten(proof: NotProven, round_: Round) -> tuple[str, ...]:
     3. those that are proven terminated (`ended`);
     4. those that had left the cluster earlier (`former`).
     """
-    # A new agent lists the fleet before it knows which instances to ask for by ID. Until it has asked, EC2 may have
-    # forgotten any instance that the listing lacks.
+    # A new agent lists the fleet before it knows which instances to ask for by ID. `unheard_of` has those that it has
+    # asked for in vain. Any other instance that the listing lacks has not been asked for, and EC2 may not know it.
     fleet = round_.memory.ec2.fleet  # the proof may be from an earlier round
     unasked = [] if fleet is None else [name for name in proof.instances - fleet.unheard_of if not fleet.mentions(name)]
     return *proof.timers, *sorted(unasked), *sorted(proof.ended - proof.former), *sorted(proof.former)
@@ -396,7 +419,7 @@ def facts_of(round_: Round, roster: Roster) -> views.Facts:
     # The fleet counts only if EC2 has answered in this round. That answer may be partial, so the memory gives the
     # instances: it has the last complete listing, with later updates.
     fleet = None if described(observed.fleet) is None else memory.ec2.known_fleet
-    # A listing may carry the groups of an earlier read, which must not pass for new.
+    # The groups are not read with every listing. Those of an earlier read must not get this round's time.
     groups = fleet if memory.ec2.groups_read_at == observed.now else None
     listed = observed.snapshots
     return views.Facts(
@@ -427,6 +450,7 @@ def machines_fact(fleet: FleetDescription, members: Collection[str], now: dateti
             terminating=instance.terminating_or_in_warm_pool,
             hold=_hold(instance.hold, instance.id),
             launched_at=instance.launched_at,
+            # None if the instance counts towards no group that runs agents.
             group=None if instance.group in fleet.agentless or instance.is_on_standby else instance.group,
             lifecycle=instance.lifecycle,
             is_to_end=fleet.is_to_end(instance),
@@ -445,8 +469,10 @@ def _hook(instance: Instance) -> views.Hook | None:
 
 def groups_fact(fleet: FleetDescription, membership: Membership | None, now: datetime) -> views.Groups:
     """Return what the Auto Scaling groups say: the wanted voters, the hold tags, and the suspended launches."""
-    # Without a member list, only the desired capacity gives the wanted voters, and only if it counts instances.
+    # Without a member list, only the desired capacity gives the wanted voters. They are unknown if a group's capacity
+    # is not a number of instances (`uncounted`).
     by_capacity = None if fleet.uncounted else voter_target(fleet.desired_capacity)
+    # A tag that `awaits_adoption` holds only while there is no generation, so it is kept apart from the other holds.
     tags = [group.hold for group in fleet.groups if group.hold is not None]
     suspended = (group for group in fleet.groups if not group.launches and not group.agentless)
     return views.Groups(
@@ -468,6 +494,7 @@ def handover_fact(last: Handover | None, now: datetime) -> views.LastHandover:
 
 
 def _hold(hold: Hold | None, instance: str | None = None) -> ActiveHold | None:
+    """Return the hold as the summary shows it. `instance` is given if the hold is that instance's own tag."""
     if hold is None:
         return None
     return ActiveHold(hold.who, hold.why, hold.since, instance, stops_writes=hold.stops_generation is not None)
@@ -478,7 +505,7 @@ def _generation_fact(observed: Observation, memory: Memory) -> views.Generation 
     head = observed.head
     formed = memory.bucket.formed
     if head is None:
-        return views.Generation(observed.wall, 0)
+        return views.Generation(observed.wall, 0)  # the bucket has no record
     # An unread `formed.json` must not make a generation look as if it had not formed.
     if isinstance(head, Unknown) or (isinstance(observed.formed, Unknown) and formed is None):
         return None
@@ -538,7 +565,8 @@ def snapshots_fact(listed: tuple[ListedSnapshot, ...], head: GenerationRecord | 
             taken_at=listed_newest.name.taken_at,
         )
 
-    # The numbers in a name are padded with zeros, so the greatest text is of the latest generation.
+    # A snapshot of a later generation than `head` shows that the bucket lacks a record. `later` names one of the latest
+    # such generation: the numbers in a name are padded with zeros, so that is the greatest text.
     later = None if head is None else max((str(snapshot.name) for snapshot in unrecorded(head, listed)), default=None)
     return Snapshots(
         read_at=now,
@@ -551,6 +579,7 @@ def snapshots_fact(listed: tuple[ListedSnapshot, ...], head: GenerationRecord | 
 
 
 def restore_test_fact(record: RestoreTestRecord | None, now: datetime) -> LastRestoreTest:
+    """Return the result of the newest restore test. `record` is None if there has been none."""
     if record is None:
         return LastRestoreTest(now)
     at = now - timedelta(seconds=record.age_seconds)
