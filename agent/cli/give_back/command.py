@@ -1,7 +1,12 @@
 """`etcd-asg-agent give-back`: writes keys from a snapshot or the log archive back to the running cluster.
 
 Unlike `recover`, it stops nothing and leaves all other keys alone. Clients go on writing meanwhile, so the hard part is
-never to overwrite or revive what a client changes during the run. `_give_back` has the steps, and `writer` those rules.
+never to overwrite or revive what a client changes during the run. `_give_back` has the steps. `writer.py` has the rules
+that protect the clients' changes.
+
+The *source* is the earlier state whose keys are given back. The operator names it with `--from` or `--at`, or the
+command searches for it (`--namespace`). It is read from a *copy*: a temporary database on this machine, which is a
+downloaded snapshot or the result of a replay. A copy has a history, so the source is a copy at one of its revisions.
 """
 
 from __future__ import annotations
@@ -158,7 +163,8 @@ def _selection(parser: argparse.ArgumentParser, args: argparse.Namespace) -> Sel
     if args.namespace is None:
         if not named:
             parser.error("pass --prefix P to list the recent deletions below it, or pass --namespace")
-        # A script must not take the list for a restore, or for the rehearsal of one.
+        # Without a source the command only lists deletions, and exits with 0. A script that passes `--yes` or
+        # `--dry-run` would mistake that for a successful restore or rehearsal.
         if (args.yes or args.dry_run) and args.source is None and args.at is None:
             parser.error("--yes and --dry-run need --from or --at. Leave them out to list the recent deletions")
         # A prefix below another one adds no key, and is dropped.
@@ -176,7 +182,7 @@ def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int
     """Compare an earlier state with the cluster, and write the keys that the operator chooses."""
     check_tls_arguments(parser, args)
     selection = _selection(parser, args)
-    settings = load_settings(args, needs=("etcd.quota_backend_bytes",))
+    settings = load_settings(args, needs=("etcd.quota_backend_bytes",))  # to check that the keys fit into the database
     clients = Wiring(settings)
 
     # Without a source, the command only lists the deletions that could be undone.
@@ -184,23 +190,29 @@ def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int
         list_deletions(Past(clients), selection.prefixes, partial(_command, args))
         return 0
 
-    if not args.endpoint:  # without a login, because the operator's own etcd user need not be an administrator
+    # Fail early if this machine cannot reach the members. That test does not log in, because the operator's own etcd
+    # user need not be an administrator.
+    if not args.endpoint:
         require_members(clients, "`give-back`", logs_in=False)
 
+    # `past` opens earlier states from the bucket. `source` is a snapshot (`Source`), a point to which the log archive
+    # is replayed (`Point`), or None if the state of a namespace is to be searched for.
     past = Past(clients)
     source = args.at if args.source is None else states.choose(clients, args.source)
     with ExitStack() as stack:
-        # 1. Find a member that serves. This comes first, so that a failure needs no download.
+        # 1. Find a member that serves. This comes first, so that a failure costs no download. A member is tested by a
+        # read below a selected prefix, because the user's role may allow no other read.
         tls = tls_files(args) or clients.client_tls
         etcd = stack.enter_context(closing(KeyClient(tls, login=login(settings))))
         target = find_target(etcd, args.endpoint, selection.prefixes[0], clients)
-        members = target.members
+        members = target.members  # reads and writes the running cluster, and changes the member if that fails
 
-        # 2. Open the earlier state. If the operator has named it, warn if the bucket has newer values of its keys.
+        # 2. Open the source, and index its selected keys. If it is the very state that the operator has named, and not
+        # the result of a search, warn if the bucket has newer values of those keys. `notes` are shown in step 5.
         found = stack.enter_context(_source(past, selection, source, members))
         index = stack.enter_context(found.copy.index(found.revision, selection.has))
         notes = found.notes + _without_keys(index, selection)
-        with_leases = args.leases not in (None, Leases.SKIP)
+        with_leases = args.leases not in (None, Leases.SKIP)  # for the warning and for a namespace; step 5 may yet ask
         if found.is_as_named:
             newer = Newer(members.get, overwrite=args.overwrite, with_leases=with_leases)
             command = partial(_command, args)
@@ -208,14 +220,16 @@ def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int
             with closing(newer):
                 notes += NewerCheck(past, found.copy, index, selection, command, args.elapsed, is_latest).run(newer)
 
-        # 3. Watch for deletions before the comparison begins. A key that a client deletes from now on must stay so.
+        # 3. Watch for deletions before the comparison begins. A key that a client deletes from now on must stay
+        # deleted. `serving` also brings `members.revision` up to date, so the watch begins at the present revision.
         url = members.serving()
         revision = members.revision
         deletions = stack.enter_context(closing(Deletions(members, selection.prefixes, revision)))
         deletions.follow()
 
-        # 4. The objects of a namespace are written in an order that Kubernetes accepts, and some are left out. For
-        # plain prefixes these three stay None: all keys are then compared, and no key depends on another.
+        # 4. The objects of a namespace are written in an order that Kubernetes accepts, and some are left out.
+        # `entries` yields the keys in that order, and `family` says which of them belong into one transaction. For
+        # plain prefixes all three variables stay None: all keys are then compared, and no key depends on another.
         plan = entries = family = None
         if selection.namespace is not None:
             plan = Plan(selection.namespace, index, members.get, members.below, args.overwrite, with_leases)
@@ -231,7 +245,7 @@ def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int
         console.say(f"  to cluster {etcd.cluster_id} at {url}, revision {revision}")
         console.record(source_revision=index.revision, cluster_id=str(etcd.cluster_id), written=0)
         choice = choose(comparison, target, args, notes, settings, plan)
-        if choice is None:
+        if choice is None:  # a dry run, or there is nothing to write; a refusal at the prompt raises
             return 0
 
         # 6. Write. Ctrl-C only sets `stop`, so that the outcome of the current batch is still found out.
@@ -248,10 +262,11 @@ def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int
 def _source(past: Past, selection: Selection, source: Source | Point | None, members: Members) -> Iterator[Found]:
     """Provide the state to give back: the named one or, for a namespace, the one that the search finds."""
     if selection.namespace is None:
-        assert source is not None
+        assert source is not None  # without a namespace or a source, `_give_back` only lists deletions
         with past.named(source) as (copy, revision):
             yield Found(copy, revision, is_as_named=True, notes=[])
     else:
+        # If a Namespace of this name exists again, a search without a source begins before that one was created.
         current = current_namespace(selection.namespace, members.get)
         with Search(past, selection.namespace).find(source, current.create_revision if current else None) as found:
             yield found
@@ -270,7 +285,10 @@ def _without_keys(index: KeyIndex, selection: Selection) -> list[str]:
 
 
 def _command(args: argparse.Namespace, source: str) -> str:
-    """Return the command with the same keys, target and settings, from another source. It asks before it writes."""
+    """Return a command line to suggest: the same keys, target and settings, from another source.
+
+    `source` is the whole option, such as "--at 812". `--yes` is left out, so the suggested command asks first.
+    """
     single = {name: getattr(args, name) for name in ("namespace", "leases", "cacert", "cert", "key")}
     given = [(name, value) for name, value in single.items() if value is not None]
     given += [(name, value) for name in ("prefix", "endpoint") for value in getattr(args, name)]
@@ -288,7 +306,10 @@ def _how_to_repeat(source: str, choice: Choice) -> str:
 def _write_and_report(
     outcomes: Iterator[tuple[bytes, Outcome]], total: int, repeat: str, stop: threading.Event, origin: str
 ) -> int:
-    """Run the writes with a progress bar, name each key that is not written, and return the exit code.
+    """Run the writes with a progress bar, and name each key that is not written.
+
+    Return 0, or `EXIT_INTERRUPTED` if Ctrl-C left keys untried. Raise a CallError if the writes failed, or if a key's
+    outcome is unknown, or a key is too large. A key that was left out because a client changed it is no failure.
 
     `outcomes` writes as it is iterated. `repeat` says how to go on after a stop, and `origin` describes the source.
     """
@@ -301,6 +322,7 @@ def _write_and_report(
                     print_above(f"  {abridged(key)}  {outcome}")
                 on_keys(done)
     except CallError as trouble:
+        # Ctrl-C also ends the search for a serving member, with an error. That is reported as a stop, below.
         if not stop.is_set():
             raise Unavailable(UnknownReason.FAILED, f"{trouble}. Once that is fixed: {repeat}") from trouble
         console.say(str(trouble))
@@ -324,7 +346,7 @@ def _write_and_report(
 
 
 def _record(counts: Counter[Outcome], total: int, origin: str) -> None:
-    """Note the change for `history`. Viewers may read that, but no keys, so it names no prefix or namespace."""
+    """Note the change for `history`. Its readers may have no access to keys, so no prefix or namespace is named."""
     written = counts[Outcome.WRITTEN]
     unknown = counts[Outcome.UNKNOWN]
     if written or unknown:

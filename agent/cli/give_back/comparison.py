@@ -1,4 +1,9 @@
-"""Compares a snapshot's keys with those of the running cluster, and selects the ones to give back."""
+"""Compares the keys of an earlier state with those of the running cluster, and selects the ones to give back.
+
+"The snapshot" here is that earlier state, also if a replay has made it. The operator is shown the result, and makes a
+`Choice`. Each key is then written on the condition that it still has the `mod_revision` that this comparison found. So
+the comparison need not read all keys at one revision, and clients may write during it and during the prompt.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +24,10 @@ KEY_BYTES = 8 << 10
 """The bytes that count as one key. A larger key and value count as several, so batches and the rate bound bytes too."""
 
 SAME_VALUE = -1
-"""Stands in for a key's `mod_revision` if the cluster has the snapshot's value. That saves storing its state."""
+"""Stands in for a key's `mod_revision` if the cluster has the snapshot's value.
+
+Such a key is never written, so its real revision is not needed. One number can thus also store the key's `State`.
+"""
 
 
 class State(StrEnum):
@@ -27,11 +35,11 @@ class State(StrEnum):
 
     MISSING = "missing"
     DIFFERS = "differs"
-    SAME = "same"
+    SAME = "same"  # the same value; the lease may differ
 
 
 STATES = {0: State.MISSING, SAME_VALUE: State.SAME}
-"""By `Compared.mod_revision`. Any real revision means that the values differ."""
+"""The state for each special value of `Compared.mod_revision`. Any real revision means that the values differ."""
 
 
 class Leases(StrEnum):
@@ -46,10 +54,10 @@ class Leases(StrEnum):
 class Compared(NamedTuple):
     """One key of the snapshot, with what the comparison has found in the cluster."""
 
-    entry: Entry
+    entry: Entry  # the key, and where the snapshot has its value
     lease: int  # its lease in the snapshot; 0: none
     mod_revision: int  # the revision of its last write in the cluster; 0: it is missing; or SAME_VALUE
-    current_lease: int  # its lease in the cluster; 0: none
+    current_lease: int  # its lease in the cluster, which it keeps if it is overwritten; 0: none
 
     @property
     def state(self) -> State:
@@ -60,8 +68,9 @@ class Compared(NamedTuple):
 class Choice:
     """What the operator wants to give back."""
 
-    overwrite: bool
-    leases: Leases | None  # None: not chosen yet
+    overwrite: bool  # also write keys that have another value in the cluster, and not only missing ones
+    leases: Leases | None
+    """None: not chosen yet. Keys with a lease are then selected, so the preview sees whether it must ask."""
 
     def selects(self, key: Compared) -> bool:
         """Return whether this key is to be written."""
@@ -70,7 +79,11 @@ class Choice:
 
 
 class Comparison:
-    """The result for each key of the snapshot, in 24 bytes of memory. Keys that only the cluster has are not read."""
+    """The result for each key of the snapshot. Keys that only the cluster has are not read.
+
+    There may be millions of keys, so only three 8-byte numbers are kept for each. Iterating reads the keys from the
+    index again, and pairs them with those numbers by position.
+    """
 
     def __init__(
         self,
@@ -79,14 +92,14 @@ class Comparison:
         on_keys: Callable[[int], None] = lambda _: None,
         entries: Callable[[], Iterator[Entry]] | None = None,
     ) -> None:
-        """Compare all keys. `get` reads keys from the cluster, and `on_keys` gets the progress.
+        """Compare all keys now. `index` has the snapshot's keys, and `get` reads keys from the running cluster.
 
-        `entries` yields the keys to compare, in the order of writing; by default all. Keys are not kept in memory, so
-        it is called again for each iteration, and must always yield the same order.
+        `on_keys` is called with the number of keys compared so far. `entries` yields the keys to compare, in the order
+        of writing; by default all. It is called again for each iteration, and must always yield the same order.
         """
         self.index = index
         self._entries = entries or index.existing
-        self.is_of_kubernetes = False  # a key or a value looks like one of Kubernetes'
+        self.is_of_kubernetes = False  # a key or a value looks like Kubernetes'; the preview then warns
 
         # The fields of `Compared`, with one item for each key.
         self._leases = array("q")
@@ -101,6 +114,7 @@ class Comparison:
         return map(Compared, self._entries(), self._leases, self._revisions, self._current_leases)
 
     def _note(self, old: KeyValue, current: KeyValue | None) -> None:
+        """Append the result for one key. `old` is the snapshot's version, and `current` the cluster's, if any."""
         self._leases.append(old.lease)
         if current is None:
             self._revisions.append(0)
@@ -112,7 +126,7 @@ class Comparison:
 
 
 def weight(entry: Entry) -> float:
-    """Return the number of keys that this one counts as."""
+    """Return how many keys this one counts as in a batch and in the rate: 1, or more if it exceeds `KEY_BYTES`."""
     return max(1.0, (len(entry.key) + entry.value_bytes) / KEY_BYTES)
 
 

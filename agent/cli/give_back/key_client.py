@@ -1,4 +1,7 @@
-"""Reads, watches and conditionally writes keys, for `give-back`. The agent itself never writes a key."""
+"""Reads, watches and conditionally writes keys, for `give-back`. The agent itself never writes a key.
+
+Each method calls the one member at `endpoint`. `members.py` chooses that member, and repeats a failed read at another.
+"""
 
 from __future__ import annotations
 
@@ -17,12 +20,15 @@ from agent.model.ids import ClientUrl, ClusterId
 from agent.model.known import UnknownReason
 
 MOST_OPERATIONS = 64
-"""The keys of one call. etcd's default limit is 128, which nested transactions share with the outer one."""
+"""The most keys in one transaction.
+
+etcd allows 128 operations by default. Each write is a nested transaction, which shares that limit with the outer one.
+"""
 
 PAGE = 256  # the keys that `page` reads at once
 
 REQUIRE_LEADER = ("hasleader", "true")
-"""Makes etcd end a stream once its member has no leader."""
+"""Makes etcd end a watch once its member has no leader. Otherwise a member that is cut off just shows no events."""
 
 LARGE_REQUEST_BYTES = 1 << 20
 NAMED_BYTES = 4096
@@ -36,10 +42,10 @@ class Write(NamedTuple):
     """A write that takes place only if the key is as it was read."""
 
     key: bytes
-    value: bytes | None  # None: delete it
+    value: bytes | None  # None: delete the key, which undoes a write that has revived it
     mod_revision: int  # the revision of the key's last write, as it was read; 0: it did not exist
     read_at: int  # a revision of the cluster, at or before that read; only a very long key's condition needs it
-    lease: int = 0
+    lease: int = 0  # the lease to attach the key to; 0: none
 
 
 class Event(NamedTuple):
@@ -51,20 +57,26 @@ class Event(NamedTuple):
 
 
 class KeyClient(EtcdClient):
-    """An `EtcdClient` for keys and values of any size. Its user needs no role but one for those keys."""
+    """An `EtcdClient` for keys and values of any size. The etcd user needs permission only for the keys in question."""
 
     MESSAGE_LIMITS = ANY_MESSAGES
 
     cluster_id: ClusterId | None = None
-    """Once it is set, an answer of another cluster raises Unavailable."""
+    """The caller sets this once it has chosen the cluster. After that, another cluster's answer raises Unavailable."""
 
     def position(self, endpoint: ClientUrl, prefix: bytes) -> tuple[ClusterId, int]:
-        """Return the cluster's ID and its revision, by a linearizable read of one key with this prefix."""
+        """Return the cluster's ID and its revision. The read is linearizable, so success also shows a quorum.
+
+        Only the answer's header is used. The key that is read is `prefix` itself, because the user may read that.
+        """
         header = self._read(endpoint, key=_range(prefix)["key"], count_only=True).header
         return ClusterId(header.cluster_id), header.revision
 
     def get(self, endpoint: ClientUrl, keys: Sequence[bytes]) -> list[KeyValue | None]:
-        """Return each key's current version, or None if it does not exist. The read is linearizable."""
+        """Return each key's current version, or None if it does not exist.
+
+        The keys, at most `MOST_OPERATIONS`, are read in one linearizable transaction.
+        """
         request = lib.etcdrpc.TxnRequest()
         for key in keys:
             request.success.add().request_range.key = key
@@ -72,14 +84,22 @@ class KeyClient(EtcdClient):
         return [_key_value(pairs[0]) if pairs else None for pairs in results]
 
     def page(self, endpoint: ClientUrl, prefix: bytes, after: bytes | None) -> list[KeyValue]:
-        """Return one page of the keys with a prefix, in order: the first, or that after a key. It is linearizable."""
+        """Return up to `PAGE` keys with a prefix, in order, that follow the key `after`. None begins at the first.
+
+        The read is linearizable. An empty list means that there are no more keys.
+        """
+        # `after` with a zero byte appended is the smallest possible key behind it.
         span = _range(prefix) | ({} if after is None else {"key": after + b"\0"})
         return list(map(_key_value, self._read(endpoint, **span, limit=PAGE).kvs))
 
     def write(self, endpoint: ClientUrl, writes: Sequence[Write]) -> tuple[int, list[bool]]:
-        """Make the writes in one revision. Return it, and whether each took place: each has its own condition."""
+        """Make the writes in one revision. Return that revision, and for each write whether it took place.
+
+        Each write is a nested transaction with its own condition, so one changed key does not stop the others.
+        """
         request = lib.etcdrpc.TxnRequest()
-        for write in writes:  # filled in place: a message that is passed to another one is copied
+        # The messages are filled in place. Passing one to another's constructor would copy it, with its large value.
+        for write in writes:
             nested = request.success.add().request_txn
             _require_unchanged(nested.compare.add(), write)
             _set_operation(nested.success.add(), write)
@@ -96,11 +116,12 @@ class KeyClient(EtcdClient):
     def watch(self, endpoint: ClientUrl, prefix: bytes, after: int) -> Iterator[Iterator[list[Event]]]:
         """Provide the events after a revision, in order. Raise Refused if that revision is compacted.
 
-        The first list is empty, and confirms the watch. The stream has no deadline, and ends only by raising a
-        CallError. Another thread may read it: leaving the block ends its wait.
+        Each item has the events of one response. The first item is empty, and confirms the watch. The stream has no
+        deadline, and ends only by raising a CallError. Another thread may read it: leaving the block closes the
+        watch's own channel, and so ends that thread's wait.
         """
-        # A read comes first. It logs in, and it finds a compaction, which the watch would report only after its
-        # confirmation.
+        # A read at that revision comes first, for two reasons. It logs in, so that the watch has a token. And it fails
+        # if the revision is compacted, which the watch itself would report only after its confirmation.
         try:
             self._read(endpoint, key=_range(prefix)["key"], count_only=True, revision=after)
         except Refused as refusal:
@@ -129,6 +150,7 @@ class KeyClient(EtcdClient):
         return self._ask(link, link.txn, request, self._deadlines.change)
 
     def _ask(self, link: Link, method: Method[Any, Any], request: Any, deadline: timedelta) -> Any:
+        """Make one call, and return its answer if that is from the expected cluster."""
         return self._own(link.endpoint, self._call(link, method, request, deadline))
 
     def _own(self, endpoint: ClientUrl, answer: Any) -> Any:
@@ -140,7 +162,11 @@ class KeyClient(EtcdClient):
 
 
 def _range(prefix: bytes) -> dict[str, bytes]:
-    """Return etcd's range of all keys with a prefix. A zero byte stands for the first key, and for no end."""
+    """Return the fields `key` and `range_end` that select all keys with a prefix.
+
+    For etcd, a zero byte as `key` means the first key, and as `range_end` that there is no end.
+    """
+    # The end is the prefix with its last byte increased. A byte 0xff cannot be increased, so those are dropped first.
     stem = prefix.rstrip(b"\xff")
     end = stem[:-1] + bytes([stem[-1] + 1]) if stem else b"\0"  # "/a/" ends before "/a0"
     return {"key": prefix or b"\0", "range_end": end}
@@ -152,8 +178,9 @@ def _require_unchanged(compare: Any, write: Write) -> None:
     if len(write.key) <= NAMED_BYTES or 2 * len(write.key) + len(write.value or b"") <= LARGE_REQUEST_BYTES:
         compare.key, compare.result, compare.mod_revision = write.key, compare.EQUAL, write.mod_revision
     else:
-        # The key is too long to name twice. A stricter condition stands in: no key with the same first `NAMED_BYTES`
-        # has been written since the read.
+        # The key is too long to name twice. Another condition stands in: no key with the same first `NAMED_BYTES` has
+        # been written since the read. So a write to a similar key also prevents this write. A deletion since the read
+        # does not, but the caller's watch for deletions notices that.
         similar = _range(write.key[:NAMED_BYTES])
         compare.key, compare.range_end = similar["key"], similar["range_end"]
         compare.result, compare.mod_revision = compare.LESS, write.read_at + 1

@@ -4,7 +4,11 @@
     ROOT/RESOURCE/NAMESPACE/NAME      a built-in object; `services/specs` and `services/endpoints` are resources too
     ROOT/GROUP/PLURAL/NAMESPACE/NAME  a custom resource; only a group has a dot
 
-An object of the whole cluster has one level less. A value is protobuf after four magic bytes, or JSON.
+An object of the whole cluster lacks the level NAMESPACE. A value is protobuf after four magic bytes, or JSON, or it is
+encrypted and cannot be read here.
+
+`Namespace` says which keys belong to a namespace. `decode` reads the few fields of a value that decide whether, and in
+which order, the object can be written back. Values are never encoded: they are written back as they were.
 """
 
 from __future__ import annotations
@@ -36,7 +40,8 @@ DEFINITIONS = b"apiextensions.k8s.io/customresourcedefinitions"
 TOKEN = "kubernetes.io/service-account-token"  # noqa: S105 - the type of a Secret
 ACCOUNT_ANNOTATION = "kubernetes.io/service-account.name"
 
-# The numbers of the protobuf fields that are read, by message.
+# The numbers of the protobuf fields that are read, from Kubernetes' API definitions. A name begins with its message:
+# `_META_` is ObjectMeta, `_SERVICE_` is a Service's spec, and `_CLAIM_` is a PersistentVolumeClaim's spec.
 _UNKNOWN_RAW = 2  # runtime.Unknown, the envelope of every object
 _METADATA, _SPEC = 1, 2  # any object
 _SECRET_TYPE = 3
@@ -52,12 +57,12 @@ _CLAIM_VOLUME = 3
 class Name(NamedTuple):
     """Names an object within its namespace."""
 
-    resource: bytes  # as in the key
+    resource: bytes  # as in the key, such as b"pods", b"services/specs" or b"example.com/widgets"
     name: bytes
 
     @property
     def definition(self) -> bytes | None:
-        """The name of its CustomResourceDefinition, or None for a built-in object."""
+        """The name of its CustomResourceDefinition, such as b"widgets.example.com", or None for a built-in object."""
         group, _, plural = self.resource.partition(b"/")
         return plural + b"." + group if b"." in group else None
 
@@ -86,17 +91,19 @@ class Namespace:
         return self.outside(resource, self.name + b"/" + name)
 
     def name_of(self, key: bytes) -> Name | None:
-        """Return the name of this key's object, or None if that is neither in the namespace nor the Namespace."""
+        """Return the name of this key's object if that is in the namespace, or is the Namespace itself. Else None."""
         if key == self.key:
             return Name(NAMESPACES, self.name)
 
+        # The resource has one level, or two for GROUP/PLURAL and `services/…`. NAMESPACE and NAME must follow it.
         parts = key.removeprefix(self.root).split(b"/")
         levels = 2 if b"." in parts[0] or parts[0] == b"services" else 1  # the parts that name the resource
         is_inside = key.startswith(self.root) and len(parts) == levels + 2 and parts[levels] == self.name
         return Name(b"/".join(parts[:levels]), parts[-1]) if is_inside else None
 
     def has(self, key: bytes) -> bool:
-        return self.name in key and self.name_of(key) is not None  # the first test is only faster
+        """Return whether the key is that of the Namespace, or of an object in it."""
+        return self.name in key and self.name_of(key) is not None  # the first test only saves time
 
 
 class Owner(NamedTuple):
@@ -111,30 +118,34 @@ class Owner(NamedTuple):
 class Object:
     """What `give-back` needs to know of one Kubernetes object."""
 
-    uid: str
-    owners: tuple[Owner, ...] = ()
-    deleted_at: datetime | None = None  # its deletionTimestamp: it is Terminating
+    uid: str  # an object that is created again under the same name gets another UID
+    owners: tuple[Owner, ...] = ()  # Kubernetes deletes the object if all of these are missing
+    deleted_at: datetime | None = None  # its deletionTimestamp; if that is set, the object is Terminating
+
+    # Each of these is empty for any other kind of object.
     addresses: tuple[str, ...] = ()  # a Service's IP addresses and node ports, in words; no other Service may have them
-    volume: str = ""  # a PersistentVolumeClaim's volume
-    account: str = ""  # the service account whose token a Secret has
+    volume: str = ""  # the name of a PersistentVolumeClaim's volume
+    account: str = ""  # the name of the service account whose token a Secret has
 
 
 def decode(value: bytes, resource: bytes = b"") -> Object | None:
-    """Return the object, or None if it is encrypted or in another format.
+    """Return the object, or None if the value is encrypted, is in another format, or has no UID.
 
-    Without its `resource`, only the fields that every object has are read.
+    Callers treat every None as an encrypted object. Without `resource`, only the fields that every object has are read.
     """
     try:
         decoded = _from_protobuf(value, resource) if value.startswith(PROTOBUF) else _from_json(value, resource)
+    # The value may be any bytes, and the parsers do not check its shape. So each of these errors means "no object".
     except (ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError):
         return None
     return decoded if decoded.uid else None
 
 
 def _from_protobuf(value: bytes, resource: bytes) -> Object:
+    # After the magic bytes comes an envelope, and one field of that has the object.
     whole = bytes_fields(bytes_fields(value[len(PROTOBUF) :])[_UNKNOWN_RAW])
     metadata = whole[_METADATA]
-    spec = whole.get(_SPEC, b"")
+    spec = whole.get(_SPEC, b"")  # used only for Services and claims; other kinds may have something else in this field
     deleted = [
         datetime.fromtimestamp(int_fields(time).get(_TIME_SECONDS, 0), UTC) for time in _all(metadata, _META_DELETED_AT)
     ]

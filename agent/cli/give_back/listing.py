@@ -1,7 +1,11 @@
 """Lists the recent deletions below some prefixes, each with the command that undoes it. It reads only the bucket.
 
-The log archive has only requests. It does not say whether a deletion took effect, or how many keys it removed. So it
-serves only to choose the *states* to open: snapshots, or replays. The history in their databases has the deletions.
+The log archive has only requests. It does not say whether a deletion took effect, or how many keys it removed. A
+database does: its history has every deletion since its last compaction. So the search has three steps:
+
+1. Scan the log archive, newest first, for requests that may delete such keys.
+2. Open a *state* whose history covers those requests: a snapshot, or a replay of the log archive on a snapshot.
+3. Read the deletions from that history. The command that undoes one gives back the revision just before it.
 """
 
 from __future__ import annotations
@@ -55,14 +59,15 @@ class Deletion(NamedTuple):
 def grouped(revisions: Iterable[tuple[int, int, bytes, int]]) -> Iterator[Deletion]:
     """Yield the deletions in the rows of `KeyIndex.deletions`. A client that deletes key by key gives one series.
 
-    A row has the revision, the number of deleted keys, one of those keys, and the revision of their last write.
+    A row has the revision, the number of deleted keys, one of those keys, and the revision of their last write. The
+    rows must be in ascending order. The result is not sorted, because a series is yielded only when it ends.
     """
-    series: Deletion | None = None
+    series: Deletion | None = None  # the series of single deletions that is still growing
     for revision, keys, example, last_written in revisions:
         if keys > 1:
             yield Deletion(revision, revision, keys, example)
-        # The state before a series must have the last value of all its keys. So a key that was written during the
-        # series begins a new one.
+        # A series is undone from the state before its first deletion. That state lacks the last value of a key that was
+        # written during the series, so the deletion of such a key begins a new series.
         elif series and last_written < series.first and revision - series.last <= NEAR_REVISIONS:
             series = series._replace(last=revision, keys=series.keys + 1)
         else:
@@ -74,18 +79,20 @@ def grouped(revisions: Iterable[tuple[int, int, bytes, int]]) -> Iterator[Deleti
 def list_deletions(past: Past, prefixes: Sequence[bytes], command: Callable[[str], str]) -> None:
     """Print the deletions as they are found. Raise Refused at the end if a state could not be read.
 
-    `command` returns the whole command for the option that names a source.
+    `command` turns an option such as "--at 812" into the whole command line that gives back that state.
     """
     console.note("searching the backups for deletions, newest first. Ctrl-C is safe: the search changes nothing.")
     listed: list[dict[str, object]] = []
-    console.record(deletions=listed, written=0)
+    console.record(deletions=listed, written=0)  # for `--json`; the list is filled below
 
-    # For each generation, the revisions up to `unread_to` are still to be searched; 0 means that none is. A state shows
-    # the deletions back to its last compaction, so it lowers that limit to there. `places` reads the limit as it goes,
-    # so no deletion is listed twice.
+    # For each generation, the revisions up to `unread_to` are still to be searched; 0 means that none is. At first that
+    # is all of them, except those that a `recover` has undone (`past.ends`). A state shows the deletions back to its
+    # last compaction, so it lowers the limit to there. No deletion is therefore listed twice.
     unread_to = defaultdict(lambda: sys.maxsize, past.ends())
     opened = 0
     failure = None
+    # `places` yields the states to open, newest first, and reads the current limits as it goes. A place is a snapshot
+    # (`stretch.base`) and, for a replay, the last raft entry to apply to it (`entry`).
     for place, _ in places(past, partial(_may_delete, tuple(prefixes)), unread_to.__getitem__):
         generation = place.stretch.base.name.generation
         # After a failure no more replays are tried: this machine may have no etcd. A snapshot needs none.
@@ -98,6 +105,7 @@ def list_deletions(past: Past, prefixes: Sequence[bytes], command: Callable[[str
             break
 
         try:
+            # The index has the keys below the prefixes, up to the state's newest revision (None).
             with past.open(place) as copy, copy.index(None, lambda key: key.startswith(tuple(prefixes))) as index:
                 deletions = sorted(grouped(index.deletions(unread_to[generation])), reverse=True)
                 unread_to[generation] = min(unread_to[generation], index.database.compact_revision)
@@ -108,6 +116,7 @@ def list_deletions(past: Past, prefixes: Sequence[bytes], command: Callable[[str
         largest = sorted(deletions, key=lambda deletion: -deletion.keys)[:SHOWN]
         shown = {*deletions[:SHOWN], *largest}
         for deletion in sorted(shown, reverse=True):
+            # A database has no times. If the log archive cannot date the deletion, the state's own time is a bound.
             deleted_by = _archived_at(past.chunks, copy, deletion.last) or index.as_of
             listed.append(_show(deletion, deleted_by, command(copy.option(deletion.first - 1))))
         if len(deletions) > len(shown):
@@ -131,8 +140,8 @@ def _show(deletion: Deletion, deleted_by: datetime, command: str) -> dict[str, o
 
 def _may_delete(prefixes: tuple[bytes, ...], entry: bytes) -> bool:
     """Return whether this raft entry asks to delete a key below one of the prefixes."""
-    # `[b""]` has every entry parsed. To parse only those that contain a prefix would miss a transaction that deletes a
-    # wider range.
+    # `key_requests` skips a transaction that contains none of the given byte strings, and every entry contains b"".
+    # Passing the prefixes would miss a transaction that deletes a wider range. A request without a value is a deletion.
     deletions = (request for request in key_requests(entry, [b""]) if request.value is None)
     return any(deletion.key.startswith(prefixes) or any(map(deletion.covers, prefixes)) for deletion in deletions)
 
@@ -140,11 +149,13 @@ def _may_delete(prefixes: tuple[bytes, ...], entry: bytes) -> bool:
 def _archived_at(chunks: ChunkStore, copy: Copy, revision: int) -> datetime | None:
     """Return the time of the first chunk that is known to have the revision, or None if that cannot be found.
 
-    It is found as the chunk after the last one with an earlier revision, which must still exist.
+    That chunk follows the last one whose header has an earlier revision. If no such earlier chunk exists any more, the
+    revision may be much older than the oldest chunk, and None is returned.
     """
     with suppress(CallError):
         end = archive_end(chunks, copy.generation)
-        # This is a header only if the archive has a readable end, and a chunk with an earlier revision.
+        # `before` is that earlier chunk's header. It is None if the archive has no readable end, and a chunk's number
+        # if no chunk has an earlier revision.
         before = end and end.header and last_or_oldest(chunks, end.header, lambda chunk: chunk.revision < revision)
         first = chunks.header(copy.generation, before.number + 1) if isinstance(before, ChunkHeader) else None
         if isinstance(first, ChunkHeader):

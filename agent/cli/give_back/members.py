@@ -1,8 +1,10 @@
 """Keeps `give-back` on a member that serves, and moves it to another member of the same cluster when that one fails.
 
-- A member serves if it answers a linearizable read with the cluster's ID, at no earlier revision than was seen.
-  Each generation has an ID of its own.
-- A read is repeated at the next member. A write is sent once.
+A member *serves* if it answers a linearizable read with the cluster's ID, at no earlier revision than was seen. Each
+generation has an ID of its own, so after a recovery during the run, no member serves.
+
+A failed read is repeated at the next member that serves. A write is sent only once, because one that got no reply may
+still commit. The caller must then call `move`, and read the keys to find out what has happened.
 """
 
 from __future__ import annotations
@@ -42,24 +44,24 @@ class Members:
     """
 
     etcd: KeyClient  # its `cluster_id` is set, so it accepts no other cluster's answer
-    prefix: bytes  # one that the user may read, for the read that checks a member
+    prefix: bytes  # a key prefix that the etcd user may read, for the read that checks a member
     endpoint: ClientUrl  # the member in use
-    revision: int  # the highest that was seen
-    listing: Callable[[], Sequence[ClientUrl]]  # returns the URLs at which members may answer now
+    revision: int  # the highest revision of the cluster that a check or a write has shown
+    listing: Callable[[], Sequence[ClientUrl]]  # returns the members' URLs: those of `--endpoint`, or else from EC2
     listed: Sequence[ClientUrl]  # the last result of `listing`
-    stop: threading.Event = field(default_factory=threading.Event)  # set by Ctrl-C; ends a search
+    stop: threading.Event = field(default_factory=threading.Event)  # set by Ctrl-C; ends a search for a member
     clock: Clock = field(init=False)
 
     def __post_init__(self) -> None:
-        self.clock = SystemClock(self.stop)
+        self.clock = SystemClock(self.stop)  # its sleeps end early once `stop` is set
 
     def serving(self) -> ClientUrl:
-        """Return the endpoint of a member that has served just now."""
+        """Check that the member in use serves, or else move to one that does. Return its endpoint."""
         self.read(self._confirm)
         return self.endpoint
 
     def get(self, keys: Sequence[bytes]) -> list[KeyValue | None]:
-        """See `KeyClient.get`."""
+        """Return each key's current version, or None for a missing key. The read is linearizable."""
         return self.read(partial(self.etcd.get, keys=keys))
 
     def below(self, prefix: bytes) -> Iterator[KeyValue]:
@@ -76,13 +78,17 @@ class Members:
         """
 
         def grant(endpoint: ClientUrl) -> int:
-            self._confirm(endpoint)
+            self._confirm(endpoint)  # a grant changes the cluster, so it needs the same check as `write`
             return self.etcd.grant_lease(endpoint, ttl_seconds)
 
         return self.read(grant)
 
     def write(self, writes: Sequence[Write]) -> tuple[int, list[bool]]:
-        """See `KeyClient.write`. Call `serving` just before: a channel reconnects to whatever has the address now."""
+        """Send the writes once. Return their revision, and for each write whether its condition held.
+
+        Call `serving` just before. The connection is reopened to whatever has the address now, which may be another
+        cluster, and the cluster ID in the reply would show that only after the write.
+        """
         revision, succeeded = self.etcd.write(self.endpoint, writes)
         self.revision = max(self.revision, revision)
         return revision, succeeded
@@ -95,9 +101,11 @@ class Members:
             try:
                 return call(self.endpoint)
             except CallError as trouble:
-                # Another member would repeat the refusal of one that serves.
+                # If a member that serves has refused the call, any other member would refuse it too.
                 if had_no_effect(trouble) and self._why_not(self.endpoint) is None:
                     raise
+                # A call may keep failing although members serve, so the attempts have a time limit too. The call is
+                # always tried a second time, even after Ctrl-C: it may be the read that finds a write's outcome.
                 if has_moved and self._gives_up(began):
                     raise
                 self.move(trouble, began)
@@ -106,7 +114,8 @@ class Members:
     def move(self, trouble: CallError, since: datetime | None = None) -> None:
         """Switch to a member that serves, after this trouble. Raise Unavailable if none does within `PATIENCE`.
 
-        That time counts from `since`. Each member is asked at least once, and the one in use last.
+        That time counts from `since`, by default from now. Even if it is over, or Ctrl-C was pressed, each member is
+        asked once. The member in use is asked last, because it has just failed.
         """
         since = since or self.clock.now()
         print_above(f"looking for a member that serves: {trouble}")
@@ -137,9 +146,10 @@ class Members:
         return result.detail if isinstance(result, Unknown) else None
 
     def _confirm(self, endpoint: ClientUrl) -> None:
-        """Raise a CallError unless this member serves."""
-        _, revision = self.etcd.position(endpoint, self.prefix)
-        if revision < self.revision:  # a restore by hand can keep the cluster's ID
+        """Raise a CallError unless this member serves. If it does, note the cluster's present revision."""
+        _, revision = self.etcd.position(endpoint, self.prefix)  # raises if the cluster ID is another
+        # A restore by hand can keep the cluster's ID. The lower revision then shows that the compared data is gone.
+        if revision < self.revision:
             raise Unavailable(UnknownReason.FAILED, f"{endpoint} is back at revision {revision}, from {self.revision}")
         self.revision = revision
 

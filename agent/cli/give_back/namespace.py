@@ -1,8 +1,14 @@
 """Plans `give-back --namespace`: which objects return, in which order, and what Kubernetes will not have again.
 
-An object is *refused* if it must not be written: another one has its name now and is not to be overwritten, or another
-Service has its address. It is *lost* if Kubernetes would delete it again, because its owner is refused or lost. `order`
-works that out.
+The *source* is the earlier state whose objects are given back. `Plan` reads each of its objects, and what the running
+cluster has at the same key. It writes nothing. Two kinds of object are left out:
+
+- A *refused* object must not be written. Another object has its name now and is not to be overwritten, or it is a
+  Service whose address another Service has now. This module decides that.
+- A *lost* object would be deleted again by Kubernetes, because its owner is refused or lost. The class `Order` works
+  that out, and sorts the remaining objects.
+
+Anything else that may go wrong, such as a missing volume, only becomes a note for the operator.
 """
 
 from __future__ import annotations
@@ -29,7 +35,10 @@ Get = Callable[[Sequence[bytes]], Sequence[KeyValue | None]]
 
 
 def current_namespace(namespace: Namespace, get: Get) -> KeyValue | None:
-    """Return the cluster's Namespace, if it has one. Raise Refused if that is being deleted."""
+    """Return the cluster's Namespace, if it has one. Raise Refused if that is being deleted.
+
+    An encrypted Namespace does not show whether it is being deleted. It is returned, and `Plan` warns of it.
+    """
     (pair,) = get([namespace.key])
     current = decode(pair.value) if pair else None
     if current and current.deleted_at is not None:
@@ -46,21 +55,22 @@ class Plan:
     """Compares a namespace's objects with the cluster. Methods raise a CallError if etcd or a file fails.
 
     Call `order` once. It reads each object, and fills `notes`, `_counts` and `_taken` on the way. Call `check_again`
-    after the prompt.
+    after the operator has confirmed, because the prompt may take long.
     """
 
     namespace: Namespace
     index: KeyIndex  # the namespace's keys in the source
     get: Get
     below: Callable[[bytes], Iterable[KeyValue]]  # reads all keys with a prefix from the running cluster
-    overwrite: bool
+    overwrite: bool  # `--overwrite`: also replace objects that the cluster has with another value
     with_leases: bool  # False: keys with a lease are left out, so the operator is not asked about them
     notes: list[str] = field(default_factory=list)  # for the operator; `order` fills them
     _counts: Counter[str] = field(default_factory=Counter)  # of the objects that are "leased", "replaced", "encrypted"
     _taken: dict[bytes, str] = field(default_factory=dict)  # by key: why a Service's address is no longer free
 
     def order(self) -> Order:
-        """Return the objects to compare and write, and fill `notes`."""
+        """Return the objects to compare and write, and fill `notes`. The caller must close the result."""
+        # `_items` needs `_taken`. `Order` reads all items at once, so `_counts` is complete after that.
         self._taken = self._taken_addresses()
         order = Order(self.namespace, self._items())
         if lost := sum(1 for _ in order.keys(lost=True)):
@@ -80,7 +90,10 @@ class Plan:
         return order
 
     def check_again(self) -> None:
-        """Raise Refused if the cluster has changed in a way that no key's own condition notices."""
+        """Raise Refused if the Namespace is being deleted by now, or another Service has taken a further address.
+
+        Each write is conditional only on its own key, so no write would notice these changes.
+        """
         current_namespace(self.namespace, self.get)
         if self._taken_addresses().keys() - self._taken.keys():
             raise Refused("nothing was changed: another Service has just got an address of these: run this again")
@@ -107,14 +120,14 @@ class Plan:
             for entry, current in zip(batch, self.get([entry.key for entry in batch]), strict=True):
                 pair = self.index.read(entry)
                 name = self.namespace.name_of(entry.key)
-                assert name is not None
+                assert name is not None  # the index has only this namespace's keys
                 if pair.lease and not self.with_leases:
                     self._counts["leased"] += 1
                     continue
 
-                content = decode(pair.value, name.resource)
+                content = decode(pair.value, name.resource)  # None: it is encrypted
                 self._counts["encrypted"] += content is None
-                if current is None:
+                if current is None:  # only a missing object gets warnings about what it needs
                     self._note_needs(name, content, definitions)
                 yield Item(entry.key, name, content, self._is_refused(entry.key, content, current))
 
@@ -123,10 +136,13 @@ class Plan:
 
         This also adds the note or the count that says why.
         """
+        # `is_replaced`: the object was deleted, and another was created under its name. If either is encrypted, that
+        # cannot be seen, and the key is compared by its value like any other.
         new = decode(current.value) if current else None
         is_replaced = old is not None and new is not None and old.uid != new.uid
 
-        # The cluster's Namespace stays if it is encrypted or has another UID, even with `--overwrite`.
+        # The cluster's Namespace stays if it is encrypted or has another UID, even with `--overwrite`. Objects belong
+        # to a namespace by its name, so they can still be written into it.
         if current is not None and new is None and key == self.namespace.key:
             self.notes.append(f"warning: {self.namespace} exists, and is encrypted. Check that it is not Terminating.")
             return True
@@ -148,7 +164,11 @@ class Plan:
         return is_replaced and not self.overwrite
 
     def _note_needs(self, name: Name, content: Object | None, definitions: set[bytes]) -> None:
-        """Warn if the object needs a CustomResourceDefinition or a PersistentVolume that the cluster lacks."""
+        """Warn if the object needs a CustomResourceDefinition or a PersistentVolume that the cluster lacks.
+
+        Those belong to no namespace, so they are not given back. `definitions` has the definitions that were checked
+        already, and is extended here, so that each gets only one warning.
+        """
         if name.definition is not None and name.definition not in definitions:
             definitions.add(name.definition)
             if self._lacks(DEFINITIONS, name.definition):
@@ -162,7 +182,11 @@ class Plan:
         return self.get([self.namespace.outside(resource, name)])[0] is None
 
     def _taken_addresses(self) -> dict[bytes, str]:
-        """Return the keys of the source's Services whose IP address or node port another has now, each with why."""
+        """Return the keys of the source's Services whose IP address or node port another Service has now.
+
+        Each key maps to a text that names the address and that other Service. The addresses of an encrypted Service
+        are unknown, so its conflicts are not found.
+        """
         folder = self.namespace.inside(SERVICES, b"")
         services = (self.index.read(entry) for entry in self.index.existing() if entry.key.startswith(folder))
         wanted_by = {address: service.key for service in services for address in _addresses(service)}

@@ -3,6 +3,10 @@
 Say an operator names the snapshot of 10:00, but the keys were still updated until they were deleted at 10:30. The state
 of 10:29 is then the better source. To find it, this module plays through the later write requests without etcd.
 
+A request does not show whether its condition held, so `Newer.fullest` only estimates the best state. The caller then
+opens that state, and `Newer.compare` says what it really has. The result is only a warning: a wrong estimate can cost
+that warning, but never changes what the command writes.
+
 A key *counts* in a state if the command would write it from there: the cluster lacks it or, with `--overwrite`, has
 another value. Keys with a lease count only if the operator has asked for them: clients write them all the time.
 """
@@ -23,7 +27,7 @@ from agent.etcd.files.key_requests import KeyRequest
 from agent.etcd.key_value import KeyValue
 
 P = TypeVar("P")
-"""The caller's name for the place of a request in the cluster's past."""
+"""A request's *place*: whatever the caller needs to open the state right after it. This module only passes it back."""
 
 TABLES = """
 CREATE TABLE cluster (key PRIMARY KEY, digest);
@@ -33,11 +37,11 @@ CREATE TABLE state (key PRIMARY KEY, counts, ended)"""
 
 - `cluster`: the keys that were read from the running cluster so far. A missing key has no digest.
 - `source`: the keys of the source.
-- `state`: the keys that may exist after the requests so far, and whether each counts.
+- `state`: the keys that may exist after the requests so far. `counts` is 1 if the key counts, and else 0.
 
-A conditional deletion may have failed, so its key keeps its row. `ended` is the `mod_revision` that the condition
-expected, or 0. That version of the key is gone either way: it was deleted, or it had been replaced before. So a later
-put that expects the same version, or an older one, must have failed.
+A conditional deletion may have failed, so its key keeps its row. `ended` is then the `mod_revision` that the condition
+expected, and otherwise 0. Say a deletion expected revision 7. Version 7 of the key is gone either way: it was deleted,
+or it had been replaced before. So a later put that expects revision 7, or an older one, must have failed.
 """
 IN_RANGE = "WHERE key >= :key AND key < :end"
 NO_END = b"\xff" * 64  # stands for the end of all keys. To miss one beyond it can only affect a warning
@@ -66,10 +70,13 @@ class Newer:
     def fullest(self, source: Iterable[KeyValue], later: Iterable[tuple[P, KeyRequest]]) -> P | None:
         """Return the place of the best later state, or None if no later request writes a new value that counts.
 
-        `later` are the requests after the source, in order, each with its place. The best state is right after such a
-        new value, when the most keys count; of several, the last. So it is the last update before a large deletion,
-        whatever clients wrote and deleted afterwards.
+        `source` are the source's keys. `later` are the requests after the source, in order, each with its place.
+
+        A value is *new* if the source does not have it. The candidates are the states right after a put of a new value
+        that counts. The best is the one in which the most keys count, and of several such the last. Typically that is
+        the last update before a large deletion, whatever clients wrote and deleted afterwards.
         """
+        # Without any later request, the source need not be loaded.
         later = iter(later)
         first = next(later, None)
         if first is None:
@@ -97,14 +104,15 @@ class Newer:
     def compare(self, differences: Iterable[Difference]) -> tuple[Counter[Kind], list[bytes]]:
         """Return how many keys a later state adds, changes and lacks, and a few of the added or changed ones.
 
-        `differences` are those between the source and that state. Keys that do not count are left out.
+        `differences` lead from the source to that state. An added or changed key is included only if its later value
+        counts. A key that the later state lacks is included only if the source's value counts.
         """
         counts = Counter[Kind]()
         shown = list[bytes]()
         with scratch.refusing():
             for difference in differences:
-                pair = difference.after or difference.before
-                is_other_kind = difference.kind not in (Kind.ADDED, Kind.CHANGED, Kind.DELETED)
+                pair = difference.after or difference.before  # the later version or, if it was deleted, the source's
+                is_other_kind = difference.kind not in (Kind.ADDED, Kind.CHANGED, Kind.DELETED)  # so nothing differs
                 if pair is None or is_other_kind or (pair.lease and self._skips_leased):
                     continue
 
@@ -119,13 +127,14 @@ class Newer:
     def _apply(self, request: KeyRequest, *, is_source: bool) -> tuple[int, bool]:
         """Play one request on the table `state`.
 
-        Return by how much the number of keys that count changes, and whether it writes a value that counts and is new:
-        one that the source does not have.
+        Return two things: by how much the number of keys that count changes, and whether the request writes a value
+        that counts and that the source does not have. `is_source` says that the request stands for a key of the source.
         """
         key = request.key
         execute = self._tables.execute
 
-        # In etcd, an empty end means only this key, and a zero byte means all keys from this one on.
+        # A put concerns one key, and a deletion may concern a range. In etcd, an empty end means only this key, and a
+        # zero byte means all keys from this one on.
         end = {b"": key + b"\0", b"\0": NO_END}.get(request.end, request.end)
         span = {"key": key, "end": end}
         # `ended` is None if no key in the span has a row, which means that none exists.
@@ -141,7 +150,8 @@ class Newer:
             execute(f"{change} {IN_RANGE}", {**span, "ended": request.expects})
             return -counted_before, False
 
-        # A put whose condition must have failed: its key has no row, or it expects a version that is gone.
+        # Skip a put whose condition must have failed. Its condition needs the key to exist (`needs_key`), but the key
+        # has no row. Or it needs the key's version of revision `expects` (0: any), and that version is gone.
         if request.needs_key and (ended is None or 0 < request.expects <= ended):
             return 0, False
 
@@ -156,6 +166,7 @@ class Newer:
         return int(counts) - counted_before, counts and not is_in_source
 
     def _may_count(self, request: KeyRequest) -> bool:
+        """Return whether this is a put that is not skipped for its lease. Only such a put needs a read of etcd."""
         return request.value is not None and not (request.is_leased and self._skips_leased)
 
     def _would_write(self, key: bytes, digest: bytes) -> bool:
