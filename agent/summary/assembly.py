@@ -1,6 +1,15 @@
 """Builds the `Summary` from the evidence: a row for each instance, the count of the voters, the backups and the holds.
 
 `summarise` is the entry point. It passes the result to `problems/verdict.py`, which finds what is wrong in it.
+
+The `Evidence` has four main parts:
+
+- `roster` is the last member list that this agent has read.
+- `statuses` are the answers that those members have just given to this instance's Status calls.
+- `views` are what the agents, including this one, found in their last rounds. `recent_views` are only those of the
+  last 30 s. A claim about the present, such as "this member is stalled", counts only from a recent view. An older view
+  can still show what happened at a certain time, such as the start of a silence.
+- `facts` are the last known state of EC2, the groups and the bucket. A fact that is None has never been read.
 """
 
 from __future__ import annotations
@@ -28,7 +37,7 @@ from agent.summary.views import AgentAnswer, Facts
 from agent.summary.volumes import volumes, with_volume
 
 NEWER_BY = timedelta(seconds=2)
-"""The margin for clock skew: another agent's round counts as later than the loss of the leader only after this time."""
+"""The margin for clock skew. Another agent's round must be this much later than the leader's loss to count as later."""
 
 CANNOT_ASK = frozenset({UnknownReason.NOT_ASKED, UnknownReason.OURS, UnknownReason.DENIED, UnknownReason.MALFORMED})
 """The failures of a Status call that say nothing about the member. Its etcd is then unknown, and not silent."""
@@ -42,7 +51,8 @@ def summarise(evidence: Evidence, before: Summary | None) -> Summary:
     leader = _elected(evidence, statuses)
     has_leader = leader is not None
 
-    # The rows show where each kept volume is. Each member's row then gets its volume.
+    # `volumes` needs the rows to find where each kept volume is. So the rows are built first, and get their volumes
+    # afterwards. A target is a member, or an instance that has no member.
     rows = tuple(
         _row(evidence, target, leader, before) for target in targets(evidence.roster, evidence.facts, evidence.instance)
     )
@@ -92,19 +102,22 @@ def _elected(evidence: Evidence, statuses: Sequence[MemberStatus]) -> KnownMembe
     if any(view.reads_fail for view in views) and not any(view.quorum for view in views):
         return None
 
+    # A member's Status names the leader that it follows.
     votes = Counter(status.leader for status in statuses if status.sees_a_leader)
     return next((member for member in evidence.roster.members if votes[member.id] >= evidence.roster.quorum), None)
 
 
 def _health_in_doubt(evidence: Evidence, voters: Sequence[Row], since: datetime) -> Health:
-    """Return the health while too few voters name a leader to this instance. That has been so since `since`.
+    """Return the health while this instance has found no leader, which has been so since `since`.
 
-    This instance may be cut off or misconfigured, so the members may still have a quorum.
+    This instance may be cut off or misconfigured, so the members may still have a quorum. The result is DEGRADED if
+    there is evidence of that, UNKNOWN if too little could be asked, and otherwise NO_QUORUM.
     """
     # An agent has reached a quorum in a round that began after `since`. An earlier round proves nothing.
     if any(view.quorum and view.at >= since + NEWER_BY for view in evidence.views):
         return Health.DEGRADED
-    # An expired certificate keeps an agent from asking its etcd, but that etcd may still have a leader.
+    # An expired certificate keeps an agent from asking its etcd. If that agent still finds that its etcd has a leader,
+    # it says so in the state of its TLS.
     if any(tls.has_leader for tls in evidence.tls.values()):
         return Health.DEGRADED
 
@@ -126,7 +139,8 @@ def _status(evidence: Evidence, member: KnownMember) -> MemberStatus | Unknown:
     if isinstance(status, Unknown):
         return status
 
-    # After a replacement or a recovery, another etcd may answer at the member's address.
+    # After a replacement or a recovery, another etcd may answer at the member's address. If the roster has no cluster
+    # ID, only the member ID can be compared.
     is_this_member = status.member_id == member.id and evidence.roster.cluster_id in (None, status.cluster_id)
     return status if is_this_member else Unknown(UnknownReason.UNREACHABLE, "another member answers at its address")
 
@@ -141,7 +155,8 @@ def _row(evidence: Evidence, target: Target, leader: KnownMember | None, before:
     role = Role.LEADER if member == leader else Role.LEARNER if member.is_learner else Role.VOTER
     row = replace(row, member=str(member.id), role=role, unmanaged=member.is_unmanaged)
 
-    # What the agents' rounds have found: that the member is stalled, or that its data differs.
+    # What the agents' rounds have found: that the member is stalled, or that its data differs. If several agents report
+    # a stall, the earliest time counts.
     stalled = (at for view in evidence.recent_views for member_id, at in view.stalled_since if member_id == row.member)
     row = with_difference(replace(row, stalled_since=min(stalled, default=None)), evidence)
 
@@ -150,8 +165,9 @@ def _row(evidence: Evidence, target: Target, leader: KnownMember | None, before:
     if isinstance(status, MemberStatus):
         return _with_status(row, status, _status(evidence, leader) if leader else NOT_ASKED)
     if status.why in CANNOT_ASK:
-        return row
-    # etcd has answered with an error. It does so without a leader if the call needs a login: a login needs a leader.
+        return row  # its `etcd` keeps the default, UNKNOWN
+    # FAILED means that etcd has answered with an error, so it is not silent. A login needs a leader, so a member
+    # without a leader fails a call that needs a login.
     if status.why is UnknownReason.FAILED:
         return replace(row, etcd=EtcdState.LEADERLESS)
 
@@ -183,8 +199,8 @@ def _with_status(row: Row, status: MemberStatus, leader: MemberStatus | Unknown)
     """Return the row with the member's answer to Status. `leader` is the leader's answer."""
     alarms = tuple(kind for kind in ("NOSPACE", "CORRUPT") if any(kind in fault for fault in status.faults))
     behind = None if isinstance(leader, Unknown) else max(0, leader.applied_index - status.applied_index)
-    # A stall that an agent reports is over once the member has caught up. The leader is never behind itself, so
-    # this test says nothing about it.
+    # An agent's report of a stall may be outdated: the stall is over once the member has caught up with the leader.
+    # The leader itself is always 0 behind, even if it is stalled, so a report about the leader stands.
     has_caught_up = behind == 0 and not status.leads
     return replace(
         row,
@@ -201,6 +217,7 @@ def _with_status(row: Row, status: MemberStatus, leader: MemberStatus | Unknown)
 
 def _silent_since(member: str, evidence: Evidence, before: Summary | None) -> datetime:
     """Return the earliest time at which any agent found the member silent, without an answer since."""
+    # Collect the starts of a silence from the agents' views, and from this instance's previous summary.
     silences = [at for view in evidence.views for member_id, at in view.silent_since if member_id == member]
     earlier_rows = before.members if before else ()
     silences += [row.silent_since for row in earlier_rows if row.member == member and row.silent_since]
@@ -214,10 +231,12 @@ def _silent_since(member: str, evidence: Evidence, before: Summary | None) -> da
 
 def _voters(voters: Sequence[Row], facts: Facts) -> Voters:
     """Count the voters, and work out how many of them and which zones may fail without a loss of quorum."""
-    # A voter that is about to stop (`Grade.GOES`) may still work, but the cluster cannot rely on it.
+    # Grades run from best to worst. So this leaves out the voters that are stalled or silent, and also those that still
+    # work but are about to stop (`GOES`).
     reliable = [voter for voter in voters if voter.standing.grade < Grade.GOES]
     quorum = quorum_of(len(voters))
 
+    # A zone may fail if the reliable voters outside it are a quorum. "" stands for an unknown zone.
     zones = sorted({voter.zone or "" for voter in voters if voter.works})
     zones_are_known = "" not in zones
     dispensable_zones = [zone for zone in zones if sum(row.zone != zone for row in reliable) >= quorum]
@@ -251,6 +270,7 @@ def _backups(
     revision = max((status.revision for status in statuses), default=None)
     unsaved_revisions = None if newest is None or revision is None else max(0, revision - newest.revision)
 
+    # `loss` works out how many seconds of writes are in neither a snapshot nor the log archive.
     archive_before = None if before is None else before.backups.log_archive
     working_voters = {row.instance for row in rows if row.votes and row.works}
     at_risk = loss(evidence, working_voters, statuses if serves else (), snapshots, archive_before)
@@ -270,14 +290,18 @@ def _backups(
 
 
 def holds_in(facts: Facts) -> tuple[ActiveHold, ...] | None:
-    """Return the holds in the bucket and in tags. If none is known and one source was never read, return None."""
+    """Return the holds that are in force, from the bucket and from the tags of groups and instances.
+
+    Return None if no hold was found, but one of those three was never read: there may then be a hold.
+    """
     in_bucket = facts.hold.hold if facts.hold else None
-    # An instance's tag holds only its own agent, so it matters only where an agent should run.
+    # A tag on an instance pauses only the agent on that instance. So it counts only where an agent is `expected`.
     on_instances = [machine.hold for machine in facts.machines.listed if machine.expected] if facts.machines else []
     on_groups = (*facts.groups.holds, *facts.groups.for_adoption) if facts.groups else ()
     all_holds = filter(None, (in_bucket, *on_groups, *on_instances))
 
-    # A tag with the value `adopt` only keeps the fleet from forming a cluster. It lapses with the first generation.
+    # A hold tag with the value `adopt` only keeps the fleet from forming a cluster. So `in_force` drops such a hold
+    # once there is a generation.
     has_generation = bool(facts.generation and facts.generation.number)
     active = tuple(
         hold for hold in all_holds if in_force(Hold(hold.who, hold.why, hold.since), has_generation=has_generation)

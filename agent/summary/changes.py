@@ -1,11 +1,17 @@
 """Finds the changes of the cluster that `status` and `history` list, such as "i-0abc is the leader".
 
-An agent finds changes by comparing two consecutive summaries (`between`), and in its own actions (`made_by`,
-`reasons_in`). The agents share their changes in their views, so several may record the same event. `merged` keeps one
-record of each.
+A `Change` has a time, a subject and a text. It comes from one of three places:
 
-A change's *subject* says what has changed, such as `leader` or `i-0abc etcd`. The word after an instance's ID is the
-*aspect*. A *setback* is a change that `problems/recurring.py` counts, such as an exit of etcd.
+- the agent's own action in a round (`made_by`, `reasons_in`);
+- an object in the bucket (`of_generation`, `of_handover`);
+- the difference between two consecutive summaries (`between`).
+
+The agents share their changes in their views, so an agent may learn of one event several times. `merged` keeps one
+change for each event, and recognises the copies by their subject and text.
+
+The *subject* says what has changed, such as `leader` or `i-0abc etcd`. In the second form, `Change.instance` is the ID
+and `Change.aspect` the word after it. A *setback* is a change that `problems/recurring.py` counts to find a repeating
+failure, such as an exit of etcd.
 """
 
 from __future__ import annotations
@@ -37,7 +43,7 @@ _ACTIONS: Mapping[type, str] = {
         "completed its launch without a member, so that Auto Scaling terminates an unhealthy instance"
     ),
 }
-"""The actions whose effect a summary does not show."""
+"""The text for each action whose effect no comparison of two summaries would show. It follows the instance's ID."""
 
 # `merged`, `shows_a_quorum` and `shows_no_quorum` recognise a change by these endings. Each follows an instance's ID.
 _SILENT = " fell silent"
@@ -49,9 +55,9 @@ _QUORUM = " sees a quorum again"
 
 
 def merged(changes: Iterable[Change]) -> tuple[Change, ...]:
-    """Return the changes, oldest first. Of one that several agents noticed, only the earliest record stays."""
+    """Return the changes, oldest first. If several agents noticed the same event, only the earliest change stays."""
     kept: list[Change] = []
-    last: dict[str, Change] = {}  # by subject
+    last: dict[str, Change] = {}  # by subject: the last change that was kept
     last_silence: dict[str, Change] = {}  # by subject: the last "fell silent" or "answers again"
     for change in sorted(changes, key=lambda change: (change.at, change.subject, change.text)):
         # One agent may notice a silence before the instance's own agent restarts etcd, and another afterwards.
@@ -87,7 +93,7 @@ def _without_repeated_errors(changes: Sequence[Change]) -> Iterator[Change]:
 
 
 def _is_same(earlier: Change, later: Change) -> bool:
-    """Return whether two records with the same subject describe one event."""
+    """Return whether two changes with the same subject describe one event."""
     # Only the instance's own agent records a setback or a last error. So another time means another event.
     if later.setback is not None or later.aspect == LAST_ERROR:
         return earlier.at == later.at
@@ -127,6 +133,7 @@ def reasons_in(round_: Round) -> Iterator[Change]:
     observed = round_.observation
     decision = round_.decision
     me = observed.me.instance
+    # MAYBE counts too: a request without a reply may have taken effect, and the instance may soon be gone.
     if round_.result.outcome not in (actions.Outcome.DONE, actions.Outcome.MAYBE):
         return
 
@@ -150,6 +157,7 @@ def reasons_in(round_: Round) -> Iterator[Change]:
     reason = Change(observed.wall, f"{me} {aspect}", f"{me} {did}: {decision.because}")
     yield reason
 
+    # `is_unplanned` means that etcd crashed or was killed, and `ending` says how. `message` is its own fatal message.
     process = observed.process
     if isinstance(process, EtcdStopped) and (process.is_unplanned or process.message):
         # The reason may quote etcd's message already. But a long reason is clipped, and may lose that part.
@@ -174,7 +182,10 @@ def asks_for_replacement(change: Change) -> bool:
 
 
 def shows_a_quorum(change: Change) -> bool:
-    """Return whether an agent records this change only while a quorum answers."""
+    """Return whether this change proves that a quorum answered at its time. `history` dates an outage by that.
+
+    A silence is such a proof, because `_of_instance` yields one only between two summaries with a quorum.
+    """
     return change.subject == "leader" or change.aspect == "role" or change.text.endswith((_QUORUM, _ANSWERS, _SILENT))
 
 
@@ -182,16 +193,16 @@ def shows_no_quorum(change: Change) -> bool:
     return change.aspect == "quorum" and change.text.endswith(_NO_QUORUM)
 
 
-# ---- The changes that the bucket shows too
+# ---- The changes that objects in the bucket show
 
 
 def of_hold(who: str, why: str) -> str:
-    """Return the text for a new hold. `hold` records the same, so that `history` shows it once."""
+    """Return the text for a new hold. The command `hold` records the same text, so `history` shows the hold once."""
     return f"on hold by {who}: {why or 'no reason given'}"
 
 
 def of_snapshot(name: SnapshotName) -> str:
-    """Return the text for a snapshot. `snapshot take` records the same, so that `history` shows it once."""
+    """Return the text for a snapshot. The command `snapshot take` uses it too, so `history` shows the snapshot once."""
     if name.generation == IMPORTED_GENERATION:
         return f"snapshot made from a file or a point in time, at revision {name.revision}"
     return f"snapshot taken at revision {name.revision} of generation {name.generation}"
@@ -202,12 +213,12 @@ def of_generation(head: Generation | None) -> Iterator[Change]:
     if head is not None and head.created_at is not None:
         text = f"generation {head.number} was created {CAUSES.get(head.cause, '')}"
         yield Change(head.created_at, GENERATION, text.rstrip())
-        if head.wholly_lost:
+        if head.wholly_lost:  # the number of a generation of which nothing could be restored
             lost = f"generation {head.wholly_lost} left no usable snapshot or disk, so ANY WRITE TO IT IS LOST"
             yield Change(head.created_at, f"generation {head.wholly_lost}", lost)
         if head.replay is not None:
             yield Change(head.created_at, REPLAY, head.replay.text)
-        if head.passed_over:
+        if head.passed_over:  # a sentence about data that the recovery did not use
             yield Change(head.created_at, UNUSED_DATA, head.passed_over)
 
 
@@ -232,7 +243,8 @@ def between(before: Summary, after: Summary) -> Iterator[Change]:
 
 def _of_cluster(before: Summary, after: Summary) -> Iterator[tuple[str, str]]:
     """Yield the changes of the quorum, the leader and the holds."""
-    # An instance that is cut off also sees no quorum, so these texts name the instance.
+    # An instance that is cut off also sees no quorum, so these texts name the instance that made the summaries. They
+    # are recorded only if that instance had a member.
     had_a_member = any(row.member for row in before.members if row.instance == after.instance)
     if had_a_member:
         if before.health is not Health.NO_QUORUM and after.health is Health.NO_QUORUM:
@@ -260,8 +272,8 @@ def _of_members(before: Summary, after: Summary) -> Iterator[tuple[str, str]]:
     """Yield the subject and text of each change in the member list, then of each change on an instance."""
     was = {row.member: row for row in before.members if row.member}
     now = {row.member: row for row in after.members if row.member}
-    # Compare only with a list that a quorum has confirmed. After a handover the summary lists no members, although
-    # they still exist.
+    # Compare only with a list that a quorum has confirmed. A list from a disk or the bucket may be outdated. And a
+    # fleet that `stands_aside` for a handover lists no members, although they still exist.
     if before.members_confirmed_at is not None and not after.stands_aside:
         for member in sorted(was.keys() - now.keys()):
             instance_has_rejoined = any(row.instance == was[member].instance for row in now.values())
@@ -285,6 +297,7 @@ def _of_volumes(before: Summary, after: Summary) -> Iterator[tuple[str, str]]:
         return
 
     now = {volume.volume: volume for volume in after.volumes.listed}
+    # Retired volumes are not listed. A volume that returns to its last instance has not moved.
     for was in before.volumes.listed:
         if was.volume not in now:
             yield was.volume, f"{was.volume} is retired"
@@ -303,6 +316,7 @@ def _of_instance(was: Row, row: Row, *, both_served: bool) -> Iterator[tuple[str
     are_both_known = EtcdState.UNKNOWN not in (was.etcd, row.etcd)
     silence_changed = are_both_known and (was.etcd is EtcdState.SILENT) != (row.etcd is EtcdState.SILENT)
     # A silence counts only while a quorum answers. Otherwise a cut-off agent would report it of all the others.
+    # A member that had never `started` is silent too, but its first answer is no return.
     if both_served and was.started and silence_changed:
         yield "etcd", f"{name}{_SILENT}" if row.etcd is EtcdState.SILENT else f"{name}{_ANSWERS}"
 
@@ -320,11 +334,14 @@ def _of_agent(was: Row, row: Row) -> Iterator[tuple[str, str]]:
     """Yield that the instance's agent went down or came back, and any change in its operator alert."""
     name = row.instance
     was_down = was.agent is AgentState.DOWN
+    # DOWN means that the agent's port refuses connections. It does so on a new instance too, until the agent starts.
+    # So "is down" needs a member that answers, and "runs again" an instance that had a member.
     if not was_down and row.agent is AgentState.DOWN and row.etcd is EtcdState.ANSWERS:
         yield "agent", f"the agent on {name} is down"
     if was_down and row.agent in (AgentState.STARTING, AgentState.RUNNING) and was.role is not Role.NONE:
         yield "agent", f"the agent on {name} runs again"
 
+    # `activity` is None if the agent has shared no view. Its alert is then unknown, and has not changed.
     alert = _alert(row)
     if was.activity is not None and row.activity is not None and alert != _alert(was):
         needs = f"needs an operator: see `etcd-asg-agent runbook {alert}`" if alert else "no longer needs an operator"
@@ -332,5 +349,5 @@ def _of_agent(was: Row, row: Row) -> Iterator[tuple[str, str]]:
 
 
 def _alert(row: Row) -> str | None:
-    """Return the runbook entry of the alert that the row's agent raises, or None."""
+    """Return the runbook entry of the alert that the row's agent raises, or None. Only an alert has a `hint`."""
     return row.activity.entry if row.activity is not None and row.activity.hint is not None else None

@@ -1,7 +1,13 @@
-"""Warns if the bucket has a later state than the source of `give-back`, with values that the command would not write.
+"""Warns if the bucket has a later state than the one that the operator has named for `give-back`, with newer values.
 
-`newer_state` has an example, and finds the best such state from the requests after the source. Requests do not show
-what took effect, so that state is then opened, by a replay if necessary, and compared with the source.
+The named state is the *source*. Say it is the snapshot of 10:00, but the keys were still updated until their deletion
+at 10:30. The state of 10:29 is then the better source. The check has three steps:
+
+1. Read the write requests after the source: first from the source's own database, then from the log archive.
+2. `Newer.fullest` plays through those requests without etcd, and picks the *best* state: the one right after a new
+   value at which the most keys could be given back.
+3. Requests do not show what took effect. So open the best state, by a replay if necessary, and compare it with the
+   source. The warning rests on that comparison.
 
 This is only advice. No failure stops the command, and the search has a time limit.
 """
@@ -42,29 +48,31 @@ MOST_SECONDS = 20
 class Selection:
     """The keys that the operator has named."""
 
-    prefixes: Sequence[bytes]  # none begins with another
-    namespace: Namespace | None = None  # if set, only its keys are selected
+    prefixes: Sequence[bytes]  # no prefix begins with another
+    namespace: Namespace | None = None  # the Kubernetes namespace of `--namespace`; it then replaces `prefixes`
 
     def has(self, key: bytes) -> bool:
         return any(map(key.startswith, self.prefixes)) if self.namespace is None else self.namespace.has(key)
 
     @property
     def words(self) -> Sequence[bytes]:
-        """Byte strings of which each selected key contains one. A raft entry without any need not be parsed."""
+        """Byte strings, one of which is in each selected key. A raft entry that has none need not be parsed."""
         return self.prefixes if self.namespace is None else [b"/" + self.namespace.name]
 
     def ends_with(self, request: KeyRequest) -> bool:
         """Return whether this request begins the deletion of the namespace. No later state is worth giving back."""
         if self.namespace is None or not request.covers(self.namespace.key):
             return False
+        # The request either deletes the Namespace, or writes a version of it with a deletionTimestamp. A version that
+        # cannot be decoded may have that timestamp, so it counts too.
         version = None if request.value is None else decode(request.value)
         return version is None or version.deleted_at is not None
 
 
 class Archived(NamedTuple):
-    """Where a request is in the log archive.
+    """The position of a request in the log archive.
 
-    A later request's *position* is `int | Archived`: its revision if the source's own database has it, or else this.
+    A *position* has the type `int | Archived`. An `int` is a revision in the history of the source's own database.
     """
 
     place: Place  # the state right after the request, which `Past.open` can replay
@@ -75,11 +83,11 @@ class Archived(NamedTuple):
 class NewerCheck:
     """One check of one source. Call `run` once."""
 
-    past: Past
-    copy: Copy  # the source's database, which may have later revisions than the source
-    index: KeyIndex  # the selected keys at the source's revision
+    past: Past  # the bucket's snapshots and log archive
+    copy: Copy  # the source's database. With `--from NAME@REVISION`, it also has revisions after the source
+    index: KeyIndex  # `index.revision` is the source's revision, and `index.database.revision` the newest in `copy`
     selection: Selection
-    command: Callable[[str], str]  # returns the whole command with this option for its source
+    command: Callable[[str], str]  # takes an option such as `--at 70`, and returns the operator's command with it
     elapsed: Callable[[], float]  # a clock, in seconds
     is_latest: bool = False  # the operator has written `latest`, and may take that for the newest state
 
@@ -90,15 +98,17 @@ class NewerCheck:
     _deadline: float = 0  # by `elapsed`
 
     def run(self, newer: Newer) -> list[str]:
-        """Return the lines to show."""
+        """Return the warnings and notes to show. An empty list means that no newer values were found."""
         try:
             self._explain_latest()
             self._ends = self.past.ends()
 
             # Writes that a `recover` undid are not recommended. But if the source itself has such writes, the operator
-            # wants them. Its generation then gets no end, so that all of it is searched.
+            # wants them. The limit of the source's generation is then dropped, so that all of it is searched.
             if self.index.revision > self._end_of(self.copy.generation):
                 del self._ends[self.copy.generation]
+
+            # Find the best later state from the requests, and then check what it really has.
             if (best := self._fullest(newer)) is not None:
                 self._compare(newer, best)
         except CallError as trouble:
@@ -115,7 +125,8 @@ class NewerCheck:
     def _explain_latest(self) -> None:
         """Note that `latest` is not the newest state, if the log archive goes on after that snapshot.
 
-        This note is needed even if the check finds nothing: it skips keys with a lease, and chunks that cannot be read.
+        The note is needed even if no newer value is found. The search can miss values: it skips chunks that cannot be
+        read and, by default, keys with a lease.
         """
         as_of = self.index.as_of
         for_ever = datetime.max.replace(tzinfo=UTC)
@@ -126,7 +137,7 @@ class NewerCheck:
             )
 
     def _end_of(self, generation: int) -> int:
-        """Return the generation's last revision that is worth giving back."""
+        """Return the generation's last revision that no `recover` undid, or `sys.maxsize` if there is no limit."""
         return self._ends.get(generation, sys.maxsize)
 
     def _fullest(self, newer: Newer) -> int | Archived | None:
@@ -137,7 +148,8 @@ class NewerCheck:
             return newer.fullest(self._source(), later)
 
     def _source(self) -> Iterator[KeyValue]:
-        # The block lasts until the caller has taken the last key. So its work on each key does not count either.
+        """Yield the source's keys. The time limit is for the later writes, so a large source must not use it up."""
+        # This generator stays inside the block while its caller works on each key. So that work is untimed too.
         with self._untimed():
             yield from self.index.pairs()
 
@@ -152,7 +164,7 @@ class NewerCheck:
         return self.elapsed() > self._deadline
 
     def _note_unchecked(self, what: str, option: str) -> None:
-        """Note that the time is up before `what`. `option` names the source from which a second run can go on."""
+        """Note that the time ran out before `what` was checked. `option` names a source from which to check on."""
         self._notes.append(f"{what} was not checked for newer values: the check ends after {MOST_SECONDS} s.")
         self._notes.append(
             f"If the keys were lost after that, check on from a later source: try {option} with --dry-run."
@@ -190,24 +202,31 @@ class NewerCheck:
                     return
 
     def _entries(self) -> Generator[tuple[Archived, bytes], None, None]:
-        """Yield the log archive's entries after the source's database, and note its gaps in `_gap`."""
+        """Yield the log archive's entries after the source's database, and note the archive's gaps in `_gap`.
+
+        The walk goes from snapshot to snapshot, oldest first. A *stretch* is one snapshot, with the archived entries
+        up to the next snapshot.
+        """
         generation = self.copy.generation
         stretches = self.past.stretches if generation != IMPORTED_GENERATION else ()  # no archive follows an import
         source = (generation, self.index.database.revision)
 
-        # When the entries that were read so far end. None: they lead up to the next snapshot, so there is no gap.
+        # The time from which entries may be missing. None: the entries that were read lead up to the next snapshot.
         gap_since: datetime | None = self.index.as_of
         for stretch in stretches:
             name = stretch.base.name
+            # Skip the generations before the source's, and each snapshot that has writes which a `recover` undid.
             if name.generation < generation or name.revision > self._end_of(name.generation):
                 continue
 
-            # Nothing has led up to this snapshot, although it is later than the source. So entries are missing.
+            # No entries have led up to this snapshot, although it is later than the source. So the archive has a gap.
             if gap_since is not None and (name.generation, name.revision) > source:
                 first_gap_at = self._gap[0] if self._gap else gap_since
                 self._gap = (first_gap_at, name)
 
-            last_index = self.copy.entry if name.generation == generation else 0  # skips what the source has
+            # In the source's generation, skip the entries that the source's database already has. Raft indexes of
+            # different generations cannot be compared, so a later generation is read from each snapshot on.
+            last_index = self.copy.entry if name.generation == generation else 0
             last_at = max(name.taken_at, self.index.as_of)
             entries = stretch.entries(self.past.chunks, after=last_index, revision=self._end_of(name.generation))
             for entry_index, entry, chunk in entries:
@@ -223,7 +242,7 @@ class NewerCheck:
             try:
                 copy = self.copy if isinstance(best, int) else stack.enter_context(self.past.open(best.place))
             except CallError as trouble:
-                assert isinstance(best, Archived)
+                assert isinstance(best, Archived)  # only `Past.open` can have failed
                 has = f"the log archive has later writes to these keys, until {timestamp(best.chunk.at)}"
                 self._notes.append(
                     f"warning: {has}, but the replay failed: {trouble}. On an instance, this names that state."
@@ -233,7 +252,7 @@ class NewerCheck:
             later = stack.enter_context(copy.index(best if isinstance(best, int) else None, self.selection.has))
             if later.revision > (end := self._end_of(copy.generation)):  # a chunk may reach into undone writes
                 later = stack.enter_context(copy.index(end, self.selection.has))
-            counts, keys = newer.compare(differences(self.index, later))
+            counts, keys = newer.compare(differences(self.index, later))  # `keys`: a few of the added or changed ones
 
         if keys:
             has = f"{counted(counts[Kind.CHANGED], 'newer value')} and {counted(counts[Kind.ADDED], 'more key')}"

@@ -1,17 +1,22 @@
-"""Orders the objects of a namespace so that Kubernetes' controllers keep them.
+"""Orders the objects of a Kubernetes namespace for `give-back --namespace`, so that the controllers keep them.
 
 The controllers act on each write at once, so a wrong order loses objects again:
 
-- The garbage collector deletes an object whose owners are all missing, so owners come first.
-- Other controllers delete Endpoints without their Service, and a token without its service account. Each of these
-  counts as an owner, and is *needed* whatever other owners there are.
-- A controller creates what an owner lacks, under the same name. So a *family*, which is an owner with all its
-  dependents, stays together for one transaction. The Namespace's family is what controllers put into a new one.
+- The garbage collector deletes an object once all its ownerReferences name missing objects. So owners come first.
+- Other controllers delete Endpoints without their Service, and a token without its service account. That Service or
+  account counts as a *needed* owner: without it, the object is deleted whatever other owners it has.
+- If an owner lacks a dependent, its controller creates a new one, which may take the old one's name. So a *family*,
+  which is an owner with all its dependents, stays together for one transaction. The Namespace's family is the
+  default service account and the CA's ConfigMap, which controllers put into each new namespace.
 - Families follow each other by their highest `Rank`: what is used comes before what uses it.
-- An encrypted object's owners are unknown, so it follows the readable objects. But it may be an owner itself: Pods, and
-  objects with an owner that is not found, follow the encrypted ones.
+- If Kubernetes encrypts an object at rest, only its key can be read. Its owners are unknown, so it follows the readable
+  objects. But it may be an owner itself. So Pods, events and objects whose owner is not found follow the encrypted
+  objects. These three groups are the *stages*.
 
-A namespace may have more objects than fit into memory. So this is done in SQLite, in tables on disk.
+Two kinds of object are not written. The caller marks an object as *refused*, for example if the cluster has another
+object of that name. An object is *lost* if Kubernetes would delete it again, because its owners are refused or lost.
+
+A namespace may have more objects than fit into memory. So the order is worked out in SQLite, in tables on disk.
 """
 
 from __future__ import annotations
@@ -25,14 +30,14 @@ from agent.cli.shared import scratch
 
 
 class Rank(IntEnum):
-    """The order of the kinds of object. For encrypted objects it must also stand in for their unknown owners."""
+    """The kinds of object, in the order of writing. If all objects are encrypted, only this order puts owners first."""
 
     NAMESPACE = auto()
     AUTOMATIC = auto()  # what controllers put into each new namespace
     ENCRYPTED_CUSTOM = auto()  # a custom resource whose content cannot be read
-    ACCOUNT = auto()  # an encrypted Secret may be its token
+    ACCOUNT = auto()  # before Secrets: an encrypted Secret may be a token, which needs its service account
     OTHER = auto()  # such as secrets, roles, claims and policies
-    CUSTOM = auto()
+    CUSTOM = auto()  # a readable custom resource
     SERVICE = auto()
     ENDPOINTS = auto()
     WORKLOAD = auto()
@@ -41,6 +46,7 @@ class Rank(IntEnum):
     EVENT = auto()
 
 
+# By the name of the resource in an object's key.
 RANKS = {
     NAMESPACES: Rank.NAMESPACE,
     ACCOUNTS: Rank.ACCOUNT,
@@ -53,7 +59,7 @@ RANKS = {
 }
 AUTOMATIC = (Name(ACCOUNTS, b"default"), Name(b"configmaps", b"kube-root-ca.crt"))
 MOST_DEPTH = 20
-"""Ends the count of an object's depth, which would never end for objects that own each other."""
+"""The limit of an object's `depth`. Without it, the depths of objects that own each other would rise for ever."""
 
 # ---- the SQL, in the order in which `Order` runs it ------------------------------------------------------------------
 
@@ -66,11 +72,13 @@ CREATE TABLE owners (dependent INTEGER, uid, kind, name, key)"""
     stage       0: it is written before the encrypted objects; 1: it is encrypted; 2: it is written after them
     family      the lowest id in its family, and at first its own; 0: the Namespace and the `AUTOMATIC` objects
     depth       0 without an owner among the objects, and otherwise one more than its deepest owner's
-    is_refused  see `Item`
-    is_lost     it is left out, because Kubernetes would delete it again
+    is_refused  the caller has decided not to write it
+    is_lost     it is left out, because Kubernetes would delete it again (see `IS_LOST`)
 
-`owners` has a row for each owner that an object names: by `uid` for an ownerReference, and by `key` for a needed one.
-A column that is compared with `id` needs its type, or SQLite uses no index for it.
+`owners` has a row for each owner that an object names. `dependent` is that object's id. The row of an ownerReference
+has the owner's `uid`, `kind` and `name`. The row of a needed owner has only its `key`.
+
+A column that is compared with `id` must be declared INTEGER, or SQLite uses no index for it.
 """
 
 EDGES = """
@@ -83,13 +91,17 @@ INSERT OR IGNORE INTO relatives SELECT dependent, owner FROM edges JOIN objects 
 INSERT OR IGNORE INTO relatives SELECT other, one FROM relatives"""
 """`edges` links each dependent to its owners' ids. `owner` is NULL for an ownerReference that is not among the objects.
 
-`relatives` has those links in both directions, except to owners in family 0. Linked objects are of one family.
+`relatives` has those links in both directions. Linked objects become one family. Links to owners in family 0 are left
+out, so that family 0 gains no further objects.
 """
 
 AFTER_THE_ENCRYPTED = """
 UPDATE objects SET stage = 2 WHERE stage = 0 AND family > 0 AND EXISTS (SELECT 1 FROM objects WHERE stage = 1)
 AND (rank >= ? OR id IN (SELECT dependent FROM owners WHERE uid NOT IN (SELECT uid FROM objects WHERE uid NOT NULL)))"""
-"""If any object is encrypted, moves those to stage 2 that have at least this rank, or an owner that is not found."""
+"""Moves an object to stage 2 if its rank is at least the parameter, or if one of its ownerReferences is not found.
+
+That owner may be an encrypted object, whose UID cannot be read. If no object is encrypted, nothing moves.
+"""
 
 # Values for one row of `objects`: the maximum of an expression over its owners, and the lowest family of its relatives.
 OF_OWNERS = "(SELECT max({}) FROM edges JOIN objects AS o ON o.id = owner WHERE dependent = objects.id)"
@@ -98,16 +110,17 @@ OF_RELATIVES = "(SELECT min(o.family) FROM relatives JOIN objects AS o ON o.id =
 IS_LOST = """(SELECT max(is_needed AND (o.is_lost OR o.is_refused))
 OR min(CASE WHEN NOT is_needed THEN coalesce(o.is_lost OR o.is_refused, 0) END)
 FROM edges LEFT JOIN objects AS o ON o.id = owner WHERE dependent = objects.id)"""
-"""True if a needed owner is lost or refused, or if all its ownerReferences are.
+"""True if a needed owner is lost or refused, or if all the object's ownerReferences are.
 
-An owner that is not among the objects may exist elsewhere, so it counts as neither.
+Over truth values, `max` means "any" and `min` means "all". An owner that is not among the objects may exist elsewhere,
+so `coalesce` counts it as neither lost nor refused.
 """
 
 INHERITED = (
-    ("depth", "<", OF_OWNERS.format(f"min(o.depth + 1, {MOST_DEPTH})")),
-    ("stage", "<", OF_OWNERS.format("o.stage")),
+    ("depth", "<", OF_OWNERS.format(f"min(o.depth + 1, {MOST_DEPTH})")),  # an object is deeper than all its owners
+    ("stage", "<", OF_OWNERS.format("o.stage")),  # it is in no earlier stage than an owner
     ("is_lost", "<", IS_LOST),
-    ("family", ">", OF_RELATIVES),
+    ("family", ">", OF_RELATIVES),  # all linked objects end up with the lowest id among them
 )
 """What objects take over from their owners or relatives: a column, a comparison, and the new value.
 
@@ -127,25 +140,28 @@ AND owners.uid NOT IN (SELECT uid FROM objects WHERE uid NOT NULL)
 AND NOT EXISTS (SELECT 1 FROM edges JOIN objects AS o ON o.id = owner
                 WHERE edges.dependent = objects.id AND NOT (is_needed OR o.is_lost OR o.is_refused))
 GROUP BY owners.uid ORDER BY min(rank), 1"""
-"""The owners that are not among the objects, each with one dependent.
+"""The ownerReferences that are not among the objects, each with the key of one dependent.
 
-A dependent counts only if it is written, and none of its other ownerReferences returns and so keeps it.
+A dependent counts only if it is written, and Kubernetes would delete it without such an outside owner. So it does not
+count if another of its ownerReferences is among the objects, and is neither lost nor refused.
 """
 
 
 class Item(NamedTuple):
-    """An object of the source."""
+    """One object of the namespace, as it is in the state that is given back."""
 
     key: bytes
-    name: Name
+    name: Name  # its resource and its name, from the key
     content: Object | None  # None: it is encrypted
     is_refused: bool = False  # it is not written, so the cluster will not have it with this UID
 
 
 def rank_of(item: Item) -> Rank:
+    """Return the object's rank. It can be told from the key alone, so an encrypted object has one too."""
+    # An object with owners must follow them, so it cannot be written together with the Namespace.
     if item.name in AUTOMATIC and not (item.content and item.content.owners):
         return Rank.AUTOMATIC
-    if item.name.definition is not None:
+    if item.name.definition is not None:  # it is a custom resource
         return Rank.ENCRYPTED_CUSTOM if item.content is None else Rank.CUSTOM
     return RANKS.get(item.name.resource, Rank.OTHER)
 
@@ -168,6 +184,7 @@ class Order:
                 self._add(namespace, number, item)
 
             self._tables.executescript(EDGES)
+            # Stages are set before `INHERITED` runs, so that the dependents of a moved object move with it.
             self._tables.execute(AFTER_THE_ENCRYPTED, (Rank.POD,))
             for column, sign, value in INHERITED:
                 update = f"UPDATE objects SET {column} = {value} WHERE {column} {sign} {value}"  # noqa: S608
@@ -176,6 +193,7 @@ class Order:
             self._tables.execute(SORTED)
 
     def _add(self, namespace: Namespace, number: int, item: Item) -> None:
+        """Insert the object's row, with `number` as its id, and a row for each of its owners."""
         rank = rank_of(item)
         content = item.content
         family = number if rank > Rank.AUTOMATIC else 0
@@ -199,12 +217,15 @@ class Order:
                 yield key
 
     def other_owners(self) -> Iterator[tuple[bytes, Owner]]:
-        """Yield each owner that must exist elsewhere, or Kubernetes deletes its dependents, with one such key."""
+        """Yield the key of a dependent, and its owner, for each owner that is not among the objects.
+
+        The operator must check that such an owner exists. Otherwise Kubernetes deletes its dependents again.
+        """
         with scratch.refusing():
             for key, *owner in self._tables.execute(OTHER_OWNERS):
                 yield key, Owner(*owner)
 
     def family(self, key: bytes) -> object:
-        """Return a value that is equal for objects that belong into one transaction. Their keys are neighbours."""
+        """Return a value that is equal for objects that belong in one transaction. `keys` yields those in a row."""
         with scratch.refusing():
             return self._tables.execute("SELECT stage, family FROM objects WHERE key = ?", (key,)).fetchone()

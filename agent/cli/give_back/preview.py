@@ -1,4 +1,9 @@
-"""Shows what `give-back` would change, and asks the operator."""
+"""Shows what `give-back` would change, and asks the operator.
+
+The command copies keys from an earlier state, the *source*, into the running cluster. Before this step, it has found
+each key of the source to be missing in the cluster, different, or the same. That result is the `Comparison`, which can
+be iterated again and again. The operator's `Choice` says which of those keys are written.
+"""
 
 from __future__ import annotations
 
@@ -27,6 +32,7 @@ LEASE_CHOICES = {
     Leases.DROP: "write them without a lease; they never expire",
 }
 
+# Shown if keys of Kubernetes are given back without `--namespace`, which would write owners before their dependents.
 KUBERNETES = """\
 warning: Kubernetes owns these keys. Its API server checks none of these writes, and its controllers act on each at
 once: they delete an object whose owner is missing. For the objects of one namespace, use --namespace."""
@@ -45,12 +51,13 @@ def choose(
 ) -> Choice | None:
     """Show what would change, and ask. Return what to write, or None if that is nothing or this is a dry run.
 
-    Raise Refused without consent, or if the keys cannot be written safely. `plan` is set for `--namespace`.
+    Raise Refused without consent, or if the keys cannot be written safely. `notes` are the warnings and remarks of the
+    earlier steps. `plan` has the checks of `--namespace`, and is None without that option.
     """
-    console.record(notes=list(notes))
+    console.record(notes=list(notes))  # `record` collects the output of `--json`
 
     # 1. List the keys. If some that would be written had a lease, the operator must choose what to do with those.
-    choice = Choice(args.overwrite, None)
+    choice = Choice(args.overwrite, None)  # nothing is chosen about leases yet, so keys with a lease are selected too
     most = None if args.dry_run else SHOWN
     states = _list_states(comparison, choice, most)
     if count := sum(1 for _ in _leased(comparison, choice)):
@@ -59,7 +66,7 @@ def choose(
         console.say("" if choice.leases is None else f"--leases {choice.leases}: {LEASE_CHOICES[choice.leases]}")
 
     console.say(*notes)
-    if not states and args.namespace is None:  # `states` counts all of the source's keys
+    if not states and args.namespace is None:  # the source has no selected key in any state
         raise Refused("the source has no key with this prefix: check it with `space`, or use an older snapshot")
 
     # 2. Say how much that is, and check that the database has room for it.
@@ -82,13 +89,15 @@ def choose(
 
     # 3. Ask. The prompt may take long, so the checks are repeated after it.
     def check_again(chosen: Choice) -> Choice:
-        # The keys are not compared again: each write is conditional on what was shown.
+        # The keys are not compared again. Each write has the condition that its key is still as the comparison found
+        # it. No such condition covers the room in the database, or the checks of `plan`.
         target.check(stored_bytes)
         if plan is not None:
             plan.check_again()
         return chosen
 
-    name_subject(settings)
+    name_subject(settings)  # tells the operator which cluster is meant
+    # The operator must type another word if the command replaces values that the cluster has.
     word = "overwrite" if choice.overwrite and states[State.DIFFERS] else "yes"
     return confirmed(choice, ask=partial(require_word, word, yes=args.yes), plan_again=check_again)
 
@@ -104,11 +113,12 @@ def _list_states(comparison: Comparison, choice: Choice, most: int | None) -> Co
 
 
 def _leased(comparison: Comparison, choice: Choice) -> Iterator[Compared]:
+    """Yield the keys that `choice` would write, and that had a lease in the source."""
     return (key for key in comparison if key.lease and choice.selects(key))
 
 
 def _list(text: str, keys: Iterable[Compared], count: int, most: int | None) -> None:
-    """Print how many `keys` there are, and at most `most` of them. None: all."""
+    """Print `count`, which is the number of `keys`, with `text`. Then list `most` of the keys, or all if it is None."""
     console.say(f"{counted(count, 'key')} {text}")
     for key in islice(keys, min(count, most or count)):
         lease = f", lease {lease_text(key.lease)}" if key.lease else ""
@@ -118,10 +128,11 @@ def _list(text: str, keys: Iterable[Compared], count: int, most: int | None) -> 
 
 
 def _ask_about_leases(args: argparse.Namespace) -> Leases | None:
-    """Return the operator's choice, or None in a dry run."""
+    """Explain the choices, and return the operator's. Return None in a dry run. Raise Refused without an answer."""
     console.say("Choose what to do with them:", *(f"  {choice:<5}  {text}" for choice, text in LEASE_CHOICES.items()))
     if args.dry_run:
         return None
+    # There is no default, even with `--yes`: the right choice depends on what the keys are for.
     names = " or ".join(Leases)
     answer = console.ask(f"Type {names}: ") if console.can_ask() and not args.yes else ""
     if answer not in list(Leases):

@@ -1,9 +1,18 @@
 """Searches the snapshots and the log archive, newest first, for the moment before a namespace's deletion began.
 
-A database has the Namespace's versions only since its last compaction. So the search reads the archive's entries first,
-and replays to the last entry about the Namespace before each compaction. It downloads no snapshot in between.
+Kubernetes first gives the Namespace object a deletionTimestamp, and then deletes the objects in the namespace. So
+`give-back --namespace` wants the last revision at which the Namespace was *active*: it existed without that timestamp.
 
-`listing` uses the same walk through the past, `places`, to find deletions of any keys.
+The search opens one database after another, each a snapshot or a replay, and reads the Namespace's versions in it:
+
+- A `Moment` with `is_exact` is the revision just before the deletion began.
+- A `Moment` without `is_exact` means that the Namespace is still active at the last revision that was read.
+- `Unreadable` means that the Namespace is encrypted, so its versions do not show whether it is active.
+- None means that the database has no revision with an active Namespace. The search then goes further back.
+
+A database has the Namespace's versions only since its last compaction, and opening one is slow. So `places` reads the
+archive's entries first, and picks only the states that can show a change of the Namespace. It walks by *stretches*:
+each is a snapshot, with the archived entries up to the next snapshot. `listing.py` uses `places` too, for any keys.
 """
 
 from __future__ import annotations
@@ -34,17 +43,18 @@ TAKE = "if it was deleted in the last five minutes, run `snapshot take` at once,
 class Found(NamedTuple):
     """The state to give back."""
 
-    copy: Copy
+    copy: Copy  # the open database that has the state
     revision: int | None  # None: the copy's newest
     is_as_named: bool  # it is the very state that `--from` or `--at` names, and not one that the search has found
     notes: list[str]  # for the operator
 
 
 def stops_in(entries: Iterable[tuple[int, bytes]], is_wanted: Callable[[bytes], bool]) -> tuple[list[int], int | None]:
-    """Return the indexes to which a replay must go to see every wanted entry, and that of the last entry of all.
+    """Return the *stops* among these raft entries, and the index of the last entry, or None if there are no entries.
 
-    A database shows all entries since its last compaction, so the last wanted one before each compaction is enough.
-    With wanted entries 3, 5 and 9, and a compaction at 7, the stops are 5 and 9. Without entries, the last is None.
+    A stop is an index to which a replay must go, so that its database shows the wanted entries. A database shows all
+    entries since its last compaction, so the last wanted entry before each compaction is enough. With wanted entries
+    3, 5 and 9, and a compaction at 7, the stops are 5 and 9.
     """
     stops = list[int]()
     index = None
@@ -69,10 +79,14 @@ def places(
     which may show that entry without a replay; the replay from A to that entry; and A, the oldest snapshot. C is not
     among them, unless the log archive has a gap between B and C.
 
-    Each state comes with a second one, or None: the last state that the log archive has before its next gap or its end.
+    Each item is a pair: the state, and `before_gap`. That is the last state which the log archive reaches from there,
+    before its next gap or its end. It is None if no scanned stretch is that new. A caller can fall back on it if the
+    wanted entry is not in the archive.
+
     `last_in` returns the last revision of a generation that is to be searched, or 0 to skip that generation.
     """
-    # A snapshot's history shows the stretch before it. So a snapshot waits here until that stretch has been scanned.
+    # A snapshot's history shows the end of the stretch before it. Whether the snapshot is worth opening is known only
+    # after that older stretch has been scanned. Until then, it waits in `next_snapshot`.
     next_snapshot: Place | None = None
     before_gap: Place | None = None
     for stretch in reversed(past.stretches):
@@ -103,7 +117,7 @@ def places(
 def _scan(
     past: Past, stretch: Stretch, is_wanted: Callable[[bytes], bool], revision: int
 ) -> tuple[list[int], int | None]:
-    """Read the stretch's entries up to about this revision, and return their `stops_in`."""
+    """Return `stops_in` of the stretch's entries. The scan ends with the first chunk that reaches `revision`."""
     if stretch.end is not None:
         console.note(f"searching the log archive after {timestamp(stretch.base.name.taken_at)} ...")
     entries = stretch.entries(past.chunks, revision=revision)
@@ -117,7 +131,7 @@ class Search:
     past: Past
     namespace: Namespace
 
-    # Where the search begins. It only goes back from there.
+    # The newest point that is searched. `find` or `_in_named` sets these limits, and `_last_in` combines them.
     _last_revision: int = sys.maxsize
     _last_generation: int = sys.maxsize
     _ends: dict[int, int] = field(default_factory=dict)  # by generation, the last revision that no `recover` undid
@@ -126,10 +140,12 @@ class Search:
     def find(self, source: Source | Point | None, created_revision: int | None) -> Iterator[Found]:
         """Provide the state to give back. Raise Refused if there is none.
 
-        A named `source` counts if the Namespace is active in it. Otherwise the search goes back from there.
+        `source` is the state that the operator has named with `--from` or `--at`. If the Namespace is active in that
+        state, it is the result. Otherwise the search goes back from there.
 
-        Without a source, it goes back from the newest state. But if the cluster has a Namespace of that name, it goes
-        back from before that one's `created_revision`, to find the one that was deleted.
+        `created_revision` is when the running cluster's Namespace of that name was created, or None if it has none.
+        Without a source, the search goes back from just before that revision, to find the Namespace that was deleted.
+        Without either, it goes back from the newest state in the bucket.
         """
         with ExitStack() as stack:
             found = None if source is None else self._in_named(source, stack)
@@ -143,23 +159,29 @@ class Search:
             yield found
 
     def _in_named(self, source: Source | Point, stack: ExitStack) -> Found | None:
-        """Return the state to give back if the named one's database has it, or None. `stack` then keeps that open."""
+        """Return the state to give back if the database of the named source has it. `stack` then keeps that open.
+
+        Otherwise return None. In both cases, limit any further search to the past of the named source.
+        """
         with ExitStack() as opened:
             copy, revision = opened.enter_context(self.past.named(source))
             last, moment = self._look(copy, revision)
             self._last_revision = last
             self._last_generation = copy.generation
+            # Recoveries after the source's generation are ignored: the operator may have named a state that one undid.
             self._ends = self.past.ends(copy.generation)
             if moment is None:
                 return None
             stack.enter_context(opened.pop_all())
 
+        # Nothing shows whether an encrypted Namespace is active, so the operator's choice is trusted.
         if isinstance(moment, Unreadable) and moment.exists:
             note = "warning: the Namespace is encrypted. If it was Terminating by then, Kubernetes deletes it again."
             return Found(copy, last, is_as_named=True, notes=[note])
         if isinstance(moment, Moment) and not moment.is_exact:  # the Namespace is active in the named state
             return Found(copy, last, is_as_named=True, notes=[])
 
+        # The Namespace's deletion had begun by the named state. Use the moment before it, in the same database.
         return self._found(copy, moment)
 
     def _in_the_past(self, stack: ExitStack) -> Found | None:
@@ -173,8 +195,9 @@ class Search:
                 copy = self._open(place, opened)
                 _, moment = self._look(copy)
 
-                # If the Namespace is still active here, the archive does not show its deletion. Its objects may have
-                # changed since this state, so the last one before the archive's gap is better.
+                # If the Namespace is still active here, the archive does not show its deletion, which may lie in a gap.
+                # The objects in the namespace may have changed since this state, so the last state before that gap is
+                # better.
                 is_still_active = isinstance(moment, Moment) and not moment.is_exact
                 if is_still_active and before_gap is not None and before_gap != place:
                     last_known = self._open(before_gap, opened)
@@ -197,6 +220,7 @@ class Search:
         return min(self._last_revision, self._ends.get(generation, sys.maxsize))
 
     def _open(self, place: Place, stack: ExitStack) -> Copy:
+        """Download or replay this state, and keep it open in `stack`. Raise Refused with advice if that fails."""
         try:
             return stack.enter_context(self.past.open(place))
         except CallError as trouble:
@@ -208,7 +232,10 @@ class Search:
             raise Refused(f"the search for {self.namespace} stops: {trouble}; {todo}") from trouble
 
     def _look(self, copy: Copy, revision: int | None = None) -> tuple[int, Moment | Unreadable | None]:
-        """Return the revision at which the copy is read, and what its versions of the Namespace show up to there."""
+        """Return the revision at which the copy is read, and what the Namespace's versions show (see the module).
+
+        That revision is `revision`, or else the copy's newest. Versions beyond the search's limit are ignored.
+        """
         with copy.index(revision, self.namespace.key.__eq__) as index:
             versions = ((at, pair) for at, _, pair in index.history())
             last = min(index.revision, self._last_in(copy.generation))
@@ -237,6 +264,7 @@ class Search:
 
     def _option_before(self, copy: Copy, moment: Moment) -> str | None:
         """Return the option for a state from before this Namespace was created, or None if the bucket has none."""
+        # `moment.before` is the last revision before the creation. With `has_before`, this copy's history has it.
         if moment.has_before:
             return copy.option(moment.before)
 
@@ -249,7 +277,10 @@ class Search:
         return None
 
     def _why_not(self, is_named: bool, exists: bool) -> str:
-        """Return why nothing was found. `is_named`: the operator named a source. `exists`: the Namespace does now."""
+        """Return why nothing was found, and what to try.
+
+        `is_named`: the operator has named a source. `exists`: the running cluster has a Namespace of that name.
+        """
         undone = ". What `recover` undid was not searched: name such a state with --at or --from" if self._ends else ""
         if exists and not is_named:
             todo = "to give back objects that were deleted from it, name an earlier state with --at or --from"

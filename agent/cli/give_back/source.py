@@ -1,4 +1,8 @@
-"""Opens the states that `give-back` reads: a snapshot, or a replay of the log archive on one."""
+"""Lists and opens the earlier states that `give-back` can take keys from.
+
+A state is a snapshot, or a replay of the log archive on a snapshot. The past is divided into *stretches*: each is one
+snapshot, with the archived raft entries up to the next snapshot. A `Place` names a state within a stretch.
+"""
 
 from __future__ import annotations
 
@@ -29,23 +33,26 @@ class Place(NamedTuple):
     """A state in the cluster's past."""
 
     stretch: Stretch
-    entry: int | None = None  # the index of its last raft entry; None: it is the stretch's snapshot
+    entry: int | None = None  # the raft index up to which to replay; None: the state is the stretch's snapshot itself
 
 
 class Past(States):
-    """The states of the cluster's past, in the order of its history."""
+    """The cluster's past in the bucket. `States` opens a state that an operator names; this adds what searches need."""
 
     def __init__(self, clients: Wiring) -> None:
         super().__init__(clients, warn=console.say)
-        self.chunks = RememberingChunkStore(clients.objects)
-        self._warned_of: set[int] = set()
+        self.chunks = RememberingChunkStore(clients.objects)  # the log archive
+        self._warned_of: set[int] = set()  # the generations for which `UNKNOWN_SOURCE` was printed
 
     @cached_property
     def stretches(self) -> list[Stretch]:
         """The stretches of all readable snapshots of this cluster, oldest first. Imported snapshots have none."""
         head = self.snapshots.head
         listed = self.snapshots.listed
+        # `sound` means valid. An `archived` snapshot is in a storage class that cannot be read at once.
         names = sorted(snapshot.name for snapshot in listed if snapshot.sound and not snapshot.archived)
+        # An import belongs to no generation, so no log archive follows it. A snapshot of a generation after the newest
+        # record may be another cluster's.
         own = [
             name
             for name in names
@@ -53,6 +60,7 @@ class Past(States):
         ]
         manifests = list(valid_manifests(self.snapshots.bucket.manifest, own))
 
+        # Without the log archive, the snapshots can still be searched. Each is then a stretch without entries.
         try:
             return list(stretches(self.chunks, manifests))
         except CallError as trouble:
@@ -62,8 +70,11 @@ class Past(States):
     def ends(self, newest: int = sys.maxsize) -> dict[int, int]:
         """Return the last revision that was not undone, for each generation of which an operator undid writes.
 
-        Only the recoveries up to generation `newest` count. `undone_past.last_revisions` has an example. This also
-        warns, once, of each recovery whose source is unknown.
+        Say `recover --at` began generation 3 from revision 70 of generation 1. The result is then {1: 70, 2: 0}.
+        Only the recoveries up to generation `newest` count.
+
+        If it is unknown from which state a recovery began, it counts as having undone nothing. This method then prints
+        a warning, once for each such generation.
         """
         newest = min(newest, self.snapshots.head.generation if self.snapshots.head else 0)
         numbers = [GenerationNumber(number) for number in range(1, newest + 1)]
@@ -82,7 +93,7 @@ class Past(States):
         base = place.stretch.base
         end = place.stretch.end
         entry = place.entry
-        if end is None or entry is None:
+        if end is None or entry is None:  # no chunk follows the snapshot, or the snapshot itself is wanted
             console.note(f"reading {base.name} ...")
             with self.snapshots.download(base.name) as (_, file):
                 yield Copy(base, file, base.end.index)

@@ -1,4 +1,8 @@
-"""Finds the member that `give-back` begins with, and checks that its cluster is the right one and has room."""
+"""Finds the running cluster into which `give-back` writes keys, and checks that it is the right one and has room.
+
+By default, the cluster must be the newest generation in the bucket. With `--endpoint`, the operator may name a member
+of any cluster. The command then only warns if the bucket does not know that cluster.
+"""
 
 from __future__ import annotations
 
@@ -21,6 +25,7 @@ from agent.wiring.clients import Wiring
 PAGE_OVERHEAD = 2
 """Keys take up to about this many times their size in the database's pages."""
 
+# The advice if a call has failed because of this machine's own settings.
 LOGIN = "check auth.user and auth.password_file, the certificates, and that the role covers the prefix"
 
 
@@ -28,14 +33,15 @@ LOGIN = "check auth.user and auth.password_file, the certificates, and that the 
 class Target:
     """The running cluster that gets the keys."""
 
-    members: Members
-    quota_bytes: int
+    members: Members  # the connection, which moves to another member if the one in use fails
+    quota_bytes: int  # the lowest quota that a member's agent reports, or else the setting
     is_own: bool  # the bucket shows that this cluster is the newest generation
 
     def check(self, stored_bytes: int) -> list[str]:
         """Return what to warn of. Raise Refused if the keys could fill the database, which stops all clients' writes.
 
-        Free pages do not count as room: the quota limits the file, and a large value needs pages in a row.
+        `stored_bytes` is the size of the keys and values to write. If the database's size cannot be read, the operator
+        only gets a warning, and must check the room.
         """
         endpoint = self.members.serving()
         warnings = [] if self.is_own else [f"warning: the bucket does not show that {endpoint} is of this cluster."]
@@ -43,6 +49,7 @@ class Target:
         if isinstance(status, Unknown):
             return [*warnings, f"warning: check that the database has room for the keys: its size is {status}."]
 
+        # Free pages do not count as room: the quota limits the file, and a large value needs pages in a row.
         needed = stored_bytes * PAGE_OVERHEAD
         room = max(0, self.quota_bytes - status.db_size_bytes)
         if any(AlarmKind.NOSPACE in error for error in status.errors):
@@ -56,19 +63,23 @@ class Target:
 
 
 def find_target(etcd: KeyClient, named: Sequence[ClientUrl], prefix: bytes, clients: Wiring) -> Target:
-    """Find the first endpoint that serves the prefix, and bind the client to its cluster.
+    """Return the cluster of the first endpoint that serves `prefix`. Raise Unavailable if no endpoint can be used.
 
-    `named` are the URLs of `--endpoint`, which may be any cluster's. Without them, an endpoint that EC2 lists must be
-    of the newest generation.
+    `prefix` is one of the prefixes to give back: the user's role may allow no read outside them.
+
+    `named` are the URLs of `--endpoint`, which may be any cluster's. Without them, the fleet's instances are tried, and
+    only a member of the newest generation is accepted.
     """
+    # The newest generation's cluster ID is in `formed`. It is None if there is no generation, or it has not formed.
     head = clients.bucket.head(None)
     formed = None if head is None else clients.bucket.formed(head.generation)
-    listing = partial(_endpoints, etcd, named, clients)
+    listing = partial(_endpoints, etcd, named, clients)  # `Members` calls it again when it looks for another member
     listed = listing()
 
     failures = []
     is_our_fault = False  # a call has failed for this machine's own settings, such as its login
     for endpoint in listed:
+        # This is a linearizable read, so it succeeds only at a member that has a quorum.
         position = try_read(partial(etcd.position, endpoint, prefix))
         if isinstance(position, Unknown):
             is_our_fault |= position.why is UnknownReason.OURS
@@ -78,8 +89,9 @@ def find_target(etcd: KeyClient, named: Sequence[ClientUrl], prefix: bytes, clie
         cluster_id, revision = position
         is_own = formed is not None and cluster_id == formed.cluster_id
         if is_own or named:
-            etcd.cluster_id = cluster_id
+            etcd.cluster_id = cluster_id  # from here on, the client rejects the answers of any other cluster
             members = Members(etcd, prefix, endpoint, revision, listing, listed)
+            # The agents' summary has the members' quotas. It says nothing about another cluster.
             summary = read_any_summary(clients) if is_own else None
             return Target(members, quota_in_force(summary, clients.settings), is_own)
         failures.append(f"the bucket does not show that {endpoint} belongs to the newest generation")

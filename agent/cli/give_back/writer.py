@@ -1,9 +1,15 @@
 """Writes keys back to the running cluster, at a bounded rate, and never over a client's newer write.
 
-- Each key has its own condition: it is as the comparison found it.
-- A key that a client has deleted since then is left out. If the watch shows that only after the write, it is undone.
-- A write without a reply is neither sent again nor undone. Its keys count as written only if a read shows that.
-  Otherwise they are unknown, because the write may commit at any later time.
+Clients go on writing while `give-back` runs. The command has compared each key of the earlier state with the cluster,
+and it began to watch for deletions (`Deletions`) before that comparison. The guarantees are:
+
+- Each write has a condition of its own: the key is still as the comparison found it.
+- A key that a client has deleted since the comparison is left out. A condition cannot ensure that: a key that was
+  written and deleted again looks like one that was missing all along. Only the watch shows the difference. If it shows
+  the deletion only after the command's write, the command deletes the key again.
+- A write without a reply is neither sent again nor undone. If it were sent again, both could commit, and the later one
+  could revive a deleted key. Its keys count as written only if a read shows that. Otherwise they are unknown, because
+  the write may commit at any later time.
 """
 
 from __future__ import annotations
@@ -42,20 +48,24 @@ class Outcome(StrEnum):
 class Writer:
     """One run of writes. Its methods raise a CallError if no member serves, etcd refuses, or the watch fails."""
 
-    index: KeyIndex  # the source
-    members: Members
+    index: KeyIndex  # the earlier state, from which the values are read
+    members: Members  # the connection: `serving` checks the member in use, and `move` switches to one that serves
     deletions: Deletions
     compared_at: int  # the cluster's revision before the comparison and the watch began
-    leases: Leases | None  # None: no key to write had a lease
+    leases: Leases | None  # the operator's choice for keys that had a lease; None: no key to write had one
     family: Callable[[bytes], object] | None = None
-    """Returns a key's family (see `order`). It is set for a namespace, whose later objects need the earlier ones."""
+    """Set only for `--namespace`. It returns an equal value for the keys of one *family*: a Kubernetes owner and its
+    dependents, which belong in one transaction (see `order.py`). Later families may need the earlier ones."""
     _lease_for: dict[int, int | None] = field(default_factory=dict)  # the lease to use for an old one; None: it ended
     _unknown_batches: int = 0
 
     def run(
         self, keys: Iterable[Compared], per_second: int, clock: Clock, stopped: Callable[[], bool]
     ) -> Iterator[tuple[bytes, Outcome]]:
-        """Write the keys, and yield the outcome of each. `stopped` ends the run between two batches."""
+        """Write the keys, and yield the outcome of each. `stopped` ends the run between two batches.
+
+        `per_second` limits the *weight* that is written: a key weighs 1, and a large key and value weigh more.
+        """
         for batch in self._batches(keys, min(MOST_OPERATIONS, per_second)):
             if stopped():
                 return
@@ -75,8 +85,9 @@ class Writer:
         return ([key for part in together for key in part] for together in batches(parts, _weight, most))
 
     def _require_known(self) -> None:
-        """Raise Unavailable if earlier writes without a reply forbid going on."""
-        # Kubernetes would delete the objects whose owner turns out to be missing.
+        """Raise Unavailable if the run must end, because earlier batches have an unknown outcome."""
+        # In a namespace, one such batch is enough. It may have had owners, and if they turn out to be missing,
+        # Kubernetes deletes the dependents that are written next.
         if self._unknown_batches and self.family is not None:
             raise Unavailable(UnknownReason.FAILED, "a write got no reply, and the other objects may need its keys")
         if self._unknown_batches >= MOST_UNKNOWN:
@@ -85,7 +96,7 @@ class Writer:
     def _write(self, batch: Sequence[Compared]) -> Iterator[tuple[bytes, Outcome]]:
         """Write the batch in one transaction, and yield each key's outcome, also if the run ends in an error."""
         self._require_known()
-        self.deletions.follow()
+        self.deletions.follow()  # makes sure that the member in use serves, and that the watch runs on it
 
         # Each key to write is UNKNOWN until something shows its outcome, so a failure below reports it as such.
         prepared = {key.entry.key: self._prepared(key) for key in batch}
@@ -95,6 +106,7 @@ class Writer:
         # There are three cases: etcd replies, etcd refuses the whole transaction, or no reply comes. A reply has the
         # transaction's revision, and whether each write took place.
         try:
+            # If every key is left out, nothing is sent, and an empty reply stands in.
             reply: tuple[int, list[bool]] | CallError = self.members.write(writes) if writes else (0, [])
         except CallError as trouble:
             reply = trouble
@@ -102,6 +114,7 @@ class Writer:
             yield from self._one_by_one(batch, reply)
             return
 
+        # `_settled` and `_read_back` yield key by key. If they fail midway, the outcomes found so far are reported.
         try:
             if isinstance(reply, CallError):
                 outcomes.update(self._read_back(writes, reply))
@@ -118,7 +131,8 @@ class Writer:
     def _one_by_one(self, batch: Sequence[Compared], refusal: CallError) -> Iterator[tuple[bytes, Outcome]]:
         """Write the keys of a refused transaction singly, to find those that it was refused for. Yield the outcomes.
 
-        Only an ended lease and a size concern single keys. Any other refusal is raised.
+        Two refusals can be the fault of one key: its lease has ended, or the request is too large. Any other refusal
+        is raised. etcd wrote nothing of the refused transaction, so sending its keys again is safe.
         """
         is_lease = NO_LEASE in str(refusal)
         if not is_lease and not any(text in str(refusal) for text in TOO_LARGE):
@@ -129,13 +143,15 @@ class Writer:
                 yield from self._write([key])
             return
 
+        # This one key is the cause. If its lease has ended, later keys with that lease are left out without a request.
         if is_lease:
             self._lease_for[batch[0].lease] = None
         yield batch[0].entry.key, Outcome.LEASE_ENDED if is_lease else Outcome.TOO_LARGE
 
     def _prepared(self, key: Compared) -> Write | Outcome:
         """Return the write for this key, or the outcome if it is to be left out."""
-        # A missing key has the `mod_revision` 0, so each deletion that the watch has seen counts for it.
+        # Leave the key out if a client has deleted it since the version that the comparison found. If the key was
+        # missing then, its `mod_revision` is 0, so any deletion that the watch has seen counts.
         if self.deletions.has(key.entry.key, after=key.mod_revision):
             return Outcome.CHANGED
 
@@ -146,9 +162,9 @@ class Writer:
         return Write(key.entry.key, self.index.read(key.entry).value, key.mod_revision, self.compared_at, lease)
 
     def _lease(self, old_lease: int) -> int | None:
-        """Return the lease for a key that had this one: 0 for none, and None if the key must be left out.
+        """Return the lease to attach to a key that had `old_lease`: 0 for no lease, or None to leave the key out.
 
-        Keys that shared a lease share the new one.
+        With `--leases renew`, keys that shared a lease share the new one.
         """
         if not old_lease or self.leases is Leases.DROP:
             return 0
@@ -173,8 +189,11 @@ class Writer:
                 yield write.key, Outcome.WRITTEN if took_place else Outcome.CHANGED
 
     def _undo(self, key: bytes, revision: int) -> Outcome:
-        """Delete the key that this command wrote at this revision, unless a client has written it since."""
-        self.members.serving()
+        """Delete the key that this command wrote at this revision, unless a client has written it since.
+
+        Return CHANGED once the command's version of the key is gone, and UNKNOWN if it is still there.
+        """
+        self.members.serving()  # each write needs this check first: another etcd may have the member's address by now
         try:
             self.members.write([Write(key, value=None, mod_revision=revision, read_at=revision)])
         except CallError as trouble:
@@ -188,13 +207,16 @@ class Writer:
     def _read_back(self, writes: Sequence[Write], trouble: CallError) -> Iterator[tuple[bytes, Outcome]]:
         """After a transaction without a reply, yield the keys that are known to be written. The others stay unknown.
 
-        A key counts if it has the value and the lease of its write, and no client had deleted it before. A revived key
-        is not deleted again here, because a client may have written the same value.
+        A key counts as written if it has the value and the lease of its write, and no client had deleted it before.
+        If a client had, this command may have revived the key. But unlike `_settled`, this does not delete it again:
+        without a reply, the version may as well be that of a client which wrote the same value.
         """
         self.members.move(trouble)
         read = list(zip(writes, self.members.get([write.key for write in writes]), strict=True))
+        # A committed transaction writes each key whose condition is true. So if any key is still as the comparison
+        # found it, the transaction may be under way yet, and all its keys stay unknown.
         if any(write.mod_revision == (now.mod_revision if now else 0) for write, now in read):
-            return  # the transaction would have changed that key, so it may still be under way
+            return
 
         for write, now in read:
             if now is not None and (now.value, now.lease) == (write.value, write.lease):

@@ -1,12 +1,15 @@
 """Chooses the advice that the terminal and the status page show. The JSON has every step.
 
-A *usual* step has no condition, and an *alternative* has one (`Step.only_if`).
+The summary's problems are sorted, the most urgent first. The *verdict* is the summary's headline, and stands for the
+first problem. The advice for a problem is a list of steps. A *usual* step has no condition. An *alternative* has a
+condition that only the operator can judge (`Step.only_if`).
 
 - Each usual step gets a line, and the command to paste. A step that may lose writes gets no such command.
-- A problem shows few alternatives, a line each. A disk's deadline, and the command that extends it, always show.
+- A problem shows only a few alternatives, a line each.
+- A step with a *deadline* always shows. It says when AWS deletes a member's disk, or how to postpone that.
 - No step shows twice. A problem is left out if an earlier step has already stated it.
 
-The summary may be that of an older agent.
+The summary may come from an agent of an older release, whose steps lack newer fields.
 """
 
 from __future__ import annotations
@@ -30,10 +33,10 @@ from agent.summary.wording import since
 MOST_ALTERNATIVES = 2
 MOST_FOR_A_FURTHER_PROBLEM = 1
 
-_TIME = re.compile(r"\d\d:\d\d UTC")
+_TIME = re.compile(r"\d\d:\d\d UTC")  # a time of day in a step's text
 
 _OLDER_DEADLINES = ("you need more time for ", "you cannot start ", "you need the disk of ")
-"""The conditions under which release 0.5.0 states a deadline. Its steps lack `has_deadline`."""
+"""How `only_if` begins in a step of release 0.5.0 that has a deadline. That release does not set `has_deadline`."""
 
 _WITH_THE_INSTANCE_ROLE = {(PROGRAM, name) for name in ("etcdctl", "hold", "recover", "restart", "snapshot", "space")}
 """The advised commands for which the instance role is enough, unless their step asks for an operator's credentials."""
@@ -55,13 +58,16 @@ class Briefing:
     """What is shown of one problem."""
 
     headline: str
-    entry: str | None  # in the runbook
+    entry: str | None  # the name of the problem's entry in the runbook, if it has one
     steps: Instructions
     alternatives: Instructions
 
 
 def briefings(summary: Summary, reader: Reader) -> Iterator[Briefing]:
-    """Yield the briefing for the verdict, then one for each further problem."""
+    """Yield the briefing for the verdict, then one for each further problem.
+
+    `reader` has the options with which the operator has named the cluster. The commands to paste repeat them.
+    """
     writer = _Writer(summary, reader)
     entry = summary.problems[0].entry if summary.problems else None
     yield Briefing(summary.verdict, entry, *writer.instructions(summary, MOST_ALTERNATIVES))
@@ -81,12 +87,15 @@ class _Writer:
         self._shown: list[Step] = []
 
     def instructions(self, source: Summary | Problem, most_alternatives: int) -> tuple[Instructions, Instructions]:
-        """Return the usual steps and the alternatives. If there is no usual step, the first alternative is one."""
+        """Return the usual steps and the alternatives that have not shown yet, and remember them as shown.
+
+        If there is no usual step, the first alternative takes that place.
+        """
         if not source.advice:
             return (Instruction(source.todo),), ()  # there are only words, such as "Nothing to do."
 
-        # A step for the case that a wait fails (`LATE`) does not show yet. Once the wait's time has passed,
-        # `problems/waits.py` removes that condition, and the step is a usual one.
+        # The condition `LATE` marks a step for the case that a wait is in vain. Such a step does not show yet. Once the
+        # wait is overdue, `problems/waits.py` removes the condition, and the step becomes a usual one.
         new = [step for step in source.advice if not self._has_shown(step) and step.only_if != LATE]
 
         # Only the first few alternatives show. Those with a disk's deadline always show, and are not counted.
@@ -105,6 +114,7 @@ class _Writer:
 
     def has_stated(self, problem: Problem) -> bool:
         """Return whether an earlier step has given this problem as its reason, and all its advice has shown."""
+        # A step that gives a reason has the text "<problem>: <what to do>".
         is_a_reason = any(step.what.startswith(f"{problem.what}: ") for step in self._shown)
         return is_a_reason and all(map(self._has_shown, problem.advice))
 
@@ -112,7 +122,8 @@ class _Writer:
         return any(_repeats(step, earlier) for earlier in self._shown)
 
     def _alternative(self, step: Step, usual: Advice) -> Instruction:
-        """Return an alternative as one line. Only a step with a deadline may get a command to paste too."""
+        """Return an alternative as one line, or in full if it has a deadline. `usual` are its problem's usual steps."""
+        # A deadline of release 0.5.0 (see `_has_deadline`) is not recognised here, and gets only its line.
         if step.has_deadline:
             return self._instruction(step)
 
@@ -131,6 +142,7 @@ class _Writer:
         if step.may_lose_writes:
             return Instruction(str(step))
 
+        # A row may have an address or a member's name in place of an instance ID. EC2 cannot start such a name.
         if step.do is Do.START and all(map(is_instance_id, step.instances)):
             count = len(step.instances)
             names = "the stopped instance" if count == 1 else f"the {count} stopped instances"
@@ -140,7 +152,7 @@ class _Writer:
         if step.do is Do.RUN:
             # The script's first line says whose credentials are needed, so the sentence need not.
             effect = step.what.removesuffix(AS_OPERATOR).removesuffix("; ")
-            # A command that runs on an instance finds the cluster there, without the reader's options.
+            # A step with `instances` is run on those instances. There the command needs no option to find the cluster.
             command = shlex.join(step.command) if step.instances else self._typed(step.command)
             return Instruction(replace(step, what=effect).sentence(command="this"), (f"# {self._who(step)}", command))
 
@@ -154,6 +166,8 @@ class _Writer:
         """Return where and with whose credentials the step's command runs."""
         if step.instances:
             return f"as root on {'that instance' if len(step.instances) == 1 else 'each of them'}"
+        # `own_options`, such as `--cluster`, mean that the operator has named the cluster. The command then repeats
+        # them, and is meant to be run where the operator is, with the operator's credentials.
         role_is_enough = step.command[:2] in _WITH_THE_INSTANCE_ROLE and AS_OPERATOR not in step.what
         if role_is_enough and not self._reader.own_options:
             return "as root on an instance, or with --cluster NAME and the AWS credentials of an operator"
@@ -165,11 +179,12 @@ def _repeats(step: Step, earlier: Step) -> bool:
     # Two problems may word the same deadline differently. The command that extends it is then the same.
     if step.has_deadline and earlier.has_deadline and step.command:
         return step.command == earlier.command
-    # The earlier step may have a reason in front of the same text.
+    # Otherwise the steps must be equal, except that the earlier text may begin with a reason: "<problem>: <text>".
     return earlier.what.endswith(step.what) and replace(earlier, what=step.what) == step
 
 
 def _has_deadline(step: Step) -> bool:
+    """Return whether the step has a deadline, by its field or by the wording of release 0.5.0."""
     return step.has_deadline or step.only_if.startswith(_OLDER_DEADLINES)
 
 
