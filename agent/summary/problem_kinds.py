@@ -1,13 +1,18 @@
-"""The table of problems: the label of each, its entry in the runbook, and the alerts that report the same condition.
+"""The table of all kinds of problem that `status` can show. Every `Problem` is made here, by `Kind.problem`.
 
-The *label* identifies a kind of problem, in the metric `problem` and in this code. The *entry* is the section of the
-runbook that explains it. Usually both are the same text, and a `Problem` has it only in its field `entry`. If they
-differ, its field `kind` has the label.
+A row of the table says under which names an operator meets the problem:
 
-A problem also raises the CloudWatch alarm `needs-operator`, unless its row says otherwise.
+- The *label* identifies the kind of problem, in the metric `problem` and in this code.
+- The *entry* is the section of the runbook that explains the problem.
+- The *alerts* are the Prometheus rules in docs/alerts.yaml that report the same condition.
+- The *alarm* is the one CloudWatch alarm, `needs-operator`. A problem raises it unless its row says otherwise.
 
-Every `Problem` is made here. Its `entry` and `kind` are plain strings, because another version may have made it.
-The labels and entries are external names. docs/reference/problems.md is generated from this table.
+Usually the label and the entry are the same text, and a `Problem` stores that text only in its field `entry`. If they
+differ, its field `kind` has the label. `Problem.label` returns the label in both cases. The two fields are plain
+strings, because a `Problem` may come from an agent of another version, with other kinds.
+
+Operators' own rules may rely on the labels and entries, so these must not change. After a change to the table,
+docs/reference/problems.md has to be generated again (tests/render_docs/problems.py).
 """
 
 from __future__ import annotations
@@ -23,29 +28,30 @@ class Entry(Enum):
     """Where a row gets its runbook entry from, if the row does not give the entry's name."""
 
     AS_LABEL = auto()
-    OF_CAUSE = auto()  # the caller passes it as `cause_entry`, often from another agent's view
-    NONE = auto()
+    OF_CAUSE = auto()  # it depends on the cause, so the caller of `Kind.problem` passes it as `cause_entry`
+    NONE = auto()  # the runbook has no entry for this kind
 
 
 class Alarm(Enum):
     """When a problem counts for the CloudWatch alarm.
 
-    While the alarm stands, it tells the operator of no further problem. So an expected problem must not raise it.
+    CloudWatch notifies the operator only when the alarm goes on. If an expected problem kept the alarm on, a serious
+    problem that follows would notify nobody. So an expected problem must not raise the alarm.
     """
 
     ALWAYS = auto()
-    WITH_A_STEP = auto()  # part of normal healing, so only while `status` advises a step other than waiting
-    NEVER = auto()  # an operator has chosen it and may keep it for days, or no agent can find it
+    WITH_A_STEP = auto()  # it occurs in normal healing, so it counts only if it has advice, and no step is a wait
+    NEVER = auto()  # an operator has chosen this state and may keep it for days, or only a command finds the problem
 
 
 @dataclass(frozen=True, slots=True)
 class Traits:
     """One row of the table."""
 
-    label: str | None  # in the metric `problem`; None: only a command finds it
+    label: str | None  # None: only a command finds the problem, so it is never in an agent's metric
     meaning: str  # for docs/reference/problems.md
-    alerts: tuple[str, ...] = ()  # in docs/alerts.yaml, apart from EtcdProblem
-    entry: str | Entry = Entry.AS_LABEL
+    alerts: tuple[str, ...] = ()  # without the catch-all alert EtcdProblem
+    entry: str | Entry = Entry.AS_LABEL  # a string names an entry that this kind shares with another kind or an alert
     alarm: Alarm = Alarm.ALWAYS
 
 
@@ -55,13 +61,17 @@ def _as_alert(name: str, meaning: str, *further_alerts: str, alarm: Alarm = Alar
 
 
 def _unreadable(reason: str, meaning: str, *further_alerts: str) -> Traits:
-    """Return the traits of the problem for reads that fail with this `UnknownReason`."""
+    """Return the traits of the problem for reads that keep failing. `reason` is the value of an `UnknownReason`."""
     return Traits(f"unknown-{reason}", meaning, ("EtcdAgentCannotTell", *further_alerts))
 
 
 @unique
 class Kind(Enum):
-    """Every kind of problem. `Kind.NO_QUORUM.problem("…")` makes a problem of that kind."""
+    """Every kind of problem. `Kind.NO_QUORUM.problem("…")` makes a problem of that kind.
+
+    The arguments of `Traits` are, in order: the label, the meaning, the alerts and the entry. The order of the rows
+    says nothing about urgency, which `problems/verdict.py` decides.
+    """
 
     # The quorum
     NO_QUORUM = _as_alert("EtcdNoQuorum", "No member has a leader.", "EtcdRecoveryWaits")
@@ -206,7 +216,8 @@ class Kind(Enum):
         entry="EtcdClientCertificateExpiresSoon",
     )
 
-    # Reads that keep failing. A label ends in the value of an `UnknownReason`, which explains "ours" and "stranger".
+    # Reads that keep failing. `of_failed_read` finds a row by its `UnknownReason`. The value "ours" means that the
+    # agent's own setup is at fault, and "stranger" that etcd requires a login which it cannot check without a leader.
     CANNOT_TELL = _as_alert("EtcdAgentCannotTell", "EC2 or the bucket has not been read for long.")
     READ_TIMEOUT = _unreadable("timeout", "Reads of AWS time out.")
     READ_UNREACHABLE = _unreadable("unreachable", "An agent cannot reach AWS or the quorum.")
@@ -219,7 +230,10 @@ class Kind(Enum):
 
     @classmethod
     def of_failed_read(cls, reason: str) -> Kind:
-        """Return the kind for an `UnknownReason`, which may be one of a later version."""
+        """Return the kind for the value of an `UnknownReason`.
+
+        A reason without a row, such as one from an agent of a later version, gets the general `CANNOT_TELL`.
+        """
         return next((kind for kind in cls if kind.label == f"unknown-{reason}"), cls.CANNOT_TELL)
 
     @property
@@ -228,7 +242,7 @@ class Kind(Enum):
 
     @property
     def entry(self) -> str | None:
-        """The entry in the runbook. None: it has none, or that of its cause."""
+        """The entry in the runbook. None: this kind has no entry, or each of its problems has that of its cause."""
         entry = self.value.entry
         if isinstance(entry, str):
             return entry
@@ -237,14 +251,19 @@ class Kind(Enum):
     def problem(
         self, what: str, *, since: datetime | None = None, degrades: bool = True, cause_entry: str | None = None
     ) -> Problem:
-        """Return a problem of this kind, without advice yet. Add that with `Problem.advising`."""
+        """Return a problem of this kind, without advice yet. Add that with `Problem.advising`.
+
+        `what` is a phrase for the verdict, which appends the time `since`. A problem that `degrades` the cluster fails
+        `status --check`; that is independent of the alarm. `cause_entry` is for the rows with `Entry.OF_CAUSE`.
+        """
         kind = None if self.value.entry is Entry.AS_LABEL else self.label  # None: the entry is the label too
         return Problem(what, entry=self.entry or cause_entry, since=since, degrades=degrades, kind=kind)
 
     def explaining(self, problem: Problem) -> Problem:
-        """Return `problem` with this kind's entry in the runbook, for a problem that this kind explains better.
+        """Return a problem of another kind, changed so that it points to this kind's entry in the runbook.
 
-        The problem keeps its own label. For example, a lack of voters that needs a launch points to `CANNOT_HEAL`.
+        The problem keeps its own label. For example, a lack of voters that needs a launch stays `LACKS_VOTERS`, but
+        the entry of `CANNOT_HEAL` explains why a launch may fail.
         """
         return replace(problem, entry=self.entry, kind=problem.label)
 
@@ -278,4 +297,7 @@ ALERTS_WITHOUT_PROBLEM = {
     "EtcdAgentVetoed": _LOG,
     "EtcdProblem": "It reports any problem that lasts for 15 minutes without another alert.",
 }
-"""The alerts that no row above names, each with the reason why `status` has no problem for it."""
+"""The alerts that no row above names, each with the reason why `status` has no problem for it.
+
+docs/reference/problems.md lists them. A test requires that each alert is either in a row or here.
+"""

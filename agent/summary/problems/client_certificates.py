@@ -1,4 +1,8 @@
-"""Warns before a client's certificate expires, by the records that `tls issue` leaves in the bucket.
+"""Warns before a client's certificate expires.
+
+etcd does not say which certificates its clients present. So `tls issue` stores a *record* of each certificate in the
+bucket, one for each client and machine. (These are not the records of generations.) `ClientReads` keeps what was read
+of them, and judges it for the summary. `of_clients` turns that part of the summary into problems.
 
 No problem here degrades the cluster: its members are not at fault.
 """
@@ -19,17 +23,17 @@ from agent.summary.values import ClientCertificate, ClientCertificates, Problem,
 from agent.summary.wording import expiry
 
 FAILING_FOR = timedelta(minutes=10)
-"""How long the reads of the records must fail to be a problem. Until then, only the line `clients` shows it."""
+"""How long the reads must fail to be a problem. Until then, only the line `clients` of `status` shows the failure."""
 
 
 @dataclass(frozen=True, slots=True)
 class ClientReads:
     """The last read of the records that succeeded, and the failure of later ones."""
 
-    records: ClientRecords | None = None
-    read_at: datetime | None = None
+    records: ClientRecords | None = None  # None: no read has succeeded. A single unreadable record is `Unknown` in it
+    read_at: datetime | None = None  # when the read of `records` began
     why_unknown: str = "not read yet"  # "": the last read succeeded
-    failing_since: datetime | None = None
+    failing_since: datetime | None = None  # None: no read has failed since `read_at`
 
     def after(self, found: ClientRecords | Unknown, began_at: datetime) -> ClientReads:
         """Return the state after a read. A failed read keeps the earlier records, so a warning does not vanish."""
@@ -38,38 +42,48 @@ class ClientReads:
         return ClientReads(found, began_at, "")
 
     def judged(self, now: datetime) -> ClientCertificates:
-        """Return the certificates, the first to stop working first, followed by those whose record cannot be read."""
+        """Return the state of each certificate at `now`.
+
+        The certificate that stops working first comes first. One that is shut out has stopped `now`. Those whose record
+        cannot be read come last.
+        """
         certificates = [_judged(place, record, now) for place, record in sorted((self.records or {}).items())]
         certificates.sort(key=lambda certificate: (certificate.expires_at is None, certificate.ends_at(now) or now))
         return ClientCertificates(self.read_at, tuple(certificates), self.why_unknown, self.failing_since)
 
 
 def of_one_read(found: ClientRecords | Unknown, now: datetime) -> ClientCertificates:
-    """Return what a command shows, which has no earlier read."""
+    """Return the state of each certificate for a command, which reads once and so has no earlier records to keep."""
     return ClientReads().after(found, now).judged(now)
 
 
 def _judged(place: ClientPlace, record: ClientRecord | Unknown, now: datetime) -> ClientCertificate:
+    """Return whether the certificate of this client and machine is due for renewal, as far as its record says."""
     if isinstance(record, Unknown):
         return ClientCertificate(place.client, place.machine, expires_at=None, is_due=None, why_unknown=record.detail)
 
-    # A client is shut out if the cluster no longer trusts its CA. An expired certificate is only shown as expired.
+    # A certificate is shut out if the cluster no longer trusts the CA that issued it. It then needs a renewal at once,
+    # however long it is still valid. If it has expired as well, it is only shown as expired.
     is_shut_out = record.is_shut_out and record.expires_at > now
     is_due = is_shut_out or record.is_due(now)
     return ClientCertificate(place.client, place.machine, record.expires_at, is_due, is_shut_out=is_shut_out)
 
 
 def of_clients(summary: Summary) -> Iterator[Problem]:
-    """Yield one problem for all certificates that are due, and one for all that are unknown."""
+    """Yield one problem for all certificates that are due, and one for all that are unknown.
+
+    Each problem names only the first certificate, which among the due ones is the most urgent.
+    """
     certificates = summary.client_certificates
     if certificates is None:
-        return
+        return  # the cluster has no CA of its own, or it has left this fleet
 
     if due := certificates.due:
         what = f"the client certificate of {due[0].name} {expiry(due[0], summary.at)}{_others(due, 'due for renewal')}"
         renew = repair("renew it, and check its renewal job: docs/tasks/tls.md#renew-a-clients-certificate")
         yield Kind.CLIENT_CERTIFICATE_DUE.problem(what, degrades=False).advising(renew, _forget(due[0]))
 
+    # Either the whole read keeps failing, or single records are unreadable. The first case includes the second.
     if certificates.failing_since is not None and summary.at - certificates.failing_since >= FAILING_FOR:
         what = f"the records of client certificates could not be read ({certificates.why_unknown})"
         fix = repair("restore access to clients/ in the bucket. Until then, an expiry may come without a warning")
@@ -87,5 +101,6 @@ def _others(certificates: list[ClientCertificate], state: str) -> str:
 
 
 def _forget(certificate: ClientCertificate) -> Step:
+    """Return the step for a certificate that is no longer used. Its record would otherwise warn for ever."""
     command = f"etcd-asg-agent tls forget --client={certificate.client} --machine={certificate.machine}"
     return run(command, only_if="it is no longer in use", effect=AS_OPERATOR)

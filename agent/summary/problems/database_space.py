@@ -1,11 +1,16 @@
 """Finds a database that is full or nearly so, and the next step that makes room.
 
-The step follows from the sizes:
+Each member has three sizes: its database file (`db_bytes`), the data in that file (`db_in_use_bytes`), and its quota.
+If a file reaches the quota, etcd raises its *alarm* NOSPACE, and refuses writes until that alarm is disarmed. With
+`maintenance.nospace` the agents try to make room. Otherwise, or if they cannot, an agent *alerts* the operator.
 
-1. While the data is too large, delete keys and compact. No size shows that keys were deleted until they are compacted,
-   so one advice has both.
+For an operator, the next step follows from the sizes:
+
+1. While the data is too large, delete keys and compact. The data shrinks only with the compaction, so the sizes cannot
+   show whether keys have been deleted already. The advice therefore has both steps.
 2. While only a member's file is too large, defragment that member.
-3. Once every file is below 90% of its quota, disarm the alarm NOSPACE. The agents use the same limit (`ROOM`).
+3. Once no file is over `ROOM` (90%) of its quota, disarm the alarm. The agents use the same limit. With less room, the
+   next writes would raise the alarm again.
 """
 
 from __future__ import annotations
@@ -28,7 +33,7 @@ from agent.summary.values import EtcdState, Problem, Role, Row, Summary
 FILLING = 0.8
 """The share of its quota above which a database is a problem, as in the alert EtcdDatabaseNearlyFull."""
 NEARLY_FULL = 0.9
-"""The share from which it degrades the cluster."""
+"""The share from which that problem degrades the cluster. It is a limit for warnings, and independent of `ROOM`."""
 SAMPLE_EVERY = timedelta(minutes=5)
 """How often an agent samples a nearly full database for its largest prefix. An estimate is shown for twice as long."""
 
@@ -38,22 +43,25 @@ _RAISE_QUOTA = "raise etcd.quota_backend_bytes, then restart the agents and etcd
 
 
 def is_nearly_full(db_bytes: int, quota_bytes: int) -> bool:
+    """Return whether the database is large enough for its agent to sample it for the largest prefix."""
     return db_bytes >= NEARLY_FULL * quota_bytes
 
 
 def covers_alert_of(row: Row) -> bool:
-    """Return whether `of_full` states the alert of this row's agent, so that the alert is no problem of its own.
+    """Return whether this row's agent alerts a full database, and the summary leaves that alert to `of_full`.
 
-    That is so if the agent alerts a full database, and its etcd answers, and thus shows whether the alarm still stands.
+    `verdict.py` makes a problem of every other alert. The row's etcd must have answered, because only its answer shows
+    whether the alarm still stands. If the alarm has been disarmed since the agent's round, the alert is not shown.
     """
     alerts = row.activity is not None and row.activity.entry == Reason.DATABASE_FULL
     return alerts and row.etcd is EtcdState.ANSWERS
 
 
 def covered_labels(summary: Summary) -> list[str]:
-    """Return the label of an agent's alert if the problem of a full database stands in for that alert.
+    """Return the labels that the metric `problem` must have in addition to those of the summary's problems.
 
-    The metric `problem` still has that label then, because an operator's own alerting rules may rely on it.
+    An agent's alert normally has the label of `AGENT_ALERTS`, and an operator's own alerting rules may rely on that
+    label. So the metric keeps it while the problem of a full database is shown in place of such an alert.
     """
     is_full = any(map(Kind.DATABASE_FULL.matches, summary.problems))
     includes_an_alert = is_full and any(map(covers_alert_of, summary.members))
@@ -65,7 +73,8 @@ def of_full(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     if not _has_alarm(summary):
         return
 
-    # 1. What an operator would do next, by the sizes.
+    # 1. Work out what an operator would do next. `alarm disarm` ends every alarm, and helps only if every member has
+    # room. So it is advised outright only if there is no other alarm, and all sizes are known.
     too_large = _over(ROOM, summary)
     unmeasured = [row.instance for row in summary.members if row.member and None in (row.db_bytes, row.quota_bytes)]
     what = f"the database is full{_largest_prefix(summary, evidence)}"
@@ -80,7 +89,7 @@ def of_full(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
         by_hand = (run(_DISARM, effect="it disarms the alarm, and etcd accepts writes again"),)
 
     # 2. An agent's alert has steps if the agent knows why it cannot make room. Prefer those steps, unless every
-    # database is known to have room again.
+    # database is known to have room again. From an outdated view, `unconfirmed` passes on no step that could do harm.
     alerts = {row.instance: row.activity for row in summary.members if row.activity and covers_alert_of(row)}
     recent = {view.instance for view in evidence.recent_views}
     for name, alert in alerts.items():
@@ -91,7 +100,7 @@ def of_full(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
             yield Kind.DATABASE_FULL.problem(f"{what}; {why_no_room}").advising(*advice)
             return
 
-    # 3. Wait for the agents if they will make room. An alert says that they will not.
+    # 3. If the agents will make room, advise to wait for them. An alert says that they will not.
     by_agents = () if alerts else _wait_for_agents(summary, evidence)
     yield Kind.DATABASE_FULL.problem(what).advising(*(by_agents or by_hand))
 
@@ -125,13 +134,17 @@ def _exceeds(size_bytes: int | None, share: float, row: Row) -> bool:
 
 def _has_too_much_data(summary: Summary) -> bool:
     """Return whether a defragmentation would leave the database over `FILLING` of its quota."""
-    # Voters have the same data, so the lowest figure counts: etcd notices freed pages only at its next commit.
+    # All voters have the same data, but a member's figure drops only at its next commit after a compaction. So one
+    # voter whose data fits is enough, and the data is too large only if every measured voter says so.
     measured = (row for row in summary.members if row.votes and row.db_bytes and row.quota_bytes)
     return all(_exceeds(row.db_in_use_bytes, FILLING, row) for row in measured)
 
 
 def _wait_for_agents(summary: Summary, evidence: Evidence) -> Advice:
-    """Return the wait for the agents, or no step if they will not make room (`maintenance.nospace`)."""
+    """Return the advice to wait until the agents have made room, or () if they will not.
+
+    They do so only with `maintenance.nospace`, and only while every member answers and has an agent.
+    """
     all_answer = all(row.etcd is EtcdState.ANSWERS and not row.unmanaged for row in summary.members if row.member)
     if not evidence.policy.nospace or not all_answer:
         return ()
@@ -142,17 +155,20 @@ def _wait_for_agents(summary: Summary, evidence: Evidence) -> Advice:
 
 
 def _to_shrink(too_large: Sequence[Row], summary: Summary, evidence: Evidence) -> Advice:
-    """Return the next steps that shrink these members' files until they are no problem any more."""
+    """Return the next steps that shrink these members' files, or give them more room. `too_large` is not empty."""
     # If the agent's settings have a higher quota than etcd runs with, a restart of etcd is enough.
     if restart := settings.step_to_raised_quota(too_large[0].instance, summary, evidence):
         return (restart,)
 
+    # Every way to shrink a file ends in a defragmentation, so first rule out the members that cannot have one.
+    # An unknown version of etcd counts as unsafe.
     voters = sorted((row for row in too_large if row.votes), key=lambda row: row.role is Role.LEADER)  # leader last
     if not voters:
         name = too_large[0].instance
         return (repair(f"replace the learner {name}: etcd defragments only voters", name),)
     if not all(is_safe_to_defragment(row.etcd_version or "") for row in voters):
         return (repair(f"{_RAISE_QUOTA}: defragmenting may corrupt this version of etcd"),)
+    # A defragmentation frees only unused pages. If the data itself is too large, the data has to shrink first.
     if _has_too_much_data(summary):
         return _to_shrink_data(evidence)
 
@@ -160,7 +176,8 @@ def _to_shrink(too_large: Sequence[Row], summary: Summary, evidence: Evidence) -
 
 
 def _to_shrink_data(evidence: Evidence) -> Advice:
-    """Return the steps that delete and compact data. They are for a voter that has answered, so a revision is known."""
+    """Return the steps that delete and compact data. The caller has a voter's size, so some member has answered."""
+    # Compact at a revision that every answering member has reached.
     revision = min(status.revision for status in evidence.statuses.values() if isinstance(status, MemberStatus))
     # The screen joins consecutive steps with the same sentence, so these two commands show as one block.
     shows = "it shows which keys, or old revisions, fill the database"

@@ -1,5 +1,7 @@
 """Names the members whose data differs from the majority's, and says how to replace each.
 
+The agents compare the members' revisions, and share their findings in their views. `with_difference` copies a finding
+into the member's row while the summary is built. `of_differences` later turns those rows into problems.
 The advice removes the member, and does not terminate its instance. That keeps the wrong data in quarantine for
 inspection. A termination would also not help with a kept volume, which would bring that data back.
 """
@@ -19,12 +21,14 @@ from agent.summary.values import Problem, Role, Row, Summary
 
 def with_difference(row: Row, evidence: Evidence) -> Row:
     """Return the row with the finding that its member differs, if there is one."""
-    # One agent's finding is enough, because that agent has asked a majority. But the agents may disagree: if the wrong
-    # data has gained the majority since, a restarted agent blames the member that is right. So only the agent with
-    # the oldest finding counts.
+    # One agent's finding is enough, because that agent has asked a majority. But the agents may disagree. The wrong
+    # data can spread to members that join, and so gain the majority. An agent that restarts then has forgotten its
+    # findings, compares afresh, and blames the member that is right. So only the agent with the oldest finding counts.
+    # An outdated view does not count: its agent may hang, and would never withdraw its finding.
     by_agent = (view.differing for view in evidence.recent_views if view.differing)
     oldest = min(by_agent, key=lambda findings: min(finding.since for finding in findings), default=())
     finding = next((finding for finding in oldest if finding.member == row.member), None)
+    # The offset is the number of revisions by which the member is above the majority, or below it if negative.
     return row if finding is None else replace(row, differs_since=finding.since, differs_by=finding.offset)
 
 
@@ -47,8 +51,9 @@ def _replace(row: Row, summary: Summary) -> Advice:
         return (repair(f"remove it with `{remove}`, and let it join again with an empty data directory", name),)
 
     advice = [run(remove, effect=f"the agent on {name} then quarantines the data, and joins again with a new copy")]
+    # A member that joins gets a copy of the leader's data. So a leader with wrong data gives up its leadership first,
+    # provided that another voter works, has an agent, and does not differ.
     successor = next(iter(steps.a_working_voter(summary)), None)
-    # A leader gives up its leadership first, so that it passes its wrong data to no member that joins.
     if row.role is Role.LEADER and successor is not None:
         effect = "a leader copies its data to each member that joins"
         advice.insert(0, run(f"etcd-asg-agent switchover --to {successor}", effect=effect))

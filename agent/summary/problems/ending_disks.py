@@ -4,8 +4,17 @@ An Auto Scaling group terminates an instance that is stopped or unhealthy. The i
 hook. Its silent agent sends no heartbeat, so the hook times out, and the disk is deleted with the instance. A kept
 volume outlives its instance, and gets no deadline.
 
-A deadline counts from the start of the group's scaling activity. AWS does not show an operator's heartbeats, so an
-instance may last longer than stated, but hardly less.
+A deadline is the hook's timeout, counted from the start of the group's scaling activity. An operator's heartbeat
+restarts the timeout, but AWS does not show heartbeats. So an instance may last longer than stated.
+
+A `Machine` is an instance as EC2 lists it. One that `is_to_end` is terminated unless an operator acts. There are two
+such cases:
+
+- It is `terminating`, and waits in its hook. A heartbeat gains time. Its `hook` is None if that hook is not known.
+- It is stopped, and its group has yet to notice that. It is in no hook, and starting it keeps its disk.
+
+The deadline is a phrase in a step of the advice. That step is marked with `has_deadline`, so that `status` shows it
+even when it leaves out other steps.
 
 The entry points are:
 
@@ -48,7 +57,10 @@ HEARTBEAT = ("aws", "autoscaling", "record-lifecycle-action-heartbeat")
 
 
 def with_ends_of_disks(problem: Problem, summary: Summary, evidence: Evidence) -> Problem:
-    """Return a lost quorum's problem with a deadline, if its advice names instances that may have the last writes."""
+    """Return a problem of a cluster without a quorum, with a deadline for the disks that may have the last writes.
+
+    The problem stays as it is unless one of its steps is about a silent instance with such a disk.
+    """
     silent = _silent_with_data(summary, evidence)
     if not any(silent.intersection(step.instances) for step in problem.advice):
         return problem
@@ -61,11 +73,13 @@ def with_ends_of_disks(problem: Problem, summary: Summary, evidence: Evidence) -
 def _silent_with_data(summary: Summary, evidence: Evidence) -> set[str]:
     """Return the silent instances that have a member or block the proof of loss, and whose disks are still wanted.
 
-    An agent that answers keeps its own hook waiting. And the operator has given up the disk of an excluded instance.
+    An instance whose agent answers needs no deadline, because that agent sends the heartbeats itself. An excluded
+    instance needs none, because the operator has given up its disk.
     """
     members = {row.instance for row in summary.members if row.member}
     blocking = {name for proof in evidence.proofs for name in proof.waits_for}
     answering = {view.instance for view in evidence.views}
+    # An exclusion can be known from three places: the newest record, the summary's own read, and an agent's proof.
     excluded = unfenced(evidence).union(evidence.excluded, *(proof.excluded for proof in evidence.proofs))
     return (members | blocking) - answering - excluded
 
@@ -76,11 +90,13 @@ def with_end_of_disk(advice: Advice, row: Row, summary: Summary, evidence: Evide
     There is a quorum, so the cluster does not need the disk. But an operator may want to examine it.
     """
     machine = evidence.machine(row.instance)
+    # A kept volume stays, the disk of a terminated instance is gone already, and a running agent handles its own hook.
     if machine is None or not machine.is_to_end or row.volume or row.is_gone or row.agent is AgentState.RUNNING:
         return advice
 
-    # The other agents complete a silent instance's hook early (`decide/lifecycle/silent_termination.py`). They need a
-    # quorum of voters that stay, and do not do so during a hold or a handover.
+    # With `replace_unhealthy`, the other agents complete a silent instance's hook before it times out, which shortens
+    # the deadline (`decide/lifecycle/silent_termination.py`). They do not if all working voters are terminating too,
+    # nor during a hold or a handover. In those cases, and without a hook, the usual deadline applies.
     agents_may_end_it = evidence.policy.replace_unhealthy and not summary.only_terminating_voters_work
     timeout = _hook_timeout(machine, evidence.prerequisites)
     if not agents_may_end_it or not timeout or cluster_holds(summary) or summary.handover is not None:
@@ -89,7 +105,10 @@ def with_end_of_disk(advice: Advice, row: Row, summary: Summary, evidence: Evide
 
 
 def _hook_timeout(machine: Machine, prerequisites: Prerequisites) -> timedelta:
-    """Return how long the instance's terminating hook waits without a heartbeat. Zero: its group has no such hook."""
+    """Return how long the instance's terminating hook waits without a heartbeat. Zero: its group has no such hook.
+
+    The best source is the hook that the instance waits in, then its group's configuration, then `HOOK_TIMEOUT`.
+    """
     if machine.hook is not None:
         return timedelta(seconds=machine.hook.timeout_seconds)
     timeouts = (group.terminating_timeout for group in prerequisites.known_groups if group.name == machine.group)
@@ -112,7 +131,8 @@ def longest_hook(instance: str | None, evidence: Evidence) -> timedelta:
 def _with_early_end(advice: Advice, machine: Machine, timeout: timedelta) -> Advice:
     """Return the advice for an instance whose hook the agents complete as soon as a replacement runs.
 
-    A heartbeat alone gains no time then. A hold keeps the agents from completing the hook.
+    A heartbeat alone gains no time then. So the operator first sets a hold, which keeps the agents from completing the
+    hook. The disk then lasts until the hook times out.
     """
     hold = run("etcd-asg-agent hold on --why keep-a-disk", effect="it pauses all repairs")
     hold = replace(hold, has_deadline=True)
@@ -121,7 +141,8 @@ def _with_early_end(advice: Advice, machine: Machine, timeout: timedelta) -> Adv
         hold = replace(hold, only_if=f"you need its disk, which AWS deletes {EARLY_END}")
         return *advice, hold, _heartbeat(machine, "you have set that hold, and need more time than the hook gives")
 
-    # The instance is stopped, and its group has yet to notice that. The step that starts it states the deadline.
+    # The instance is stopped, and its group has yet to notice that. The advice already has the step that starts it.
+    # The `what` of such a step says what happens without the start, so it gets the deadline.
     deletion = f"AWS deletes its disk {EARLY_END} (1 to 3 min)"
     dated = (replace(step, what=deletion, has_deadline=True) if step.do is Do.START else step for step in advice)
     effect = f"{hold.what}, and the disk then lasts about {duration(timeout)}"
@@ -133,13 +154,15 @@ def with_deadline(
 ) -> Advice:
     """Return the advice with the time at which these instances' disks are deleted, and the commands that extend it.
 
-    The step that starts an instance states its deadline. For any other instance, the heartbeat does.
+    Machines that are not going to be terminated are ignored. If a step starts an instance, that step states the
+    deadline. If an instance waits in its hook and no step starts it, the heartbeat's condition states the deadline.
     `caveat` follows each deadline, as in ", except for kept volumes".
     """
     ending = [machine for machine in machines if machine.is_to_end]
     to_be_started = {name for step in advice if step.do is Do.START for name in step.instances}
 
     def dated(step: Step) -> Step:
+        """Return the step with its deadline, if it starts an instance that is going to be terminated."""
         concerned = [machine for machine in ending if machine.instance in step.instances]
         if step.do is not Do.START or not concerned:
             return step
@@ -158,7 +181,8 @@ def with_deadline(
     if not_yet_advised := tuple(name for name in stopped if name not in to_be_started):
         gaining_time.append(Step(Do.START, instances=not_yet_advised, only_if="you need the data"))
 
-    # The steps without a condition stay first. The new steps precede the other alternatives.
+    # Put the steps without a condition first. Every new step has a condition, and the sort is stable, so the new steps
+    # come before the other conditional ones.
     ordered = sorted((*gaining_time, *advice), key=lambda step: bool(step.only_if))
     return tuple(map(dated, ordered))
 
@@ -175,16 +199,17 @@ def _deletion(machines: Sequence[Machine], instance_count: int, now: datetime, p
 
 
 def _first_end(machines: Sequence[Machine], now: datetime, prerequisites: Prerequisites) -> str:
-    """Return when the first of these instances is terminated, as exactly as that is known."""
+    """Return when the first of these instances is terminated, as a phrase that completes "AWS deletes its disk …"."""
     timeout = min(_hook_timeout(machine, prerequisites) for machine in machines)
     if not timeout:
         return WITHOUT_A_NAMED_HOOK if prerequisites.named_hooks else WITHOUT_A_HOOK
 
-    # A hook has begun, but it is not known when.
+    # An instance waits in a hook whose start is unknown. That instance may be the first to go, so name no time.
     if any(machine.terminating and machine.hook is None for machine in machines):
         return f"when the hook times out ({_length(timeout)})"
 
-    # No hook has begun yet. The group may need two more minutes to notice a stop, so this estimate is on the safe side.
+    # If no hook has begun yet, the whole timeout is left. The group may need two more minutes to notice a stop, so the
+    # estimate is rather too short than too long.
     hooks_by_end = {machine.hook.times_out_at: machine.hook for machine in machines if machine.hook is not None}
     if not hooks_by_end:
         return f"in about {duration(timeout)}"
@@ -195,7 +220,10 @@ def _first_end(machines: Sequence[Machine], now: datetime, prerequisites: Prereq
 
 
 def when_it_ends(instance: str, evidence: Evidence) -> str:
-    """Return when a terminating instance's hook times out, as a phrase that follows a verb, or "" without a hook."""
+    """Return when a terminating instance's hook times out, as words that follow "terminate i-0abc".
+
+    "" means that its group has no terminating hook.
+    """
     machine = evidence.machine(instance)
     timeout = HOOK_TIMEOUT if machine is None else _hook_timeout(machine, evidence.prerequisites)
     if not timeout:
@@ -217,7 +245,11 @@ def _end_of(hook: Hook, now: datetime) -> str:
 
 
 def _heartbeat(machine: Machine, only_if: str) -> Step:
-    """Return the step that extends the instance's hook. Without the hook's name, there is no command to paste."""
+    """Return the step that extends the instance's hook.
+
+    If the hook's name is unknown, the command has the placeholder HOOK. It is then only quoted in an instruction, so
+    that no script runs it.
+    """
     name = machine.instance
     hook = machine.hook
     options = ("--auto-scaling-group-name", str(machine.group), "--instance-id", name, "--lifecycle-hook-name")

@@ -2,6 +2,9 @@
 
 An exclusion lets a recovery go on without an instance. But if that instance runs after all, its member can accept
 writes until its agent reads the new record and fences the data. The new generation does not get those writes.
+
+The newest record lists the instances that its recovery excluded (`head.excluded`). Each counts as *unfenced* until
+there is evidence that it can no longer serve the old data. So a silent instance stays unfenced.
 """
 
 from __future__ import annotations
@@ -18,14 +21,20 @@ from agent.summary.views import AgentView
 
 
 def fenced(evidence: Evidence) -> frozenset[tuple[int, str]]:
-    """Return each excluded instance that has rejoined or fenced its data, with the number of the newest generation."""
+    """Return the excluded instances that can no longer serve the old data, as pairs (newest generation, instance).
+
+    The agent keeps the result, and passes it to its next summary as `evidence.fenced`. The generation's number keeps a
+    finding from counting for a later recovery that excludes the same instance again.
+    """
     head = evidence.facts.generation
     if head is None:
         return frozenset()
 
     # A finding stays for as long as this generation is the newest, even if the instance falls silent again.
     known_before = {name for number, name in evidence.fenced if number == head.number}
+    # A member of the newest generation has given up its old data. The roster may still be that of the old generation.
     rejoined = evidence.roster.instances if evidence.roster.generation == head.number else frozenset()
+    # An outdated view is good enough here, because fenced data never serves again.
     by_own_view = {view.instance for view in evidence.views if _has_fenced(view, head.number)}
     names = known_before | rejoined | by_own_view
     return frozenset((head.number, name) for name in head.excluded if name in names)
@@ -33,8 +42,9 @@ def fenced(evidence: Evidence) -> frozenset[tuple[int, str]]:
 
 def _has_fenced(view: AgentView, newest: int) -> bool:
     """Return whether the view shows that its instance cannot serve a generation before the `newest`."""
-    # An older agent does not say which generation it may serve. It fences in the round after it has heard of the
-    # record, provided that it can read the bucket.
+    # An older agent does not send `may_serve`. It fences its data in the round after it has heard of the new record,
+    # provided that it can read the bucket. So it counts as fenced if it knows that record, and reports no failing
+    # service of AWS (`outages`).
     if view.may_serve is None:
         return view.facts.generation is not None and view.facts.generation.number >= newest and not view.outages
 
@@ -49,14 +59,19 @@ def unfenced(evidence: Evidence) -> set[str]:
 
 
 def of_excluded(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
-    """Yield one problem for all excluded instances that are up, and not known to be fenced."""
+    """Yield one problem for all excluded instances that are up, and not known to be fenced.
+
+    Up means pending or running, by EC2's last listing. A stopped instance serves nothing: `members.py` warns against
+    starting it.
+    """
     machines = evidence.facts.machines.listed if evidence.facts.machines else ()
     names = sorted(unfenced(evidence).intersection(machine.instance for machine in machines if machine.state in UP))
     if not names:
         return
 
-    # An agent is `DOWN` if its instance refuses the connection, so that instance can be reached. Starting the agent
-    # is then enough, because it fences the data. Otherwise the instance has to be stopped.
+    # An agent is `DOWN` if its instance refuses connections to the agent's port. So the network to that instance works,
+    # and it is enough to start the agent, which fences the data. Any other instance may be cut off, and has to be
+    # stopped.
     what = f"{' and '.join(names)} {'is' if len(names) == 1 else 'are'} excluded, but may still serve the replaced data"
     only_agents_are_down = {row.instance for row in summary.members if row.agent is AgentState.DOWN}.issuperset(names)
     start_agents = (steps.start_agent(*names),) if only_agents_are_down else ()

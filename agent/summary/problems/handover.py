@@ -1,7 +1,11 @@
 """Works out the phase of a handover, and what the operator does next.
 
-A phase says which side gets the cluster, whichever command runs. So `TAKING_OVER` finishes an adoption, but rolls a
-release back. `HANDING_OVER` does the reverse.
+The commands `adopt` and `release` append numbered *entries* to the bucket. The last entry has the `Direction`, which is
+the command that began the handover, and the `Phase`. The summary's `HandoverPhase` has the same open phases, and two
+more for an adoption that has no entry yet: `AWAITED` and `RECORDED`.
+
+A phase says which side gets the cluster, whichever command runs. In `TAKING_OVER` this fleet gets it, which finishes an
+adoption, but rolls a release back. In `HANDING_OVER` the unmanaged members get it, which does the reverse.
 """
 
 from __future__ import annotations
@@ -22,7 +26,7 @@ _DELETE = repair("delete the group when you like: its agents take no more backup
 
 
 def _go_on(command: str) -> Advice:
-    """Return the advice to repeat a command that may have been interrupted."""
+    """Return the advice to repeat a command, in case it was interrupted. The summary cannot see if it still runs."""
     return (run(command, only_if=f"`{command.partition(' ')[2]}` no longer runs"),)
 
 
@@ -59,13 +63,16 @@ _STEPS: dict[tuple[Direction, HandoverPhase], tuple[str, Advice]] = {
     ),
     (Direction.RELEASE, HandoverPhase.HANDED_OVER): ("the new members have had the cluster to themselves", (_DELETE,)),
 }
-"""For each phase: its words, and the next step. The time of the phase follows, as in "has been open since 10:00"."""
+"""For each state that `open_handover` can return: the problem's text, and the operator's next steps.
+
+The verdict appends the time of the entry to the text, as in "the release has been open since 10:00".
+"""
 
 _RESTORE_BEGUN: tuple[str, Advice] = (
     "the bucket has a snapshot, and the group waits for `recover` to write its generation",
     (repair("repeat that very `recover` command", only_if="it no longer runs"),),
 )
-"""Replaces the phase `AWAITED` if the bucket has a snapshot but no record.
+"""Replaces the text and the steps of `AWAITED` if the bucket has a snapshot but no record.
 
 Only `recover` leaves that state: it writes its snapshot first, while `adopt` writes its record first.
 """
@@ -73,20 +80,22 @@ Only `recover` leaves that state: it writes its snapshot first, while `adopt` wr
 
 def open_handover(facts: Facts) -> OpenHandover | None:
     """Return the handover that is open in the newest generation, or None if none is known."""
-    head = facts.generation
-    last = facts.handover  # None: not read yet
+    head = facts.generation  # None: not read yet. Its number is 0 if the bucket has no record
+    last = facts.handover  # None: not read yet. Its `entry` is None if the bucket has no entry
 
-    # The last entry gives the phase. The handover is over if it has finished, or a later generation has begun.
+    # The last entry gives the phase. The handover is over if this fleet has taken the cluster over, or if a later
+    # generation has begun. `HANDED_OVER` stays open, so that `status` explains why the fleet has no members.
     if last is not None and (entry := last.entry) is not None:
         if entry.phase is Phase.TAKEN_OVER or (head is not None and head.number > entry.generation):
             return None
         return OpenHandover(entry.direction, HandoverPhase(entry.phase.value), entry.by, entry.at)
 
-    # `adopt` has written the record, and a read has found no entry yet.
+    # `adopt` writes the record before its first entry. The entries must have been read: a finished adoption has the
+    # same record.
     if head is not None and head.cause == ADOPTED and last is not None:
         return OpenHandover(Direction.ADOPT, HandoverPhase.RECORDED)
 
-    # There is no generation, and a tag keeps the group from forming one.
+    # There is no generation, and a group's tag keeps the fleet from forming one, so that it waits for `adopt`.
     if head is not None and head.number == 0 and facts.groups is not None and facts.groups.for_adoption:
         return OpenHandover(Direction.ADOPT, HandoverPhase.AWAITED)
 
@@ -95,12 +104,14 @@ def open_handover(facts: Facts) -> OpenHandover | None:
 
 def stays_out(view: AgentView) -> bool:
     """Return whether this agent has no data, and has decided not to join during the handover."""
+    # A view names an agent's decision by its entry in the runbook, which is not an entry of the handover.
     return view.activity.entry == runbook_entry(Wait(Blocker.HANDOVER))
 
 
 def next_step(handover: OpenHandover, snapshots: Snapshots | None) -> Problem:
     """Return the problem that states the phase, with the next command. A handover does not degrade the cluster."""
     what, advice = _STEPS[handover.direction, handover.phase]
+    # `kept` is the number of valid snapshots in the bucket.
     if handover.phase is HandoverPhase.AWAITED and snapshots is not None and snapshots.kept:
         what, advice = _RESTORE_BEGUN
     return Kind.HANDOVER.problem(what, since=handover.since, degrades=False).advising(*advice)

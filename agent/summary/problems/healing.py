@@ -1,8 +1,12 @@
 """States the changes in AWS that would keep a replacement or a recovery from working, such as a deleted image.
 
-`agent.model.aws.healing` finds them. By itself, no such finding degrades the cluster. But once the cluster needs a new
-instance and a finding bars it, waiting for one is in vain, so the finding's fix is advised first
-(`with_repairs_first`).
+`agent.model.aws.healing` makes the *findings* from the `Prerequisites`, which are what the agent has read of the
+groups, their launch templates, the bucket and the CA. A finding's `need` is its subject: `Need.PROCESSES`, for example,
+means that a group has suspended a process such as Launch. A finding `bars_successors` if it is certain that no new
+instance would become a member.
+
+By itself, no finding degrades the cluster (`of_healing`). But if the cluster needs a new instance while a finding bars
+successors, waiting is in vain. The finding's fix is then advised first (`with_repairs_first`).
 """
 
 from __future__ import annotations
@@ -19,13 +23,16 @@ from agent.summary.values import Problem, Summary
 
 
 def of_healing(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
+    """Yield a warning for each finding, with its fix."""
     for finding in findings_beside(summary, evidence.prerequisites):
         kind = Kind.TARGET_GROUP_DETACHED if finding.need is Need.TARGET_GROUPS else Kind.CANNOT_HEAL
         yield kind.problem(str(finding), degrades=False).advising(repair(finding.fix))
 
 
 def findings_beside(summary: Summary, prerequisites: Prerequisites) -> tuple[HealingFinding, ...]:
-    """Return the findings that apply in the state that the summary shows, for `status` and `doctor`."""
+    """Return the findings to show beside this summary, in `status` and `doctor`."""
+    # A group that resumes its processes may terminate a failed member's instance, with its disk. So a fix advises to
+    # resume only while the members are well.
     all_findings = findings(prerequisites, members_are_well=_members_are_well(summary))
 
     # During a hold or a handover, an operator may have suspended the group's processes on purpose.
@@ -34,7 +41,10 @@ def findings_beside(summary: Summary, prerequisites: Prerequisites) -> tuple[Hea
 
 
 def may_get_no_successor(evidence: Evidence) -> bool:
-    """Return whether a terminated instance may get no replacement that becomes a member."""
+    """Return whether a terminated instance may get no replacement that becomes a member.
+
+    Advice to terminate an instance then promises no replacement. So a suspended process counts also during a hold.
+    """
     return any(
         finding.bars_successors or finding.need is Need.PROCESSES for finding in findings(evidence.prerequisites)
     )
@@ -47,11 +57,15 @@ def _members_are_well(summary: Summary) -> bool:
 
 
 def awaiting_a_launch(problem: Problem, evidence: Evidence) -> Problem:
-    """Return the problem with the advice for a missing instance: wait for a launch, or find why none comes."""
+    """Return the problem with the advice for a missing instance: wait for a launch, or find why none comes.
+
+    The problem keeps its label, but points to the runbook's entry on failed launches.
+    """
     launches = steps.wait(steps.GROUP, "launch an instance, which then joins", evidence.policy)
     history = repair("find in the Auto Scaling group's activity history why it launches no instance")
 
-    # Only the group's activities show why a launch has failed.
+    # Only a group's activities show why a launch has failed. Any of the fleet's groups may be the one, so each gets a
+    # command.
     activities = ("aws", "autoscaling", "describe-scaling-activities", "--max-items", "3", "--auto-scaling-group-name")
     looks = (
         Step(Do.RUN, f"it says why; {steps.AS_OPERATOR}", command=(*activities, group), only_if="none comes in 2 min")
@@ -61,7 +75,11 @@ def awaiting_a_launch(problem: Problem, evidence: Evidence) -> Problem:
 
 
 def with_repairs_first(problem: Problem, summary: Summary, evidence: Evidence) -> Problem:
-    """Return the problem with the repairs before its wait, if the cluster needs a new instance and can get none."""
+    """Return the problem with the fixes of AWS before its wait, if the cluster needs a new instance and can get none.
+
+    Any other problem is returned as it is.
+    """
+    # The cluster needs an instance if this problem waits for the group, or if an instance is ending or has ended.
     waits_for = {step.who for step in problem.advice if step.do is Do.WAIT}
     needs_an_instance = steps.GROUP in waits_for or any(row.is_gone or row.terminating for row in summary.members)
     if not waits_for or not needs_an_instance:
@@ -72,7 +90,8 @@ def with_repairs_first(problem: Problem, summary: Summary, evidence: Evidence) -
     if not repairs:
         return problem
 
-    # A wait for nothing but a launch cannot succeed, so it is dropped. Any other wait may still achieve something.
+    # A lack of voters that waits only for the group waits for a launch. That cannot succeed, so its advice is dropped.
+    # Any other wait may still achieve something: the group can still terminate an instance, for example.
     awaits_only_a_launch = waits_for == {steps.GROUP} and Kind.LACKS_VOTERS.matches(problem)
     remaining_advice = () if awaits_only_a_launch else problem.advice
     return Kind.CANNOT_HEAL.explaining(problem).advising(*repairs, *remaining_advice)

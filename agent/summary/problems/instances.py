@@ -1,7 +1,10 @@
 """Finds what will stop an instance unless an operator acts: too little disk space or memory, and a drifting clock.
 
-These are early warnings, and nearly none degrades the cluster. A degraded cluster fails `status --check`, so a script
-that waits for that check would wait for as long as the warning lasts.
+Each agent's view has the figures of its disk and its memory, in an `Installation`. An instance whose figures are
+unknown gets no warning. Nor does a terminating instance get one about its disk or memory.
+
+These are early warnings, so only a disk that is all but full degrades the cluster. A degraded cluster fails
+`status --check`, and a script that waits for that check would wait for as long as the warning lasts.
 """
 
 from __future__ import annotations
@@ -33,7 +36,7 @@ def of_disks(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
         return
 
     least = min(low.values())
-    is_urgent = least < MIN_FREE_BYTES
+    is_urgent = least < MIN_FREE_BYTES  # too little for the next segment of etcd's raft log
     where = " and ".join(f"{name} ({size(free)} free)" for name, free in low.items())
     what = f"disk space is low on {where}{', so etcd may stop at any write' if is_urgent else ''}"
     todo = "make room on the disk of etcd.data_root: enlarge it, or remove other files. Delete nothing in data/"
@@ -41,7 +44,7 @@ def of_disks(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
 
 
 def is_down_for_space(summary: Summary, evidence: Evidence) -> bool:
-    """Return whether a silent member has no room to start, so that waiting is of no use."""
+    """Return whether a silent member has no room to start. Waiting is then of no use, so `of_disks` becomes urgent."""
     silent = {row.instance for row in summary.members if row.etcd is EtcdState.SILENT}
     return any(name in silent and free < MIN_FREE_BYTES for name, free in _low_disks(summary, evidence))
 
@@ -58,14 +61,18 @@ def _low_disks(summary: Summary, evidence: Evidence) -> Iterator[tuple[str, int]
         reserve = min((disk.disk_bytes or 0) // 10, disk.quota_bytes)
         # A defragmentation writes a second database.
         to_defragment = (row.db_bytes or 0) + LOG_BYTES
-        # A running restore test gives its space back.
+        # A running restore test gives back the space of its temporary files. That space counts as free for the two
+        # limits above, but not for `MIN_FREE_BYTES`, which etcd needs at every moment.
         free_after_test = disk.free_bytes + disk.scratch_bytes
         if disk.free_bytes < MIN_FREE_BYTES or free_after_test < max(reserve, to_defragment):
             yield row.instance, disk.free_bytes
 
 
 def _installations(evidence: Evidence) -> dict[str, Installation | None]:
-    """Return each instance's disk space and memory. One whose agent alerts a full disk has that problem instead."""
+    """Return each instance's disk space and memory, or None if its agent is too old to share them.
+
+    An instance whose agent alerts a full disk is left out, because that alert is already a problem.
+    """
     return {view.instance: view.installation for view in evidence.views if view.activity.entry != Reason.DISK_FULL}
 
 
@@ -76,14 +83,18 @@ def of_sizes(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
 
 
 def lacks_at_quota(summary: Summary, evidence: Evidence) -> tuple[str, ...]:
-    """Return what will be too small at the quota. That is no problem yet: most databases never get there."""
+    """Return the disk space or memory that a recovery or a restore test would lack with a full database, in words.
+
+    That is only a remark in the summary, and no problem: most databases never reach their quota.
+    """
     return tuple(what for what, _, _ in _unmet_needs(summary, evidence, at_quota=True))
 
 
 def _unmet_needs(summary: Summary, evidence: Evidence, *, at_quota: bool) -> Iterator[tuple[str, Need, list[str]]]:
     """Yield the largest lack of disk space, then that of memory, if there is any.
 
-    Each is a triple: the lack in words, the need that is not met, and all instances that lack that resource.
+    Each is a triple: the lack in words, the worst instance's unmet need, and all instances that lack that resource.
+    With `at_quota` the needs are those of a database that has grown to its quota, and otherwise those of today's size.
     """
     installations = _installations(evidence)
     tests = bool(evidence.policy.drill_interval)
@@ -92,11 +103,13 @@ def _unmet_needs(summary: Summary, evidence: Evidence, *, at_quota: bool) -> Ite
     for row in summary.members:
         installation = installations.get(row.instance)
         if installation is not None and row.db_bytes is not None and not row.terminating:
+            # `needs_of` returns the need of disk space and that of memory. Each is None if the figure is unknown.
             for need in filter(None, needs_of(installation, row.db_bytes, at_quota=at_quota, tests=tests)):
                 if not need.is_met:
                     lacks_of_its_kind = lack_disk if need.is_disk else lack_memory
                     lacks_of_its_kind[row.instance] = need
 
+    # For each resource, describe the instance that lacks the most bytes, and only name the others.
     for lacking in filter(None, (lack_disk, lack_memory)):
         worst, need = min(lacking.items(), key=lambda pair: pair[1].has_bytes - pair[1].needed_bytes)
         others = [name for name in lacking if name != worst]
@@ -110,6 +123,8 @@ def of_clocks(evidence: Evidence) -> Iterator[Problem]:
     ahead = {name: agent.clock_offset for name, agent in evidence.agents.items() if agent.clock_offset is not None}
     ahead[evidence.instance] = timedelta(0)
 
+    # The reference is the right time, as an offset from this instance's clock, and `whose` names its source.
+    # `median_low` picks one of the pairs and takes no average, so the median is the clock of a real instance.
     reference, whose = median_low((offset, name) for name, offset in ahead.items())
     if evidence.s3_time is not None:
         reference = evidence.s3_time - evidence.now

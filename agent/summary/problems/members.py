@@ -1,9 +1,17 @@
 """Finds the problems of single members and their agents, and a lack of voters.
 
-Nearly all of these are for a cluster that has a quorum. Without one, `quorum.py` names the missing members in one
-problem. Each `of_…` function yields problems, and `verdict.py` puts them in order.
+Nearly all of these are for a cluster that has a quorum (`no_quorum_since` is None). Without one, `quorum.py` names the
+missing members in one problem. Each `of_…` function yields problems, and `verdict.py` puts them in order.
 
-The verdict appends a problem's time to its text. That is why a silent member's text ends as it does: "i-0abc is
+`summary.members` has a `Row` for each member, and also for each running instance without a member (`row.member` is
+None). A row has three independent states: the instance's (`ec2`), its etcd's (`etcd`) and its agent's (`agent`).
+An instance is first `terminating`, while it waits in its group's hook. It `is_gone` once EC2 shuts it down.
+
+A problem's advice is a sequence of steps. A step with `only_if` is an alternative that the operator has to judge. A
+step made by `if_late` takes the place of the wait before it, once that wait is overdue. A hold pauses all agents if its
+`instance` is None (`cluster_holds`), and otherwise only the agent on that instance.
+
+The verdict appends a problem's time to its text. That is why a silent member's text ends in "silent": "i-0abc is
 stopped, silent" becomes "i-0abc is stopped, silent since 10:00 UTC".
 """
 
@@ -47,6 +55,8 @@ def of_members(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     for row in sorted(summary.members, key=lambda row: row.role is Role.LEARNER):
         name = row.instance
         moving_volume = next((volume for volume in summary.moving if volume.volume == row.volume), None)
+        # The first case that applies is the member's problem. A move with a kept volume comes first, because it
+        # explains the member's silence. A stalled learner has no vote, so its stall is no problem.
         if row.moving and moving_volume is not None:
             yield of_move(row, moving_volume, summary, evidence)
         elif row.stalled_since is not None and row.role is not Role.LEARNER and not row.is_gone:
@@ -62,7 +72,7 @@ def of_members(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
         elif row.role is Role.VOTER and (row.behind or 0) >= TOO_FAR_BEHIND:
             catches_up = wait("the leader", f"bring {name} up to date", evidence.policy, name)
             yield Kind.MEMBER_MISSING.problem(f"{name} is far behind the leader").advising(catches_up)
-        # A refused login also keeps this agent from asking, but `of_lockout` reports that.
+        # `UNKNOWN` means that this agent could not ask the member. A refused login is left to `of_lockout`.
         elif row.etcd is EtcdState.UNKNOWN and row.member is not None and not lockouts(evidence):
             what = f"{summary.instance} cannot ask the etcd on {name}"
             yield Kind.READ_OURS.problem(what).advising(*_look_at(row, "compare its TLS settings"))
@@ -70,13 +80,17 @@ def of_members(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
 
 def lockouts(evidence: Evidence) -> list[LockedOut]:
     """Return the members' refusals of this agent's login."""
-    # A plain URL gets no client certificate, although the agent has one. A refusal there is no lockout.
+    # Leave out a URL with the other scheme than the agent's own, as during a change of `tls.mode`. The agent presents
+    # no certificate at a plain URL, so a refusal there does not show that its certificate is refused.
     asked = (status for url, status in evidence.statuses.items() if not evidence.policy.has_other_scheme(url))
     return [status for status in asked if isinstance(status, LockedOut)]
 
 
 def of_lockout(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
-    """Yield a refused login, unless this instance's agent alerts it already, as it does once all members refuse."""
+    """Yield the problem that a member refuses this agent's login.
+
+    Once all members refuse, the agent raises an alert of its own. That alert is then the problem, and this one is not.
+    """
     own_activities = (row.activity for row in summary.members if row.instance == summary.instance)
     is_alerted = any(activity and activity.entry == Reason.LOCKED_OUT for activity in own_activities)
     if (refusals := lockouts(evidence)) and not is_alerted:
@@ -85,7 +99,7 @@ def of_lockout(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
 
 
 def _look_at(row: Row, and_then: str) -> Advice:
-    """Return the step that examines a member. An unmanaged member has no `doctor`."""
+    """Return the step that examines a member, and then does `and_then`. An unmanaged member has no `doctor`."""
     if row.unmanaged:
         return (repair(f"read etcd's log on {row.instance}, and {and_then}", row.instance),)
     return (doctor(row.instance, and_then=and_then),)
@@ -97,6 +111,7 @@ def _if_stalled(row: Row, summary: Summary, evidence: Evidence) -> Advice:
     check = f"check the disk of {name}"
     if row.unmanaged:
         return (repair(f"{check}: no agent restarts or replaces an unmanaged member", name),)
+    # There is a leader although too few voters work. So the stalled member's vote may be what keeps that leader.
     if not _has_a_working_quorum(summary):
         return (repair(f"{check}. Do not terminate the instance: the quorum may rest on its vote", name),)
     if row.terminating:
@@ -107,26 +122,30 @@ def _if_stalled(row: Row, summary: Summary, evidence: Evidence) -> Advice:
         after = duration(evidence.policy.join_timeout)
         return (repair(f"{check}. After {after} the agents have it replaced, if no instance is launching", name),)
 
+    # The agents will not have the instance replaced, so giving it up is left to the operator.
     return repair(check, name), *_or_give_up(row, summary, evidence)
 
 
 def _leaves(row: Row, summary: Summary, evidence: Evidence) -> Advice:
     """Return the advice for a silent or stalled member whose instance is terminating or terminated."""
     name = row.instance
+    # Only the removal of the member is left. It follows once the instance has ended, or by the instance's own agent.
     if row.is_gone or row.agent is AgentState.RUNNING:
         return (wait(AGENTS, f"remove the member of {name}", evidence.policy, name),)
-    # An instance that its group may retain is not sure to end, so no wait is advised.
+    # A group with a retention policy keeps an instance whose hook times out. So waiting for its end could be in vain.
     if evidence.may_be_retained(name):
         return *steps.bring_back([row]), *_or_give_up(row, summary, evidence)
 
-    # Its own agent does not complete the hook, so the instance lasts until the hook times out. With
-    # `replace_unhealthy` another agent may complete the hook earlier, unless the volume is kept.
+    # The instance's own agent does not run, and so does not complete the hook. The instance lasts until the hook times
+    # out. With `replace_unhealthy` another agent may complete the hook earlier, unless the volume is kept.
     when = when_it_ends(name, evidence)
     if when and evidence.policy.replace_unhealthy and not row.volume:
         when = f"at the latest {when}"
 
     ends = wait(GROUP, f"terminate {name} {when}".rstrip(), evidence.policy, name, plus=longest_hook(name, evidence))
-    # If all working voters are terminating too, a load balancer has no target. So offer to skip the hook.
+    # A group takes a terminating instance out of the load balancer. If all working voters are terminating too, clients
+    # have no target until a replacement joins. So offer to skip the hook, provided that the other voters are a quorum,
+    # and that no hold would keep the replacement from joining.
     if summary.only_terminating_voters_work and _has_a_working_quorum(summary) and not steps.cluster_holds(summary):
         effect = "the other voters have every write, and a replacement can then join"
         return ends, terminate_hung(name, effect=effect, only_if="you cannot wait")
@@ -135,6 +154,7 @@ def _leaves(row: Row, summary: Summary, evidence: Evidence) -> Advice:
 
 
 def _has_a_working_quorum(summary: Summary) -> bool:
+    """Return whether a quorum of the voters applies writes. That is more than `no_quorum_since` asks: a leader."""
     voters = [row for row in summary.members if row.votes]
     return sum(row.works for row in voters) >= quorum_of(len(voters))
 
@@ -146,6 +166,7 @@ def _or_give_up(row: Row, summary: Summary, evidence: Evidence) -> Advice:
         return (repair(remove, row.instance, only_if=BEYOND_REPAIR),)
     if steps.cluster_holds(summary):
         return ()  # during a hold, the agents would not replace the member of a terminated instance
+    # The effect promises a replacement only if nothing is known that could prevent one.
     effect = "" if may_get_no_successor(evidence) else "the group then replaces it"
     if evidence.may_be_retained(row.instance):
         effect = "its group has a policy to retain instances"
@@ -171,15 +192,17 @@ def _silent(row: Row, summary: Summary, evidence: Evidence) -> tuple[str, Advice
     if row.ec2 in _STOPPED:
         return f"is {row.ec2}, silent", bring_back_or_give_up
     if not row.started:
-        return _joining(row, evidence)
+        return _joining(row, evidence)  # the member has been added, but its etcd has never started
 
     # The state of the agent may explain it.
     if row.agent is AgentState.DOWN and row.ec2 == InstanceState.RUNNING:
         return "has no agent running, and is silent", bring_back_or_give_up
-    # An older agent does not say what it waits for. A hold may be all that keeps it from repairing its member.
+    # An older agent shares no view, so it is unknown what it waits for. A hold may be all that keeps it from repairing
+    # its member, so the advice includes the end of each hold.
     if row.agent is AgentState.OLDER:
         holds = (hold for hold in summary.holds or () if hold.instance in (None, name))
         return "is silent", (*bring_back_or_give_up, *map(steps.release, holds))
+    # The agent is stuck or does not answer, so it cannot be relied on to repair its member.
     if row.agent not in (AgentState.STARTING, AgentState.RUNNING):
         return "is silent", bring_back_or_give_up
 
@@ -189,7 +212,8 @@ def _silent(row: Row, summary: Summary, evidence: Evidence) -> tuple[str, Advice
 def _joining(row: Row, evidence: Evidence) -> tuple[str, Advice]:
     """Return the state of a member that has never started, and the advice."""
     name = row.instance
-    # A current agent reports these exits as a `Cause` too. An older agent does not, so this text has to name them.
+    # Waiting does not help an etcd that keeps exiting. A current agent's view has a `cause` for that, which becomes a
+    # problem of its own. An older agent's view has none, so this text has to name the exits.
     if _keeps_exiting(row, evidence):
         return "cannot join: its etcd keeps exiting, silent", (doctor(name, and_then="read etcd's log there"),)
     return "is joining", (wait(AGENTS, f"start or remove the learner on {name}", evidence.policy, name),)
@@ -197,8 +221,8 @@ def _joining(row: Row, evidence: Evidence) -> tuple[str, Advice]:
 
 def _keeps_exiting(row: Row, evidence: Evidence) -> bool:
     """Return whether the member's agent says that its etcd cannot run, and that etcd has had time to come up."""
-    # An older agent's `cannot_run` may still be about data that it has quarantined since. So the etcd that it has
-    # started afterwards gets time to come up.
+    # An older agent may still report `cannot_run` about data that it has quarantined since, while a new etcd starts on
+    # an empty directory. So the flag counts only once the member has been silent for long enough to have come up.
     has_had_time = row.silent_since is None or evidence.now - row.silent_since > 2 * evidence.policy.leaderless_grace
     is_down = any(view.instance == row.instance and view.cannot_run and not view.etcd_is_up for view in evidence.views)
     return has_had_time and is_down
@@ -211,14 +235,17 @@ def _silent_beside_its_agent(
     name = row.instance
     view = next((view for view in evidence.views if view.instance == name), None)
 
-    # If etcd has answered its own agent after it fell silent here, the network is at fault. The margin for the clocks
-    # keeps a view from just before a crash from passing for a later one.
+    # If etcd has answered its own agent after it fell silent for this instance, the network between them is at fault.
+    # `view.at` is by the other agent's clock, so the start of the silence is converted to that clock, with a margin.
+    # Otherwise a view from just before a crash could pass for one from after it.
     surely_after_silence = (row.silent_since or summary.at) + CLOCK_SKEW + evidence.agents[name].clock_ahead
     if view is not None and view.etcd_answers and name != summary.instance and view.at > surely_after_silence:
         network = f"check the security groups, firewalls and routes between {name} and the others, for etcd's ports"
         advice = (repair(network, name), *_or_give_up(row, summary, evidence))
         return f"runs etcd, but is cut off from {summary.instance}", advice
 
+    # While the fleet hands the cluster over, an agent that has lost its data does not join again. Its member stays
+    # silent until the command removes it.
     does_not_rejoin = view is not None and stays_out(view)
     if does_not_rejoin and summary.handover is not None and summary.phase is HandoverPhase.HANDING_OVER:
         state = "has lost its data, and no agent joins during this handover; silent"
@@ -231,7 +258,10 @@ def _silent_beside_its_agent(
 
 
 def _end_of_handover(handover: OpenHandover, summary: Summary) -> Advice:
-    """Return the steps that end any hold, then the command that removes the group's members. A hold would stop it."""
+    """Return the steps that finish the handover, which removes the group's members.
+
+    A hold would stop the handover's command, so the steps that end the holds come first.
+    """
     return *map(steps.release, steps.cluster_holds(summary)), *next_step(handover, summary.backups.snapshots).advice
 
 
@@ -239,7 +269,10 @@ def _end_of_handover(handover: OpenHandover, summary: Summary) -> Advice:
 
 
 def of_size(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
-    """Yield a problem if the cluster has a quorum but fewer voters than it wants."""
+    """Yield a problem if the cluster has a quorum but fewer voters than it wants.
+
+    This is the general problem. `of_stopped_instances` and `of_groups` yield one for each of two causes in AWS.
+    """
     if summary.no_quorum_since is not None or summary.voters is None or not lacks_voters(summary):
         return
 
@@ -249,25 +282,29 @@ def of_size(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     non_voters = [row for row in staying if row.role in (Role.LEARNER, Role.NONE) and row.instance not in excluded]
     joining = [row for row in non_voters if row.agent is not AgentState.DOWN]
 
-    # If there is no such instance, the advice stays empty here, and the last line advises to wait for a launch.
+    # Advise by the most promising instance: one whose agent will join, or else one whose agent is down. If there is no
+    # such instance, the advice stays empty here, and `awaiting_a_launch` fills it in at the end.
     advice: Advice = ()
     if joining:
         advice = (wait(AGENTS, "add the missing voters", evidence.policy),)
     elif non_voters:
         first = non_voters[0].instance
+        # An agent may be down only because its instance still boots, or waits for a kept volume that is moving.
         if _has_booted(non_voters[0], summary, evidence) and not summary.moving:
             advice = (steps.start_agent(first),)  # systemd does not restart an agent that refuses its settings
         else:
             starts = wait("systemd", f"start the agent on {first}", evidence.policy, first)
             advice = (starts, if_late(steps.start_agent(first)))
 
-    # None of that helps while the command `release` has added a learner: no voter can join until it is promoted.
+    # etcd allows one learner at a time. While `release` has added an unmanaged learner, no agent can join until that
+    # command has promoted it. So this advice replaces the one above.
     learner = next((row for row in summary.members if row.unmanaged and row.role is Role.LEARNER), None)
     if learner is not None and summary.handover is not None and summary.handover.direction is Direction.RELEASE:
         effect = f"it promotes {learner.instance}, which has etcd's only learner slot"
         goes_on = run("etcd-asg-agent release", effect=effect, only_if="`release` no longer runs")
         advice = (*map(steps.release, steps.cluster_holds(summary)), goes_on)  # a hold stops that command too
 
+    # Unmanaged voters do not count towards the wanted ones. If there are any, the count is only the group's.
     whose = "group" if summary.voters.unmanaged else "cluster"
     wanted = counted(summary.voters.wanted or 0, "wanted voter")
     what = f"the {whose} has {summary.voters.present - summary.voters.unmanaged} of {wanted}"
@@ -277,6 +314,7 @@ def of_size(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
 
 
 def _has_booted(row: Row, summary: Summary, evidence: Evidence) -> bool:
+    """Return whether the instance is known to have finished its boot, so that its agent should run by now."""
     machine = evidence.machine(row.instance)
     return machine is not None and machine.launched_at is not None and not is_booting(machine, row, summary, evidence)
 
@@ -296,6 +334,7 @@ def of_stopped_instances(summary: Summary, evidence: Evidence) -> Iterator[Probl
         for machine in staying
         if machine.state in _STOPPED and machine.group and machine.instance not in with_row
     ]
+    # A machine is `expected` if it is up and should run an agent. The stopped ones matter only if those are too few.
     if stopped and sum(machine.expected for machine in staying) < (summary.voters.wanted or 0):
         what = f"{' and '.join(stopped)} cannot join while stopped"
         yield Kind.LACKS_VOTERS.problem(what).advising(*_start_safely(stopped, unfenced(evidence)))
@@ -306,7 +345,8 @@ def _start_safely(stopped: list[str], excluded: set[str]) -> Iterator[Step]:
     if others := [name for name in stopped if name not in excluded]:
         yield start(*others)
 
-    # An agent that cannot read the bucket starts etcd on the data that it has, although that data is replaced.
+    # An excluded instance still has the data of a replaced generation. If its agent cannot read the bucket, it does not
+    # learn of the new record, and starts etcd on that data.
     if names := [name for name in stopped if name in excluded]:
         yield repair(
             f"keep {' and '.join(names)} stopped until the bucket can be reached from there, or an excluded member "
@@ -331,7 +371,9 @@ def of_groups(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     if len(groups_of_instances) >= (groups.voters_wanted or 0):
         return
 
+    # An operator may have suspended the launches as part of a hold, and then has to judge whether to resume them.
     only_if = "the hold does not need them suspended" if steps.cluster_holds(summary) else ""
+    # `suspended` has each group that launches no instance, with its desired capacity.
     for name, desired in groups.suspended:
         if groups_of_instances.count(name) < desired:
             options = ("--auto-scaling-group-name", name, "--scaling-processes", "Launch")
@@ -342,7 +384,11 @@ def of_groups(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
 
 
 def lacks_voters(summary: Summary) -> bool:
-    """Return whether the fleet has fewer voters than it wants, although more may join."""
+    """Return whether the fleet has fewer voters than it wants, and another one is allowed to join.
+
+    None joins while the fleet hands the cluster over, or if the cluster has `MOST_VOTERS`, unmanaged ones included.
+    An unknown number of wanted voters counts as no lack.
+    """
     voters = summary.voters
     if voters is None or summary.phase is HandoverPhase.HANDING_OVER:
         return False
@@ -359,7 +405,7 @@ def of_agents(summary: Summary) -> Iterator[Problem]:
         if row.agent is AgentState.STUCK:
             restart = steps.restart_agent(name)
             yield Kind.AGENT_STUCK.problem(f"the agent on {name} is stuck").advising(restart)
-        # Only a member's agent is missed: that of a new instance may not have started yet. And the problem of a silent
-        # member already says that its agent is down.
+        # A down agent is a problem only on a member, because the agent of a new instance may not have started yet.
+        # If the member is silent too, `of_members` covers the agent.
         elif row.agent is AgentState.DOWN and row.member is not None and row.etcd is not EtcdState.SILENT:
             yield Kind.AGENT_DOWN.problem(f"the agent on {name} is down").advising(steps.start_agent(name))

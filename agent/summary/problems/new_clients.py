@@ -1,8 +1,12 @@
 """Finds the members that serve their open connections, but keep failing a request on a new one.
 
 The agents keep their connections open, so their rounds would not notice that. Each voter's agent therefore makes a
-request on a new connection to its own etcd every few seconds. `NewClients` judges the results for the agent's view, and
-`of_new_clients` turns all agents' views into problems.
+request on a new connection to its own etcd every few seconds. The results take this way:
+
+1. Each agent keeps one `NewClients`. Its rounds say which etcd to try (`after_round`), and the thread of
+   `daemon/summary/new_client_watch.py` reports each request (`after_request`).
+2. The agent puts `NewClients.fault` into its view.
+3. `of_new_clients` turns the faults in all agents' views into problems.
 """
 
 from __future__ import annotations
@@ -42,19 +46,22 @@ READ_LOG = "read `journalctl -u etcd`, and check etcd's load and the number of i
 class NewClients:
     """The requests on new connections to the local etcd, and what the rounds say about that etcd."""
 
-    # The local etcd's process. None: no request is made, because it is no running voter, or refuses a certificate.
-    pid: int | None = None
-    answers: bool = False  # that etcd has answered the last round, on the agent's open connection
-    has_leader: bool = False
-    failing_since: datetime | None = None  # the first of the failures in a row
-    last: tuple[datetime, NewClientFault] | None = None  # the latest one's time and fault; None: no request is failing
+    # From the last round.
+    pid: int | None = None  # of the local etcd. None: make no request, because it would be bound to fail
+    answers: bool = False  # that etcd has answered on the agent's open connection
+    has_leader: bool = False  # it is known to see a leader; its metrics port shows that even if it does not answer
+
+    # From the requests. Both are None unless the latest request has failed, and that failure counts.
+    failing_since: datetime | None = None  # the time of the first failure in a row
+    last: tuple[datetime, NewClientFault] | None = None  # the time and the fault of the latest failure
 
     def after_round(self, observed: Observation) -> NewClients:
         """Return the state after a round of the loop."""
         pid = _pid_to_try(observed)
         answers = isinstance(observed.local, MemberStatus)
 
-        # Forget the failures of an earlier process, and those from a time in which etcd answered no connection at all.
+        # Forget the failures of an earlier process. Also forget them when etcd begins to answer the agent again: it may
+        # have been starting or catching up, and then failed old and new connections alike.
         answers_again = answers and not self.answers
         starts_afresh = pid != self.pid or answers_again
         kept = NewClients(pid) if starts_afresh else self
@@ -63,10 +70,11 @@ class NewClients:
     def after_request(self, pid: int, failed: FailedRequest | None, now: datetime) -> NewClients:
         """Return the state after a request to the process `pid`. `failed` is None if the request has succeeded."""
         if pid != self.pid:
-            return self
+            return self  # a round has found another process, or none, while the request was under way
 
         # An etcd that hangs or starts fails every request, and the summary already shows it as silent. So a failure
-        # counts only if etcd otherwise works, or if an exhausted limit explains it.
+        # counts only if etcd otherwise works, or if an exhausted limit explains it. A leader is a sign of work too:
+        # an agent that has lost its open connection is a new client itself, and gets no answer.
         if failed is None or not (self.answers or self.has_leader or _exhausted(failed)):
             return replace(self, failing_since=None, last=None)
         return replace(self, failing_since=self.failing_since or now, last=(now, _fault(failed)))
@@ -81,13 +89,14 @@ class NewClients:
 
 
 def _pid_to_try(observed: Observation) -> int | None:
-    """Return the process of the local etcd if it should accept a new client, and else None."""
-    # If etcd does not answer, only the identity file says that it is a member.
+    """Return the process ID of the local etcd if it should accept a new client, and else None."""
+    # A learner serves no clients. If etcd does not answer, the stage in the identity file stands in for its role.
     identity = observed.disk.identity if isinstance(observed.disk, Disk) else None
     is_member = identity is not None and identity.stage is Stage.MEMBER
     is_voter = not observed.local.is_learner if isinstance(observed.local, MemberStatus) else is_member
 
-    # A refused certificate is a problem of `tls.py`. A handshake without an answer blames no certificate.
+    # If a certificate is refused, every request fails, and `tls.py` reports that. A handshake that merely got no answer
+    # says nothing against a certificate, so the requests go on then.
     refusal = observed.tls.client_refusal if isinstance(observed.tls, LocalTls) else None
     tls_refuses = refusal is not None and not refusal.unanswered
     return observed.process.pid if isinstance(observed.process, EtcdRunning) and is_voter and not tls_refuses else None
@@ -97,6 +106,7 @@ def _exhausted(failed: FailedRequest) -> NewClientFault | None:
     """Return the fault if etcd has run out of open files, or the kernel out of tracked connections."""
     files = failed.limits.open_files
     table = failed.limits.tracked_connections
+    # etcd keeps `RESERVED_FILES` for its own use, so it accepts no more clients that far below its limit.
     if files is not None and files.used >= files.limit - RESERVED_FILES:
         why = f"etcd has too many open files ({files.used}, with a limit of {files.limit})"
         return NewClientFault(why, CLOSE_CONNECTIONS)
@@ -107,19 +117,24 @@ def _exhausted(failed: FailedRequest) -> NewClientFault | None:
 
 
 def _fault(failed: FailedRequest) -> NewClientFault:
+    """Return the cause of a failed request, with its fix. An exhausted limit explains more than the symptom does."""
     if exhausted := _exhausted(failed):
         return exhausted
+    # The kernel accepts connections for an etcd that is still starting, so a missing answer may be harmless.
     if failed.symptom is Symptom.UNANSWERED:
         return NewClientFault(failed.symptom.value, READ_LOG, may_be_starting=True)
+    # A connection that was closed has reached etcd. One that was refused or dropped may have met a firewall.
     return NewClientFault(failed.symptom.value, READ_LOG if failed.symptom is Symptom.CLOSED else CHECK_FIREWALL)
 
 
 def of_new_clients(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
-    """Yield one problem for each remedy."""
-    # A TLS handshake without an answer need not last for `LASTING`: it already makes the agent's `/readyz` fail.
+    """Yield one problem for each fix, which names all instances that need that fix."""
+    # There are two sources of faults. The first is the agent's own TLS handshake with its etcd. If that gets no answer,
+    # the agent's `/readyz` fails at once, so it is shown without waiting for `LASTING`.
     faults = {
         name: NewClientFault(tls.client_fault, READ_LOG) for name, tls in evidence.tls.items() if tls.is_unanswered
     }
+    # The second is the requests of `NewClients`. Their fault may name an exhausted limit, so it replaces the first.
     faults |= {view.instance: view.new_clients for view in evidence.views if view.new_clients is not None}
 
     # Leave out a silent member whose fault may only mean that it is starting: its silence is the problem.
@@ -131,6 +146,7 @@ def of_new_clients(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
 
     for fix, names in by_fix.items():
         causes = [faults[name].why for name in names]
+        # The text gives only the first instance's cause. If the causes differ, it says whose that is.
         example = "" if len(set(causes)) == 1 else f" (on {names[0]})"
         what = f"new clients cannot connect to {', '.join(names)}: {causes[0]}{example}"
         yield Kind.NEW_CLIENTS_FAIL.problem(what).advising(repair(fix, *names))

@@ -4,6 +4,10 @@ With `http.tls`, an agent without a certificate cannot share its view. It posts 
 
 On that instance, `Issuing` follows the rounds, and `notice_of` makes the notice. On the other instances, and in a
 command, `of_notices` turns the notices into problems.
+
+A notice has three parts. The *fault* is what is wrong with the instance's present files, and is "" if it has none yet.
+The *obstacle* is why the agent cannot issue new ones. The *remedy* is a code for the fix. The reader of the notice
+turns that code into advice, so that a notice cannot plant a command.
 """
 
 from __future__ import annotations
@@ -27,11 +31,13 @@ from agent.summary.problem_kinds import Kind
 from agent.summary.problems.tls import REPLACE_AUTHORITY
 from agent.summary.values import Problem
 
+# The remedy for each reason why a call has failed. Any other reason gets `Remedy.OTHER`.
 _REMEDIES = {
     UnknownReason.DENIED: Remedy.ALLOW,
     UnknownReason.TIMEOUT: Remedy.CONNECT,
     UnknownReason.UNREACHABLE: Remedy.CONNECT,
 }
+# The instruction for each remedy that needs no command. `_advice` handles the other remedies.
 _REPAIRS: dict[str, str] = {
     Remedy.ALLOW: ALLOW,
     Remedy.CONNECT: "check the route, or the VPC endpoint, to Parameter Store (SSM); the agent then goes on by itself",
@@ -52,7 +58,10 @@ _LOST = _Obstacle("there is no certificate authority in Parameter Store", Remedy
 
 @dataclass(frozen=True, slots=True)
 class Issuing:
-    """What keeps the agent from issuing certificates. Each obstacle stays until the same step succeeds."""
+    """What keeps the agent from issuing certificates. That takes two steps: reading the CAs, and signing.
+
+    Most rounds try neither step. So each obstacle is remembered until its step succeeds. None: there is no obstacle.
+    """
 
     reading: _Obstacle | None = None  # why the list of CAs cannot be read from Parameter Store
     signing: _Obstacle | None = None  # why this instance's certificates cannot be signed, or the first CA created
@@ -64,6 +73,8 @@ class Issuing:
         reading = self.reading
         signing = self.signing
 
+        # The read of the CAs has four outcomes: the CAs, None if there is no CA, `NOT_ASKED` if this round made no
+        # read, or another `Unknown` if the read has failed. `NOT_ASKED` leaves the obstacle as it is.
         if isinstance(observed.authorities, Authorities):
             reading = None
         elif observed.authorities is None:
@@ -73,7 +84,8 @@ class Issuing:
         elif observed.authorities != NOT_ASKED:
             reading = _obstacle(observed.authorities)
 
-        # If the rules have got as far as this action, the list of CAs is no obstacle any more.
+        # The rules choose these actions only after a read of Parameter Store, so reading is no obstacle any more.
+        # `trouble` is why the action has failed, and None if it has not.
         if isinstance(action, CreateAuthority | IssueCertificates):
             signing = None if round_.result.trouble is None else _obstacle(round_.result.trouble)
             reading = None
@@ -87,21 +99,25 @@ def _is_lost(round_: Round, policy: Policy) -> bool:
     if isinstance(action, AlertOperator) and action.reason is Reason.NO_AUTHORITY:
         return True
 
-    # A cluster that exists has had a CA, unless it is just changing its `tls.mode`. `tls_also` is set during a change.
+    # There has been a CA if the bucket has a record, or if this instance has issued certificates. The exception is a
+    # change of `tls.mode`, during which `tls_also` is set: a running cluster may then be about to get its first CA.
     has_had_one = round_.memory.bucket.head is not None or isinstance(round_.observation.issued, IssuedCertificates)
     return has_had_one and not policy.tls_also
 
 
 def _obstacle(trouble: Unknown) -> _Obstacle:
+    """Return the obstacle for a failed call. For a denial by AWS, the detail alone gives the reason."""
     return _Obstacle(trouble.detail if trouble.denial else trouble.cause, _REMEDIES.get(trouble.why, Remedy.OTHER))
 
 
 def notice_of(observed: Observation, issuing: Issuing, policy: Policy) -> Notice | None:
     """Return the instance's notice, or None if its certificate works, or nothing keeps it from getting one."""
     name = observed.me.instance
-    obstacle = issuing.reading or issuing.signing
+    obstacle = issuing.reading or issuing.signing  # reading is the earlier step, so it has to be fixed first
     fault = _fault_of_files(observed)
+    # `observed.issued` is None if the agent has issued no certificates yet, and `Unknown` if it cannot read them.
     lacks_certificate = bool(fault) or observed.issued is None
+    # A foreign instance is no part of the cluster that the bucket describes, so it posts no notice there.
     if observed.is_foreign or not lacks_certificate:
         return None
 
@@ -109,7 +125,8 @@ def notice_of(observed: Observation, issuing: Issuing, policy: Policy) -> Notice
     if fault and policy.tls_mode == "files":
         return Notice(name, fault, remedy=Remedy.INSTALL_FILES)
 
-    # Without an obstacle the agent is about to issue a certificate, unless it cannot read those that it has issued.
+    # Without an obstacle the agent is about to issue a certificate, so no operator is needed. The exception is an agent
+    # that cannot read the certificates that it has issued.
     if obstacle is None:
         return Notice(name, fault) if isinstance(observed.issued, Unknown) else None
 
@@ -130,7 +147,7 @@ def _fault_of_files(observed: Observation) -> str:
 
 
 def of_notices(notices: Iterable[Notice]) -> Iterator[Problem]:
-    """Yield one problem for each remedy."""
+    """Yield one problem for each remedy, which names all instances that need that remedy."""
     by_remedy: dict[str, list[Notice]] = {}
     for notice in sorted(notices, key=lambda notice: notice.instance):
         by_remedy.setdefault(notice.remedy, []).append(notice)
@@ -138,6 +155,7 @@ def of_notices(notices: Iterable[Notice]) -> Iterator[Problem]:
     for remedy, alike in by_remedy.items():
         names = [notice.instance for notice in alike]
         causes = [_cause(notice) for notice in alike]
+        # The text gives only the first instance's cause. If the causes differ, it says whose that is.
         example = "" if len(set(causes)) == 1 else f" (on {names[0]})"
         what = f"{' and '.join(names)} {'has' if len(names) == 1 else 'have'} no usable certificate"
         yield Kind.NO_CERTIFICATE.problem(f"{what}: {causes[0]}{example}").advising(*_advice(remedy, names))
@@ -148,6 +166,10 @@ def _cause(notice: Notice) -> str:
 
 
 def _advice(remedy: str, instances: Sequence[str]) -> Advice:
+    """Return the steps for a remedy. It is a plain string, because an agent of a later version may have sent it.
+
+    `Remedy.OTHER` and an unknown remedy get the general instruction `CORRECT`.
+    """
     if remedy == Remedy.RESTORE_CA:
         return NO_AUTHORITY.advice
     if remedy == Remedy.REPLACE_CA:
