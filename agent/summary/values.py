@@ -1,6 +1,13 @@
-"""The summary's values. They appear under `summary` in `/status`, so their field names must not change.
+"""The `Summary`, which is all that `status` says about the cluster, and the values that it is made of.
 
-None means unknown, unless a comment says otherwise. All times are wall times.
+`assembly.py` builds a summary, `problems/` adds its verdict, and `wording.py` puts it into words. Begin with `Summary`,
+at the end of this file. It has a `Row` for each member, the state of the `Backups`, and a list of `Problem`s.
+
+These values appear under `summary` in `/status`, so their field names must not change. Agents of other releases read
+them too, so a new field needs a default.
+
+None means unknown, unless a comment says otherwise. All times are wall times. A `read_at` is the time at which an agent
+read that fact, which may be minutes before the summary.
 """
 
 from __future__ import annotations
@@ -73,7 +80,11 @@ class VolumeState(StrEnum):
 
 
 class HandoverPhase(StrEnum):
-    """The open phases of `agent.model.bucket.handover`, and the two before its first entry. A metric label."""
+    """The phase of a handover that has not ended. A metric label, so the set is fixed.
+
+    A handover writes an entry into the bucket for each phase (`agent.model.bucket.handover`). `AWAITED` and `RECORDED`
+    come before the first entry, so they exist only in the summary.
+    """
 
     AWAITED = "awaited"  # the group is on hold for `adopt`, and has no generation
     RECORDED = "recorded"  # `adopt` has written the generation record, but no entry yet
@@ -90,16 +101,19 @@ class HandoverPhase(StrEnum):
 class Activity:
     """What an agent does or waits for, and why."""
 
-    action: str
+    action: str  # the name of the action of its last round
     because: str
-    entry: str | None = None  # in the runbook; None: it neither waits nor alerts
-    hint: str | None = None  # what the operator must do; None: it does not alert
-    advice: Advice = ()  # the hint as steps; without any, the hint itself is a repair on the agent's instance
+    entry: str | None = None  # the runbook's entry for this wait or alert; None: the agent neither waits nor alerts
+    hint: str | None = None  # what the operator must do; None: the agent does not alert
+    advice: Advice = ()  # the hint as steps. If it is empty, the hint counts as one repair on the agent's instance
 
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """A member, or a running instance of the fleet that has none."""
+    """One line of the table in `status`: a member, or a running instance of the fleet that has no member.
+
+    A row without a member has `Role.NONE`. Only what EC2 and its agent say is then filled in.
+    """
 
     instance: str  # for a member that never started and that EC2 does not list, its address
     role: Role
@@ -109,7 +123,7 @@ class Row:
     # By EC2.
     zone: str | None = None
     ec2: str | None = None  # the instance's state
-    terminating: bool = False  # or it is in a warm pool
+    terminating: bool = False  # its Auto Scaling group is terminating it, or has it in a warm pool
 
     # Its etcd.
     etcd: EtcdState = EtcdState.UNKNOWN
@@ -118,7 +132,7 @@ class Row:
     behind: Count | None = None  # raft entries that the leader has applied and this member has not
     db_bytes: Count | None = None
     quota_bytes: Count | None = None
-    alarms: tuple[str, ...] = ()  # NOSPACE, CORRUPT, or RECOVER: the one with which `recover` stops writes
+    alarms: tuple[str, ...] = ()  # NOSPACE, CORRUPT, or RECOVER, which is the alarm with which `recover` stops writes
     etcd_version: str | None = None
 
     # Its agent.
@@ -146,16 +160,19 @@ class Row:
 
     @property
     def works(self) -> bool:
+        """Whether its etcd answers, knows a leader, and is not stalled."""
         return self.etcd is EtcdState.ANSWERS and self.stalled_since is None
 
     @property
     def standing(self) -> Standing:
         """How far the cluster can rely on this member: the worst grade that applies, with its reason."""
+        # An older agent's row has no `lifecycle`, so `terminating` stands in for it.
         grades = [outlook(self.ec2, self.lifecycle or ("Terminating" if self.terminating else None))]
         if not self.works:
             grades.append((Grade.STALLED, "is stalled") if self.stalled_since else (Grade.SILENT, "does not serve"))
         if (self.behind or 0) >= FAR_BEHIND:
             grades.append((Grade.LAGS, "is catching up"))
+        # A higher grade is a worse one.
         worst, why = max(grades)
         return Standing(self.instance, self.votes, worst, why)
 
@@ -166,9 +183,10 @@ class Voters:
 
     wanted: Count | None  # how many the fleet should have
     present: Count  # in the member list
-    answering: Count
+    answering: Count  # those that answer Status, even without a leader or while stalled
     may_fail: Count  # how many more voters the quorum can lose, if those that are about to stop count as lost
-    zones_that_may_fail: tuple[str, ...] | None  # one at a time
+    # Each zone with a working voter is in one of these two. Both are None if the zone of such a voter is unknown.
+    zones_that_may_fail: tuple[str, ...] | None  # the quorum survives the loss of any one of these
     zones_that_must_not_fail: tuple[str, ...] | None
     unmanaged: Count = 0  # of those present
 
@@ -179,10 +197,10 @@ class Voters:
 @dataclass(frozen=True, slots=True)
 class Snapshot:
     name: str
-    stored_at: Time
+    stored_at: Time  # by S3's listing
     stored_bytes: Count
     revision: Count
-    taken_at: Time | None = None
+    taken_at: Time | None = None  # the time in its name
 
 
 @dataclass(frozen=True, slots=True)
@@ -193,7 +211,9 @@ class Snapshots:
     generation: Count  # the newest one at that time
     kept: Count  # of all generations
     newest: Snapshot | None  # of that generation; None: it has none
-    later: str | None = None  # the name of a snapshot of a later generation, valid or not. It stops every recovery
+    later: str | None = None
+    """The name of a snapshot, valid or not, whose generation is later than the newest record's. Such a snapshot stops
+    every recovery. None: there is none."""
     lacks_start: bool = False  # no snapshot has the data that the generation began with
 
 
@@ -211,28 +231,30 @@ class LastRestoreTest:
 class LogArchive:
     """The cluster's log archive."""
 
-    state: ShippingState  # never `standby`
+    state: ShippingState  # never `standby`, which describes one agent while another ships
     instance: str | None = None  # whose agent ships, or fails to; None: no particular one
     why: str = ""  # why it is denied, failing or waiting
-    missing_statements: tuple[str, ...] = ()  # of the instance role, each as JSON
-    chunk: Count = 0  # the highest number that an agent knows; 0: none
-    unsaved_since: Time | None = None  # later writes may be in no chunk; None: it has all, or does not limit the loss
-    behind_since: Time | None = None  # since when it has not kept up although it should; None: it does
+    missing_statements: tuple[str, ...] = ()  # the IAM statements that the instance role lacks, each as JSON
+    chunk: Count = 0  # the highest chunk number that an agent knows; 0: none
+    unsaved_since: Time | None = None
+    """Writes after this time may be in no chunk. None: the archive has every write, or the summary does not count on
+    the archive, for example because it is off."""
+    behind_since: Time | None = None  # since when the archive has been overdue with writes; None: it keeps up
 
 
 @dataclass(frozen=True, slots=True)
 class Vanished:
-    """Backups that retention keeps were deleted, overwritten or marked as bad."""
+    """The finding that backups were deleted, overwritten or marked as bad, although the retention should keep them."""
 
     example: str  # one of those backups
-    whole_at: Time  # for `--as-of`: a time before the loss
+    whole_at: Time  # a time at which the bucket still had them, which the advice passes to `--as-of`
     noticed_at: Time
     last_noticed_at: Time  # when an agent last found any
 
 
 @dataclass(frozen=True, slots=True)
 class CopyGap:
-    """A needed object that will not reach the copy by itself."""
+    """An object that a restore needs, and that will not reach the bucket copy without an operator."""
 
     key: str
     has_failed: bool  # S3 has failed to copy it; False: S3 has not tried, so it has no replication status
@@ -240,15 +262,19 @@ class CopyGap:
 
 @dataclass(frozen=True, slots=True)
 class Copy:
-    """The copy that S3 replication makes of the bucket."""
+    """The state of the copy that S3 replication makes of the bucket.
+
+    In `Facts.copy`, the lag and `is_whole` compare the copy with the bucket. In a summary they compare it with the
+    cluster, so they also count the writes that the bucket itself lacks (`problems/copy.py`).
+    """
 
     read_at: Time
     lag_seconds: Annotated[int, Meta(ge=0, le=10**10)] | None  # the age of the oldest write that a restore would lack
-    is_on: bool = True  # False: the bucket is not replicated. Only `Facts.copy` says so: a summary then has no `Copy`
-    is_empty: bool = False  # none of the bucket's snapshots has arrived, so there is no figure
+    is_on: bool = True  # False: the bucket is not replicated. `Backups.copy` is then None, so no summary has False
+    is_empty: bool = False  # none of the bucket's snapshots has arrived, so there is no `lag_seconds`
     is_whole: bool = False  # every needed object has arrived
     gap: CopyGap | None = None  # None: none was found
-    why_unknown: str = ""
+    why_unknown: str = ""  # why `lag_seconds` is None
 
 
 @dataclass(frozen=True, slots=True)
@@ -258,16 +284,17 @@ class Backups:
     snapshots: Snapshots | None
     unsaved_revisions: Count | None  # the revisions after the newest snapshot; the log archive may have them
     restore_test: LastRestoreTest | None
-    unsaved_seconds: Count | None = None  # of writes that would be lost with all disks; 0 only if none would
+    unsaved_seconds: Count | None = None  # if all disks were lost now, so many seconds of writes would be; 0: no write
     log_archive: LogArchive | None = None
     protected: bool | None = None
-    """Whether new writes are backed up: the generation has a snapshot, and a log archive that is on continues it."""
+    """Whether new writes are backed up. The generation must have a snapshot. Unless the log archive is switched off or
+    cannot be used, it must also continue that snapshot, and keep up."""
     vanished: Vanished | None = None  # None: no agent has found any within a day
-    vanished_unknown: bool = True  # this agent would find none: its last look at the backups failed, or it made none
+    vanished_unknown: bool = True  # this agent's last check for vanished backups failed, or it has made none
     copy: Copy | None = None  # None: the bucket is not known to be replicated
     lacks_at_quota: tuple[str, ...] = ()
     """The disk space or memory that a recovery or a restore test would lack with a full database."""
-    saved_until: Time | None = None  # the start of `unsaved_seconds`; set only without a quorum
+    saved_until: Time | None = None  # only without a quorum: the writes before this time are backed up
 
 
 # ---- Kept volumes, holds, handovers and clients
@@ -280,9 +307,9 @@ class Volume:
     volume: str
     zone: str
     state: VolumeState
-    instance: str | None  # that has it; None: no instance has it, or a terminating one releases it
-    member: str | None  # the ID of the member whose data it has; None: no listed member's
-    last_instance: str | None = None  # that it comes from; None: it is in use
+    instance: str | None  # the instance that has it; None: none has it, or a terminating one is about to release it
+    member: str | None  # the ID of the member whose data it has; None: the data is of no member in the member list
+    last_instance: str | None = None  # the instance that it comes from; None: it is in use
 
 
 @dataclass(frozen=True, slots=True)
@@ -298,7 +325,7 @@ class ActiveHold:
     why: str
     since: Time | None = None  # None: set by a tag
     instance: str | None = None  # the only one whose agent is on hold; None: all agents are
-    stops_writes: bool = False  # `recover` has set it, and ends it unless it is killed
+    stops_writes: bool = False  # `recover` has set this hold for its write stop, and releases it unless it is killed
 
 
 @dataclass(frozen=True, slots=True)
@@ -358,11 +385,11 @@ class Problem:
 
     what: str  # a phrase, to which the verdict adds the time `since`
     todo: str = ""  # the advice in words
-    entry: str | None = None  # in the runbook
+    entry: str | None = None  # the runbook's entry that explains it
     since: Time | None = None  # None: it has no start to state
     degrades: bool = True  # False: the cluster is healthy in spite of it
-    advice: Advice = ()
-    kind: str | None = None  # its label, if `entry` is not the label too. It is never taken from another agent's view
+    advice: Advice = ()  # `todo` as steps; `advising` sets both
+    kind: str | None = None  # its label; None: `entry` is the label too. It is never taken from another agent's view
 
     @property
     def label(self) -> str | None:
@@ -374,17 +401,23 @@ class Problem:
         return replace(self, todo=in_words(steps), advice=steps)
 
     def advising_instead(self, *steps: Step) -> Problem:
-        """Return the problem with another problem's steps. Its own steps stay only if they have a disk's deadline."""
+        """Return the problem with the steps of another problem that must be solved first.
+
+        Its own steps are dropped, except those that state when a disk will be deleted: that deadline still applies.
+        """
         return self.advising(*steps, *(own for own in self.advice if own.has_deadline and own not in steps))
 
 
 @dataclass(frozen=True, slots=True)
 class Awaited:
-    """The subject of a wait, and for how long it has lasted."""
+    """For how long the summaries have advised the operator to wait for one thing, such as a replacement.
 
-    subject: str
+    `problems/waits.py` uses this to tell when a wait is overdue.
+    """
+
+    subject: str  # the text that identifies the wait across summaries and agents
     seconds: Annotated[float, Meta(ge=0, le=10**9)]  # a length and not a time, because the agents' clocks differ
-    idle: float = 0.0  # for how many of these seconds it has been paused, while only other subjects were awaited
+    idle: float = 0.0  # how many seconds ago a summary last advised this wait; 0: this one does
 
 
 @dataclass(frozen=True, slots=True)
@@ -398,11 +431,11 @@ class Summary:
     todo: str
     problems: tuple[Problem, ...]  # the most urgent first; it is the one that `verdict` and `todo` state
     generation: Count | None
-    members: tuple[Row, ...]
+    members: tuple[Row, ...]  # also the running instances without a member
     members_confirmed_at: Time | None  # when a quorum last confirmed the list; None: it comes from a disk or a report
     ec2_read_at: Time | None
-    voters: Voters | None
-    no_quorum_since: Time | None  # since when too few voters answer this instance; None: enough do
+    voters: Voters | None  # None: no member list is known
+    no_quorum_since: Time | None  # since when too few voters name a leader to this instance; None: enough do
     backups: Backups
     holds: tuple[ActiveHold, ...] | None
     hold_read_at: Time | None
@@ -411,7 +444,7 @@ class Summary:
     handover: OpenHandover | None = None  # None: none is known to be open
     advice: Advice = ()  # of the first problem
     awaited: tuple[Awaited, ...] = ()  # how long each wait has lasted, including the waits that have only just ended
-    replaced: bool = False  # the members serve, but `generation` is a later one, which will not have their writes
+    replaced: bool = False  # the members still serve an old generation. `generation` will not have their new writes
     moved_to: str | None = None  # the site that the cluster has moved to; None: it has not moved
     client_certificates: ClientCertificates | None = None
     """None: the cluster has no CA of its own, or it has moved to another site, or was handed over."""
@@ -426,7 +459,7 @@ class Summary:
         seconds = self.backups.unsaved_seconds
         if self.no_quorum_since is None or seconds is None:
             return None
-        # An older agent gives only the age of that time.
+        # An older agent does not set `backups.saved_until`, so the time is worked out from the seconds.
         return self.backups.saved_until or self.at - timedelta(seconds=seconds)
 
     @property

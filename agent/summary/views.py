@@ -1,7 +1,13 @@
-"""What agents share at `/view`: the `AgentView`. Agents of different versions read it, so a new field needs a default.
+"""What agents share at `/view`: the `AgentView`. Each agent builds its summary from its own view and the others'.
 
-A view has the state of its own instance, and the `Facts` about AWS. Each fact has the time of its read. An agent keeps
-the newest that it has read or heard of, so the agents agree although each reads only what its rules need.
+A view has two parts:
+
+- The state of the agent's own instance, and what the agent has seen of the members.
+- The `Facts` about AWS. Each fact has the time of its read, `read_at`. An agent keeps the newest version that it has
+  read or heard of. So the agents agree, although each reads only what its rules need.
+
+`intake/rounds.py` fills these values from a round. Agents of different releases read each other's views, so a new field
+needs a default. "Its version does not tell" means that the sender's release is older than the field.
 """
 
 from __future__ import annotations
@@ -60,12 +66,12 @@ class Machine:
     state: str  # an `InstanceState`
     address: str | None
     expected: bool  # it is up, and its agent should run
-    terminating: bool  # or it is in a warm pool
-    hold: ActiveHold | None = None  # by its own tag
+    terminating: bool  # its group is terminating it, or has it in a warm pool
+    hold: ActiveHold | None = None  # the hold that its own tag sets
     launched_at: Time | None = None
-    group: str | None = None  # that counts it towards its capacity, if that group runs agents
-    lifecycle: str | None = None  # its state in that group
-    is_to_end: bool = False  # its group is terminating it, or will because it is stopped
+    group: str | None = None  # its Auto Scaling group; None: it has none, is in standby, or the group is agentless
+    lifecycle: str | None = None  # its state in its group, such as "InService"
+    is_to_end: bool = False  # its group is terminating it, or will do so because the instance is stopped
     hook: Hook | None = None  # None: none is known
     retained_at_timeout: bool = False  # its group is terminating it, but keeps it if its hook times out
 
@@ -82,8 +88,8 @@ class Groups:
 
     read_at: Time
     voters_wanted: Count | None  # None: unknown, because the desired capacity is not a number of instances
-    holds: tuple[ActiveHold, ...] = ()
-    for_adoption: tuple[ActiveHold, ...] = ()  # the tags that hold only while there is no generation
+    holds: tuple[ActiveHold, ...] = ()  # the holds that the groups' tags set, except those of `for_adoption`
+    for_adoption: tuple[ActiveHold, ...] = ()  # hold tags with the value `adopt`, which lapse with the first generation
     suspended: tuple[tuple[str, Count], ...] = ()  # the groups that launch no instance, with their desired capacity
 
 
@@ -95,6 +101,8 @@ class BucketHold:
 
 @dataclass(frozen=True, slots=True)
 class HandoverEntry:
+    """An entry that `adopt` or `release` has written into the bucket at a phase of a handover."""
+
     generation: Count
     direction: Direction
     phase: Phase
@@ -121,9 +129,9 @@ class Generation:
     passed_over: str = ""  # what its recovery could not use; "": nothing
     had_every_volume: bool = False  # its recovery had the kept volume of every voter, so it lost no write
     began_empty: bool = False
-    wholly_lost: Count = 0  # the generation before, if the agents found no data of it, and restored older data; else 0
+    wholly_lost: Count = 0  # the lost generation's number, if its recovery had to restore a still older one; else 0
     cluster_id: str | None = None  # None: it has not formed, or the agent that read it does not tell
-    moved_to: str | None = None  # the new site, if its record only fences this one
+    moved_to: str | None = None  # the site that the cluster has moved to, if this record only fences the old site
     excluded: tuple[str, ...] = ()  # the instances that were excluded from the generation that it replaces
     chosen_revision: int | None = None  # to which `recover --at` went back
     backup_at: Time | None = None  # the time of the backup that it began with; None: unknown, or it began with a disk
@@ -136,8 +144,8 @@ class Restorable:
 
     read_at: Time
     generation: Count
-    snapshot_until: Time | None  # the best snapshot has the writes before it; None: unknown
-    archive_until: Time | None = None  # None: the log archive adds nothing
+    snapshot_until: Time | None  # the best snapshot has the writes before this time; None: unknown
+    archive_until: Time | None = None  # the same with the log archive; None: the log archive adds nothing
     chunk: Count = 0  # the number of the last chunk that a replay would reach
 
 
@@ -148,8 +156,8 @@ class UsedVolume:
     volume: str
     zone: str
     generation: Count
-    instance: str
-    member: str | None
+    instance: str  # the instance that the entry names as the volume's user
+    member: str | None  # the ID of the member whose data is on it; None: the entry names none
     at: Time  # when the entry was stored
 
 
@@ -214,7 +222,10 @@ class Facts:
     alarm_metric: SentMetric | None = None
 
     def updated(self, news: Facts, now: datetime) -> Facts:
-        """Return the newer version of each fact. Of two equally new versions, the one in `news` wins."""
+        """Return the newer version of each fact. Of two equally new versions, the one in `news` wins.
+
+        A version that is dated in the future is dropped (see `CLOCK_SKEW`).
+        """
         newest = {}
         for name in _FACTS:
             versions = (getattr(news, name), getattr(self, name))
@@ -228,10 +239,12 @@ _FACTS = tuple(field.name for field in fields(Facts))
 
 
 def _supersedes(one: object, other: object) -> bool:
-    """Return whether `one` is a later generation than `other`, and wins although `other` may seem more recently read.
+    """Return whether `one` is a later generation than `other`, and wins even if `other` has the later `read_at`.
 
-    It wins unless `other` was read more than `CLOCK_SKEW` later. Without this, an agent whose clock is slightly ahead
-    could bring a replaced generation back.
+    Without this, an agent whose clock is slightly ahead could bring a replaced generation back.
+
+    There are two exceptions, because records can be deleted: `other` was read more than `CLOCK_SKEW` later, or it found
+    no record at all (number 0). The times of the reads then decide, as for any other fact.
     """
     if not isinstance(one, Generation) or not isinstance(other, Generation):
         return False
@@ -243,7 +256,10 @@ def _supersedes(one: object, other: object) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Recovery:
-    """The state of an agent's proof that the quorum is lost for good. `Evidence.proofs` lists these."""
+    """The state of an agent's proof that the quorum is lost for good. `Evidence.proofs` lists these.
+
+    Once the loss is proven, only `generation` and `forgotten` are filled in. The other fields say what blocks a proof.
+    """
 
     proven_lost: bool
     generation: Count = 0  # that the proof is about; 0: its agent's version does not tell
@@ -251,15 +267,16 @@ class Recovery:
     awaits_unmanaged: bool = True  # False: an operator has excluded the unmanaged members
     waits_for: tuple[str, ...] = ()  # the instances that block the proof
 
-    volumes: tuple[str, ...] = ()  # the kept volumes that block it
+    volumes: tuple[str, ...] = ()  # the kept volumes that block the proof
     places: tuple[str, ...] = ()  # where those volumes are, in words
-    advice: Advice = ()  # the steps that bring those volumes back; none: the group is expected to
+    advice: Advice = ()  # the steps that bring those volumes back; empty: the group is expected to do that by itself
 
     excluded: tuple[str, ...] = ()  # what an operator has excluded, so that the proof does not wait for it
     has_source: bool = False  # another raft log or a verified snapshot would remain without the silent instances
-    backups_have_ceased: bool = False  # False: the silent instances may still serve
-    forgotten: tuple[str, ...] = ()  # instances that EC2 does not know, and that need no operator
-    forgotten_until: Time | None = None  # when the last of them ceases to block the proof; None: none blocks it
+    backups_have_ceased: bool = False  # the next backup is overdue. False: the silent instances may still serve
+    forgotten: tuple[str, ...] = ()  # instances that EC2 does not know, so that no operator is told to bring them back
+    forgotten_until: Time | None = None
+    """A forgotten instance counts as terminated only after a wait. This is when the last wait ends, if any runs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -274,19 +291,23 @@ class Shipper:
     series: Count = 0  # the number of the first chunk of its series
     last_index: Count = 0  # the raft index of its last entry
     continues_snapshot: bool = False  # the series can be replayed on a valid snapshot
-    lacks_chunks: bool = False  # it cannot, because the bucket has lost some; only the agent that ships checks this
+    lacks_chunks: bool = False  # the bucket has lost chunks of the series; only the agent that ships checks this
     saved_at: Time | None = None  # earlier writes are in a chunk
     lacks_statements: bool | None = None  # the instance role lacks the IAM statements of the log archive
 
     def __post_init__(self) -> None:
-        if self.lacks_statements is None:  # releases up to 0.3.0 say so only in the words of `trouble`
+        # Releases up to 0.3.0 send no `lacks_statements`, so it is recognised by the words of their `trouble`.
+        if self.lacks_statements is None:
             lacking = "WriteLogArchive" in self.trouble and "no Allow in the instance role helps" not in self.trouble
             object.__setattr__(self, "lacks_statements", lacking)
 
 
 @dataclass(frozen=True, slots=True)
 class KnownManifest:
-    """The last manifest that an agent read."""
+    """The last manifest that an agent read.
+
+    Changes to leases and users raise no revision. So only the raft index shows whether the snapshot lacks any of those.
+    """
 
     name: str
     raft_index: Count
@@ -343,7 +364,7 @@ class TlsView:
 
     client_fault: str = ""  # why a new client cannot connect
     peer_fault: str = ""  # why another member cannot connect
-    has_leader: bool = False  # its etcd has a leader, although `client_fault` keeps the agent from asking it
+    has_leader: bool = False  # its etcd has a leader, although `client_fault` keeps the agent from making requests
     rejects_valid: bool = False  # its etcd rejects a certificate that the files accept: it has outdated CAs
     unusable: str = ""  # why one of its files cannot be used
     certificate: Expiry | None = None  # None: none expires soon
@@ -359,7 +380,7 @@ class TlsView:
 class RestartView:
     """What `restart` needs to know of an instance's etcd. A text is empty if there is nothing to tell."""
 
-    process: str  # identifies the running etcd process. A request names it, and so acts only once
+    process: str  # identifies the running etcd process. A restart request names the process, and so acts only once
     obstacle: str = ""  # why etcd would not start again
     delay: str = ""  # what a request for this process still waits for
     applies: tuple[str, ...] | None = None  # what a restart would change; None: unknown, or its version does not tell
@@ -417,7 +438,7 @@ class AgentView:
     facts: Facts = Facts()
     changes: tuple[Change, ...] = ()
 
-    # Its own instance, and its further findings.
+    # Its own instance, and its further findings. They have no order.
     shipper: Shipper | None = None  # None: its version has no log archive
     snapshot: KnownManifest | None = None
     volume: str | None = None  # the kept volume that its instance has mounted
@@ -427,7 +448,7 @@ class AgentView:
     always_fences: bool = False
     """For `recover`: its release fences replaced data even under a CORRUPT alarm, or with an etcd version that it
     would not start."""
-    etcd_is_up: bool = False  # its etcd has run for longer than a start takes, so the agent leaves it alone
+    etcd_is_up: bool = False  # its etcd process has run for over `leaderless_grace`, whether or not it answers
     cannot_run: bool = False  # its etcd keeps exiting, or its last report says that its data is damaged
     failure: Failure | None = None
     cause: Cause | None = None
@@ -482,7 +503,7 @@ class AgentAnswer:
     """The result of asking an agent for its view."""
 
     state: AgentState
-    view: AgentView | None = None
+    view: AgentView | None = None  # None: the agent has sent none, and `state` says why
     page: str | None = None  # the URL of its status page
     clock_ahead: timedelta = timedelta(0)  # to subtract from the view's times; 0 for a difference within `CLOCK_SKEW`
     clock_offset: timedelta | None = None  # the exact difference, for the warning about a drifting clock

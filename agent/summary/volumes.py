@@ -1,5 +1,12 @@
 """Works out where each kept volume is and what it waits for, from the ledger, EC2's states and the agents' views.
 
+When an instance is replaced, its kept volume moves to the next instance. During that move, three sources can name
+different instances for one volume:
+
+- An agent's view names the volume that its instance has mounted. This source changes first.
+- The volume's last ledger entry, `used`, names the old instance until the new agent has written an entry.
+- The member's `Row` names the old instance until the member starts on the new one.
+
 In this module, `serves` means that the cluster has a leader.
 """
 
@@ -39,16 +46,17 @@ def with_volume(row: Row, kept: Volumes | None) -> Row:
 
 
 def is_booting(machine: Machine, row: Row, summary: Summary, evidence: Evidence) -> bool:
-    """Return whether an instance without a member may still be booting, so that its agent is not missed yet.
+    """Return whether an instance without a member may still be booting, so that its missing agent is no problem yet.
 
-    It applies with or without kept volumes. With them, an agent starts only once its instance has a volume.
+    `machine` and `row` describe the same instance. The function also serves clusters without kept volumes.
     """
     # An agent enters its volume in the ledger. So an instance that the ledger names has finished its boot.
     ledger = evidence.facts.volumes
     if ledger is not None and any(used.instance == machine.instance for used in ledger.used):
         return False
 
-    # A boot takes longer while a volume in the instance's zone is still on a terminating instance.
+    # With kept volumes, an agent starts only once its instance has a volume. So a boot may take longer than
+    # `BOOTS_WITHIN` while a volume in the instance's zone is still on a terminating instance.
     in_its_zone = (
         volume for volume in (summary.volumes.listed if summary.volumes else ()) if volume.zone == machine.zone
     )
@@ -58,16 +66,21 @@ def is_booting(machine: Machine, row: Row, summary: Summary, evidence: Evidence)
 
 
 def awaits_hook_timeout(volume: Volume, summary: Summary) -> bool:
-    """Return whether the volume is on a terminating instance without an agent, and so stays there until it ends."""
+    """Return whether the volume is on a terminating instance whose agent cannot complete the terminating hook.
+
+    The volume then stays on that instance until the hook times out.
+    """
     ending = (row for row in summary.members if row.terminating and not row.is_gone)
     without_agent = {row.instance for row in ending if row.agent not in _AT_WORK}
+    # A volume that is about to leave a terminating instance has that instance in `last_instance`.
     return (volume.instance or volume.last_instance) in without_agent
 
 
 def _gives_up_its_volume(row: Row, evidence: Evidence, *, serves: bool) -> bool:
     """Return whether this instance is terminating, so that its volume will move."""
-    # A group may retain an instance whose agent does not complete the hook. With a quorum, its volume still counts as
-    # moving. Without one, the advice must be to bring that instance back with its member.
+    # If no agent completes the hook, the group may retain the instance instead of terminating it. The volume then stays
+    # there. Without a quorum, such a volume must not count as moving, because the advice must be to bring that instance
+    # back with its member. With a quorum, it still counts as moving.
     may_stay = row.agent not in _AT_WORK and evidence.may_be_retained(row.instance)
     return row.terminating and (serves or not may_stay)
 
@@ -84,14 +97,15 @@ def _volume(evidence: Evidence, used: UsedVolume, rows: Sequence[Row], *, serves
     """
     # An agent names its volume in its view before the ledger has that entry.
     instance = next((view.instance for view in evidence.views if view.volume == used.volume), used.instance)
-    # The data of a replaced generation is no member's.
+    # The data of a replaced generation is no member's. If the newest generation is unread, it counts as current.
     is_current = evidence.facts.generation is None or evidence.facts.generation.number <= used.generation
     row = _member_on(used, instance, rows) if is_current else None
     in_use = Volume(used.volume, used.zone, VolumeState.IN_USE, instance, None if row is None else row.member)
     if row is not None and row.etcd in (EtcdState.ANSWERS, EtcdState.LEADERLESS):
         return in_use
 
-    # Without a quorum, the member list may be outdated. So any volume of this generation may have a voter's data.
+    # Without a quorum, the member list may be outdated. So any volume of this generation may have a voter's data, and
+    # is not shown as retiring.
     has_a_voter = row is not None and row.role is not Role.LEARNER
     may_have_a_voter = is_current and (has_a_voter or not serves)
     if _has_lost_its_instance(evidence, used, instance):
@@ -114,8 +128,8 @@ def _volume(evidence: Evidence, used: UsedVolume, rows: Sequence[Row], *, serves
 def _member_on(used: UsedVolume, instance: str, rows: Sequence[Row]) -> Row | None:
     """Return the member whose data is on the volume, or None.
 
-    As in `VolumeEntry.holds`, the member's ID or its instance may match: a member that has moved keeps the name of its
-    old instance until it starts.
+    `instance` is where the volume is now. As in `VolumeEntry.holds`, a member matches by its ID or by its name. A
+    moved member has the name of its old instance until it starts, and that of the new one afterwards.
     """
     members = (row for row in rows if row.member)
     return next(
@@ -124,7 +138,7 @@ def _member_on(used: UsedVolume, instance: str, rows: Sequence[Row]) -> Row | No
 
 
 def _has_lost_its_instance(evidence: Evidence, used: UsedVolume, instance: str) -> bool:
-    """Return whether the volume's instance is terminated, or is shutting down."""
+    """Return whether the volume's instance is terminated, or is shutting down. False while EC2 was never read."""
     machines = evidence.facts.machines
     if machines is None:
         return False
@@ -132,5 +146,6 @@ def _has_lost_its_instance(evidence: Evidence, used: UsedVolume, instance: str) 
     if machine is not None:
         return machine.state in SHUTTING_DOWN_OR_TERMINATED
 
-    # EC2 forgets a terminated instance. But a listing from before the ledger's entry may not know a new instance yet.
+    # The listing lacks the instance. EC2 may have forgotten it after its termination, or it is newer than the listing.
+    # It counts as terminated only if the listing is later than the ledger's entry, and its agent has sent no view.
     return machines.read_at > used.at and all(view.instance != instance for view in evidence.views)

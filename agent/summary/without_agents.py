@@ -1,7 +1,11 @@
 """Makes the summary from EC2 and the bucket alone, for a machine that reaches no agent.
 
-`status` off an instance falls back to this. The agents of a working cluster write no report. So these facts can show
-that there is no quorum, but never that there is one.
+`status` falls back to this when it runs on a machine outside the fleet, and no agent answers. It asks no etcd, so the
+summary has no members. Its main evidence is the agents' reports in the bucket, whose field `sight` says whether the
+agent sees a leader.
+
+The agents of a working cluster write no report. So these facts can show that there is no quorum, but never that there
+is one. The health is therefore "no quorum" or "unknown".
 """
 
 from __future__ import annotations
@@ -40,17 +44,18 @@ from agent.summary.values import Backups, ClientCertificates, Health, Problem, S
 class AwsState:
     """What a command with read access can read of a cluster in AWS."""
 
-    observed: Observation  # only its facts of EC2 and the bucket, and only the fresh reports
-    chunk: ListedChunk | Unknown | None = NOT_ASKED  # the newest of the newest generation; None: it has none
-    settlement: Settlement | Unknown | None = NOT_ASKED  # of the newest record's old site
+    observed: Observation  # the command fills only its facts of EC2 and the bucket, and keeps only fresh reports
+    chunk: ListedChunk | Unknown | None = NOT_ASKED  # the newest chunk of the newest generation; None: it has none
+    settlement: Settlement | Unknown | None = NOT_ASKED  # of the old site, if the newest record names one
     notices: tuple[Notice, ...] | Unknown = NOT_ASKED
     client_certificates: ClientCertificates | None = None  # None: the cluster has no CA of its own
 
 
 def summary_from_aws(state: AwsState, policy: Policy) -> Summary:
-    """Return a summary without members, whose `instance` is empty."""
+    """Return the summary. Its `instance` is empty, which tells its readers that no agent has made it."""
     observed = state.observed
     facts = _facts(observed)
+    # The health, the verdict and the problems are filled in below.
     summary = Summary(
         at=observed.wall,
         instance="",
@@ -64,7 +69,7 @@ def summary_from_aws(state: AwsState, policy: Policy) -> Summary:
         ec2_read_at=facts.machines.read_at if facts.machines else None,
         voters=None,
         no_quorum_since=None,
-        backups=Backups(facts.snapshots, None, facts.restore_test),
+        backups=Backups(facts.snapshots, None, facts.restore_test),  # no member was asked for its revision
         holds=holds_in(facts),
         hold_read_at=facts.hold.read_at if facts.hold else None,
         handover=open_handover(facts),
@@ -79,6 +84,7 @@ def summary_from_aws(state: AwsState, policy: Policy) -> Summary:
     health = Health.UNKNOWN if lost is None else Health.NO_QUORUM
     summary = replace(summary, health=health, no_quorum_since=problem.since)
 
+    # The code that finds problems reads an `Evidence`. This one has no members and no agents.
     evidence = Evidence(
         now=observed.wall,
         policy=policy,
@@ -91,7 +97,9 @@ def summary_from_aws(state: AwsState, policy: Policy) -> Summary:
         settlement=state.settlement,
     )
 
-    # The advice gets the deadline for the disks of stopped instances. The ledger is not read, so any may be kept.
+    # A group terminates its stopped instances, so the advice states when their disks are deleted. The command has not
+    # read the ledger, so it cannot tell which disks are kept volumes: hence the caveat. Nor has it read the groups'
+    # hooks, so it passes empty `Prerequisites`, and `with_deadline` assumes its default timeout.
     stopped = (machine for machine in evidence.machines if machine.state not in UP)
     advice = with_deadline(
         _advice(observed.fleet), stopped, observed.wall, Prerequisites(), caveat=", except for kept volumes"
@@ -105,13 +113,14 @@ def summary_from_aws(state: AwsState, policy: Policy) -> Summary:
 
 
 def _without_certificate(state: AwsState) -> Iterator[Problem]:
+    """Return the problems of the running instances whose agents have posted that they have no usable certificate."""
     fleet = state.observed.fleet
     running = set() if isinstance(fleet, Unknown) else {instance.id for instance in fleet.up}
     return of_notices(notice for notice in known_or(state.notices, ()) if notice.instance in running)
 
 
 def _leaderless_reports(observed: Observation) -> Iterator[Problem]:
-    """Yield one problem for all agents that report no leader, however briefly."""
+    """Yield one problem that names all agents that report no leader, even those that have only just lost it."""
     leaderless = (LeaderView.LEADERLESS, LeaderView.LONG_LEADERLESS)
     if names := [filed.report.instance for filed in known_or(observed.reports, ()) if filed.report.sight in leaderless]:
         what = f"{' and '.join(names)} {'reports' if len(names) == 1 else 'report'} no leader"
@@ -122,6 +131,8 @@ def _facts(observed: Observation) -> views.Facts:
     """Return the facts that the command has read. The others are None."""
     now = observed.wall
     fleet = known_or(observed.fleet, None)
+
+    # `head` is None in two cases. A bucket without a record is generation 0, and a failed read gives no fact.
     head = known_or(observed.head, None)
     generation = views.Generation(now, 0) if observed.head is None else None
     if head is not None:
@@ -130,6 +141,7 @@ def _facts(observed: Observation) -> views.Facts:
     # The snapshots mean nothing without the generation that they are judged by.
     listed = None if generation is None else known_or(observed.snapshots, None)
     last_test = observed.last_drill
+    # The command has no member list, so it passes () and None for that to `machines_fact` and `groups_fact`.
     return views.Facts(
         machines=None if fleet is None else rounds.machines_fact(fleet, (), now),
         groups=None if fleet is None else rounds.groups_fact(fleet, None, now),
@@ -144,13 +156,14 @@ def _facts(observed: Observation) -> views.Facts:
 def _no_quorum(observed: Observation) -> Problem | None:
     """Return the problem of a lost quorum if AWS proves it, and else None.
 
-    The member list is not known, so each running instance counts as a working voter, unless it reports that it has
-    long had no leader. The loss is proven if those that remain are too few for a quorum: with three voters, if two of
-    three running instances report so.
+    The member list is not known, so the count errs towards a quorum. Each running instance counts as a working voter,
+    unless it reports that it has long had no leader. The quorum is lost if the remaining instances are too few for one.
+    With three voters, that takes such reports from two of three running instances.
     """
     fleet = observed.fleet
     filed_reports = known_or(observed.reports, ())
-    if isinstance(fleet, Unknown) or not fleet.groups:  # wrong tags would also find no instance
+    # Without a group, the cluster's tags may be wrong. An empty listing would then say nothing about the cluster.
+    if isinstance(fleet, Unknown) or not fleet.groups:
         return None
 
     # A report that sees a leader contradicts the proof. And an unmanaged member has a vote, but no instance.
@@ -171,6 +184,7 @@ def _no_quorum(observed: Observation) -> Problem | None:
     ]
     voter_counts = [sum(not member.is_learner for member in report.members) for report in reports if report.members]
     fewest_voters = min(voter_target(fleet.desired_capacity), min(voter_counts, default=1))
+    # Too few instances alone are no proof, because the cluster's size is a guess. One agent must confirm the loss.
     if len(running) - len(leaderless) >= quorum_of(fewest_voters) or not leaderless:
         return None
 
@@ -186,6 +200,7 @@ def _has_long_had_no_leader(report: Report) -> bool:
 
 
 def _has_unmanaged(report: Report) -> bool:
+    """Return whether the report's member list has an unmanaged member."""
     return any(is_foreign_name(member.name) for member in report.members)
 
 
@@ -194,7 +209,7 @@ def _advice(fleet: Fleet | Unknown) -> Advice:
     if isinstance(fleet, Unknown):
         return (repair("fix what keeps this command from listing the instances"),)
 
-    # A terminating instance can still be started while its hook waits.
+    # A stopped instance that its group is terminating can still be started, until its terminating hook is over.
     startable = [
         instance for instance in fleet.live if instance.awaits_its_end or not instance.terminating_or_in_warm_pool
     ]

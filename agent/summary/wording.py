@@ -1,6 +1,7 @@
 """Puts a summary into words. The terminal and the status page only lay these texts out, so both say the same.
 
 The parts follow the screen from the top: the verdict, the table of instances, and the labelled lines below it.
+The functions only word what the summary says: they find no problems. `values.py` explains the summary's fields.
 """
 
 from __future__ import annotations
@@ -55,7 +56,7 @@ UNKNOWN = Text("?")
 
 
 def label(summary: values.Summary) -> str:
-    """Return the verdict in a word or two."""
+    """Return the verdict in a word or two. A fleet that is meant to have no member gets no label of health."""
     if summary.stands_aside:
         return "Handed over" if summary.phase is values.HandoverPhase.HANDED_OVER else "Waiting"
     return LABELS[summary.health]
@@ -72,7 +73,7 @@ def tone_for(health: values.Health, *, has_problems: bool) -> Tone:
 
 
 def since(moment: datetime | None, now: datetime) -> str:
-    """Return the end of a sentence that says since when it has held, or "" if that is unknown."""
+    """Return the end of a sentence, such as " since 14:02:00 UTC (5 min)", or "" without a moment."""
     return "" if moment is None else f" since {timestamp(moment, now)} ({duration(now - moment)})"
 
 
@@ -94,7 +95,7 @@ def impact(summary: values.Summary) -> str:
         successor = "the next generation" if summary.moved_to is None else "the new site"
         return f"Clients may still write, but {successor} will not have those writes."
 
-    # Connections fail, although the quorum may work.
+    # New connections fail, although the quorum may work.
     new_connections_fail = any(
         Kind.CLIENT_TLS_FAILS.matches(problem) or Kind.NEW_CLIENTS_FAIL.matches(problem) for problem in summary.problems
     )
@@ -105,7 +106,8 @@ def impact(summary: values.Summary) -> str:
     if any(map(Kind.PEER_TLS_FAILS.matches, summary.problems)):
         return "Clients are served, but the quorum depends on connections that cannot be made again."
 
-    # This instance, or this command, has reached no quorum, but the members may have one.
+    # The health is not "no quorum", and yet no quorum was reached. So the members may have one that is out of reach.
+    # `instance` is empty if a command has made the summary from EC2 and the bucket.
     if summary.no_quorum_since is not None or summary.voters is None:
         return (
             f"Clients of {summary.instance} may not be served."
@@ -140,11 +142,12 @@ def _has_refused_client(summary: values.Summary) -> bool:
 
 def cells(row: values.Row, summary: values.Summary) -> tuple[Text, ...]:
     """Return the texts under `COLUMNS`."""
+    # EC2 says "running" also for an instance that is about to stop, so the cell says more where more is known.
     ec2 = "terminating" if row.terminating and row.ec2 == "running" else row.ec2
-    # The only other reason for a running instance to be about to stop is a reboot that replaces its root volume.
+    # `Grade.GOES` means "about to stop". Without a termination, the cause is a reboot that replaces the root volume.
     if ec2 == "running" and row.standing.grade is Grade.GOES:
         ec2 = "rebooting"
-    without_ec2 = Text("-") if row.unmanaged else UNKNOWN
+    without_ec2 = Text("-") if row.unmanaged else UNKNOWN  # an unmanaged member has no instance in the fleet
 
     if row.role is values.Role.NONE:
         of_member = (Text("-"), Text("-"), Text("-"))
@@ -181,6 +184,7 @@ def _database(row: values.Row) -> Text:
 
 
 def _etcd(row: values.Row, now: datetime) -> Text:
+    """Return the cell `etcd`: the member's gravest fault, and its version if the member answers and is not stalled."""
     if row.stalled_since is not None:
         return Text(f"stalled {duration(now - row.stalled_since)}", Tone.BAD)
     if row.silent_since is not None:
@@ -193,6 +197,7 @@ def _etcd(row: values.Row, now: datetime) -> Text:
 
 
 def _agent(row: values.Row) -> Text:
+    """Return the cell `agent`: the version of an agent that runs normally, and else its state."""
     if row.unmanaged:
         return Text("unmanaged")
     if row.agent is values.AgentState.RUNNING:
@@ -228,10 +233,12 @@ def facts(summary: values.Summary) -> Iterator[tuple[str, Text]]:
         yield "handover", Text(f"{summary.handover.direction.value}: {summary.handover.phase.replace('-', ' ')}{by}")
     if summary.voters is not None:
         yield "voters", _voters(summary.voters, summary.generation)
+        # Without a quorum, it would mean nothing to say which zones may fail.
         if summary.no_quorum_since is None:
             yield "zones", _zones(summary.voters)
     if summary.volumes is not None:
         yield from (("volumes", line) for line in volume_lines(summary.volumes, summary.at))
+    # A fleet that does not have the cluster, before or after a handover or after a move, has no writes to back up.
     if not summary.stands_aside and summary.moved_to is None:
         yield from _backups(summary)
     if summary.client_certificates is not None:
@@ -278,6 +285,7 @@ def place(volume: values.Volume) -> str:
     """Return where the volume is, and what it waits for."""
     if volume.state is values.VolumeState.IN_USE:
         return f"on {volume.instance}"
+    # The volume is retiring. `Volumes.listed` has no retired ones.
     if volume.state is not values.VolumeState.MOVING:
         return f"has no voter's data since {volume.last_instance} was terminated, and will be retired"
     if volume.instance is None:
@@ -332,8 +340,8 @@ def _copy(copy: values.Copy, summary: values.Summary) -> Text:
     if copy.lag_seconds is None:
         return Text(f"unknown: {copy.why_unknown}{age}", Tone.WARNING)
 
-    # Without a quorum, name a time, as the line `at risk` does. The copy's lag includes what the bucket lacks, so the
-    # difference is how far the copy trails the bucket.
+    # Without a quorum, name a time, as the line `at risk` does. The bucket has the writes until `saved_until`, which is
+    # `unsaved_seconds` ago. The copy's lag includes those seconds, so only the rest of the lag is subtracted.
     if summary.saved_until is not None:
         until = summary.saved_until - timedelta(seconds=copy.lag_seconds - (summary.backups.unsaved_seconds or 0))
         return Text(f"a restore from it would lack any writes after {timestamp(until, summary.at)}{age}")
@@ -363,7 +371,7 @@ def _log_archive(archive: values.LogArchive | None) -> Iterator[Text]:
 
 
 def _clients(certificates: values.ClientCertificates, now: datetime) -> Iterator[Text]:
-    """Yield a line for each certificate that is due or unknown, or else one for all."""
+    """Yield a line for each certificate that is due or unreadable. If none is, one line names the first to expire."""
     if certificates.why_unknown:
         yield Text(f"certificates unknown: {certificates.why_unknown}", Tone.WARNING)
 
@@ -402,6 +410,7 @@ def keeps_all_voters(summary: values.Summary) -> bool:
 
 
 def _at_risk(summary: values.Summary) -> Text:
+    """Return the line `at risk`: which writes the backups lack."""
     seconds = summary.backups.unsaved_seconds
     if seconds is None:
         return Text("unknown")
@@ -412,7 +421,8 @@ def _at_risk(summary: values.Summary) -> Text:
 
 
 def _unsaved_writes(summary: values.Summary, seconds: int) -> str:
-    """Return the subject of the sentence on what would be lost."""
+    """Return the words before "would be lost" in the line `at risk`. `seconds` is `Backups.unsaved_seconds`."""
+    # `saved_until` is None while there is a quorum.
     if summary.saved_until is None:
         return f"the writes of the last {duration(timedelta(seconds=seconds))}" if seconds else "nothing"
 

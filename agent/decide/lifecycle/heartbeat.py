@@ -1,4 +1,15 @@
-"""Keeps a lifecycle hook from timing out while this instance is still terminating or launching."""
+"""Keeps a lifecycle hook from timing out while this instance is still terminating or launching.
+
+Auto Scaling pauses a launch or a termination at a hook, until the agent completes the hook or the hook times out. Each
+heartbeat restarts that timeout.
+
+- The terminating hook gets heartbeats until the agent completes it, so that the member has time to leave.
+- The launching hook gets them only during a delay that a replacement would meet too. Otherwise it should time out,
+  because another instance may do better.
+
+This is the first rule in `decide/table.py`. It applies only in a round in which a heartbeat is due, and leaves the
+other rounds to the other rules.
+"""
 
 from __future__ import annotations
 
@@ -18,18 +29,22 @@ FIRST_HEARTBEAT = timedelta(seconds=1)
 know when the last one was sent. A full interval could let a short hook time out."""
 
 ANSWERED = (Outcome.DONE, Outcome.REFUSED)
-"""The outcomes after which the next heartbeat waits the full interval. After a refusal, an earlier one would be refused
-too. But a heartbeat without a reply may have been lost, and is repeated sooner."""
+"""The outcomes after which the next heartbeat waits for `HEARTBEAT_EVERY`. A refusal is among them, because a quicker
+retry would be refused too. A heartbeat without a reply may have been lost, so it does not count as sent. It is repeated
+as soon as `may_try` allows, which is after the action's own pause."""
 
 
 def send_hook_heartbeat(s: Situation) -> Decision | None:
     """Send a heartbeat for the lifecycle hook while this instance is still terminating or launching."""
+    # `since` is None unless the group is terminating this instance, or returning it to the warm pool.
     since = s.memory.lifecycle.group_terminates_since
     sent_at = s.memory.attempts.last_at(HeartbeatHook, *ANSWERED)
     if since is None:
         return _heartbeat_launching_hook(s)
 
-    # Once the agent has completed the hook for this termination, nothing needs more time.
+    # `hook` is the terminating hook, except on the way to the warm pool, where the launching hook follows it.
+    # No heartbeat is needed once the agent has completed that hook. A completion from before `since` does not count,
+    # because it was for an earlier launch or termination.
     hook = pending_hook(s)
     hook_completed_at = completed_at(s, hook)
     if hook_completed_at is not None and hook_completed_at > since:
@@ -46,6 +61,7 @@ def send_hook_heartbeat(s: Situation) -> Decision | None:
 
 def _heartbeat_launching_hook(s: Situation) -> Decision | None:
     """Keep the launching hook alive during a delay that a replacement instance would run into as well."""
+    # The group may still list this instance as launching just after the agent has completed the hook.
     sent_at = s.memory.attempts.last_at(HeartbeatHook, *ANSWERED)
     if (
         s.memory.lifecycle.launching_since is None

@@ -5,7 +5,9 @@ hook waits until it is a member, and it cannot become one while that instance ha
 hook without a member, and the group carries out its own decision. No agent marks or terminates an instance here.
 This rule runs on the replacement: "this instance" is the one that launches.
 
-An instance is *hung* if it is in service, files no report, and its group lists it as unhealthy.
+An instance is *hung* if it is in service, files no report, and its group lists it as unhealthy. *Unhealthy* is the
+group's verdict alone: the instance's etcd may work. The *grace* is `autoscaling.hung_grace`, the time for which
+instances must hang before their disks are given up without a quorum.
 
 The agent cannot choose which instance the group terminates after the launch. The group *may take more* if it could also
 terminate an instance whose data is needed: in an instance refresh, for example, or because that one is unhealthy too.
@@ -37,14 +39,14 @@ The grace begins when this agent first sees the last hung instance listed as unh
 and whenever a hung instance writes to the bucket.
 
 The agent can be wrong: a member may wake up later, or may still serve although its backups have just begun to fail.
-That member's data is not lost, because its terminating hook waits for its own agent.
+That member's data is not lost while its own agent runs, because that agent keeps the terminating hook waiting.
 
-**A member that wakes up** is still listed as unhealthy, so the group may terminate it after the launch. That does not
-count as taking more if its agent keeps its terminating hook waiting, and one of these holds:
+**A member that wakes up** is still listed as unhealthy, so the group may terminate it after the launch. That is
+accepted if its agent runs and can delay the termination by a terminating hook, and one of these is true:
 
-- It is terminating already, so this launch changes nothing for it.
-- There is no quorum, and the settings would let the group terminate it if it still hung. With a quorum this does not
-  apply, because the member may be the clients' last target.
+- The member is terminating already, so this launch changes nothing for it.
+- There is no quorum, and the settings would let the group terminate the member if it still hung. With a quorum this
+  does not apply, because the member may be the clients' last target.
 
 Such a member may hang again, so it does not count as something to recover from.
 """
@@ -91,10 +93,10 @@ GRACE_WITH_KEPT_VOLUMES = timedelta(minutes=5)
 """The default grace. It applies only if the ledger has a kept volume for every hung instance."""
 
 REFUSED_FOR = timedelta(minutes=1)
-"""How long etcd must refuse a learner before that is a deadlock. It refuses for seconds after any change."""
+"""How long etcd must refuse to add a learner before that is a deadlock. It refuses for seconds after any change."""
 
 JOIN_PAUSE = timedelta(minutes=5)
-"""The time between two tries to join in that deadlock. Each try interrupts the alert for a round."""
+"""The time between two tries to join while etcd keeps refusing. Each try interrupts the alert for a round."""
 
 FAIL_WITHOUT_A_QUORUM = (Hazard.BALANCER_CHECK, Hazard.APPLICATION_CHECK)
 """Health checks that fail without a quorum. "Unhealthy" is then no sign of a hang, and the group would go on to
@@ -103,11 +105,15 @@ terminate every surviving member."""
 
 @dataclass(frozen=True, slots=True)
 class _Deadlock:
-    """The facts of a deadlock without a quorum. They may be remembered ones, which is enough for a message."""
+    """The facts of a deadlock without a quorum.
+
+    `record` and `fleet` may be from an earlier round. That is enough for a wait or an alert, but not for completing the
+    hook: see `_has_fresh_facts`.
+    """
 
     record: GenerationRecord
     fleet: Fleet
-    hung: tuple[InstanceId, ...]
+    hung: tuple[InstanceId, ...]  # empty if the recovery waits only for a kept volume
     with_data: tuple[Report, ...]  # the reports of the surviving members
     keeps_volumes: bool  # every hung instance has a kept volume
 
@@ -138,7 +144,10 @@ class _Deadlock:
 
 
 def group_awaits_launch(fleet: Fleet, launching: InstanceId) -> bool:
-    """Return whether the instance's launching hook waits, while its group has an unhealthy instance to terminate."""
+    """Return whether the instance's launching hook waits, while its group has an unhealthy instance to terminate.
+
+    Every deadlock begins with this. The loop reads the groups' settings (`observed.aws_settings`) for such a launch.
+    """
     here = fleet.find(launching)
     if here is None or here.lifecycle != "Pending:Wait":
         return False
@@ -146,7 +155,10 @@ def group_awaits_launch(fleet: Fleet, launching: InstanceId) -> bool:
 
 
 def terminating_members(observed: Observation) -> list[Instance]:
-    """Return the terminating instances whose etcd answers, while the group waits for this launch beside a quorum."""
+    """Return the terminating instances whose etcd answers, if there is a quorum and the group awaits this launch.
+
+    The loop asks the agents of these instances whether they run, and puts the result in `observed.terminating_agents`.
+    """
     membership = observed.membership
     fleet = observed.fleet
     if isinstance(membership, Unknown) or isinstance(fleet, Unknown):
@@ -161,9 +173,11 @@ def let_group_replace(s: Situation) -> actions.Decision | None:
     """Complete the launching hook without a member, if no member can start here until a hung instance is terminated."""
     if s.terminating or reason_to_pause(s.observed, s.memory) is not None:
         return None
+    # The member list is known only if a quorum answers.
     if isinstance(s.observed.membership, Membership):
         return _end_silent_members(s, s.observed.membership)
 
+    # `without_a_cluster` is false while an election may still explain the missing quorum.
     deadlock = _find_deadlock(s, with_last_known_facts(s)) if s.without_a_cluster else None
     if deadlock is None:
         return None
@@ -175,8 +189,9 @@ def let_group_replace(s: Situation) -> actions.Decision | None:
     if deadlock.hung:
         return _end_hung_instances(s, deadlock)
 
-    # No instance hangs: the unhealthy one has reported, and the recovery only lacks a kept volume. An empty instance
-    # marks itself unhealthy to make way for such a volume (`empty_volume`). Its termination needs no grace.
+    # No instance hangs, and the recovery only lacks a kept volume. The unhealthy instance reports, so it is not hung:
+    # an instance with an empty volume marks itself unhealthy to make way for the missing one (`empty_volume`). Its
+    # termination destroys no data, so it needs no grace. If an instance with data is at risk, that is a `danger`.
     danger = _why_group_may_take_more(s, deadlock.fleet, _survivors_at_risk(s, deadlock))
     if danger is not None or not _has_fresh_facts(s):
         return None
@@ -193,16 +208,19 @@ def _awaits_replacement(instance: Instance) -> bool:
 
 
 def _has_fresh_facts(s: Situation) -> bool:
-    """Return whether this round has read all that the action relies on, and has found no hold.
+    """Return whether this round has read the record, the fleet, its groups and their settings, and has found no hold.
 
-    A wait or an alert may use remembered facts, but the completion of the hook may not.
+    A wait or an alert may use remembered facts, but the completion of the hook may not. A hold that this round has not
+    read is an Unknown, and so fails the test too.
     """
     unknown = any(isinstance(fact, Unknown) for fact in (s.observed.head, s.observed.fleet, s.observed.aws_settings))
     return not unknown and s.memory.ec2.groups_read_at == s.observed.now and s.observed.hold is None
 
 
 def _complete_for_group(s: Situation, hung: tuple[InstanceId, ...], because: str) -> actions.Decision | None:
-    """Complete the hook, or return None during the pause after the last try."""
+    """Complete the hook, or return None during the pause after the last try. `hung` has the instances to give up."""
+    # The safety check reads no policy, so the action carries the settings. The one interval that is set tells the check
+    # which kind of backup must be overdue.
     if _archive_in_use(s) is None:
         action = actions.LetGroupReplace(hung, s.policy.hung_grace, snapshot_interval=s.policy.snapshot_interval)
     else:
@@ -214,15 +232,21 @@ def _complete_for_group(s: Situation, hung: tuple[InstanceId, ...], because: str
 
 
 def _end_silent_members(s: Situation, membership: Membership) -> actions.Decision | None:
-    """Let the group terminate the silent or stalled voters that it lists as unhealthy, if the others are a quorum."""
+    """Let the group terminate the silent or stalled voters that it lists as unhealthy, if the others are a quorum.
+
+    None leaves the round to the later rules, so that this instance tries to join as usual.
+    """
     fleet = with_last_known_facts(s).fleet
     formed = s.memory.bucket.formed
+    # Only an instance that has yet to join is in this deadlock.
     if s.running or s.holds_data or isinstance(fleet, Unknown) or not group_awaits_launch(fleet, s.me.instance):
         return None
+    # The quorum must be of the cluster that the bucket names. Another cluster's quorum says nothing about these disks.
     if formed is None or formed.cluster_id != membership.cluster_id:
         return None
 
-    # The group destroys their disks, so the quorum must be able to do without each of them.
+    # `doomed` has the voters that are both unhealthy and not working. The group destroys their disks, so the quorum
+    # must be able to do without each of them.
     unhealthy = tuple(instance.id for instance in fleet.instances if _awaits_replacement(instance))
     doomed = [
         voter for voter in membership.voters if voter.name in unhealthy and not s.observed.answers.works(voter.id)
@@ -230,13 +254,17 @@ def _end_silent_members(s: Situation, membership: Membership) -> actions.Decisio
     if not doomed or any(why_needed(s, member, REMOVE) for member in doomed):
         return None
 
+    # A text is a lasting danger, and an Unknown is a failed read, which the next round may repeat with success.
     danger = _why_group_may_take_more(s, fleet, _members_at_risk(s, membership, fleet))
     if isinstance(danger, str):
+        # The alert is only about silent voters. A stalled one answers, and so is not named.
         silent = [member.name for member in doomed if not s.observed.answers.answered(member.id)]
         return _alert_on_refused_join(s, silent, danger)
     if danger is not None or not _has_fresh_facts(s):
         return None
 
+    # `check_join_version` objects if the installed etcd could not join. It is a later rule, so it has not run yet.
+    # The action names every unhealthy instance, because the group may take any of them.
     because = f"{doomed[0]} does not work and is listed as unhealthy, and the other voters are a quorum"
     return check_join_version(s) or _complete_for_group(s, unhealthy, because)
 
@@ -244,11 +272,13 @@ def _end_silent_members(s: Situation, membership: Membership) -> actions.Decisio
 def _alert_on_refused_join(s: Situation, silent: Sequence[str], danger: str) -> actions.Decision | None:
     """Alert once etcd has kept this instance out for `REFUSED_FOR`. None lets the rule `join` try again.
 
-    The agent has to try, because etcd allows a join if it is still connected to the silent voter. Only etcd knows that.
+    `silent` names the unhealthy voters that do not answer, and `danger` says why the hook cannot be completed. The
+    agent has to try before it alerts, because etcd allows a join if it is still connected to the silent voter.
     """
     kept_out_at = _last_kept_out(s) if silent else None
 
-    # The tries began when `join` wrote the identity file. If this agent has not done that, the launch's start counts.
+    # The tries began when `join` wrote the identity file. An agent that has restarted since has no memory of that, and
+    # counts from the time at which it first saw this instance launching.
     tries_began_at = s.memory.attempts.last_at(actions.StampIdentity) or s.memory.lifecycle.launching_since
     if kept_out_at is None or tries_began_at is None or kept_out_at - tries_began_at < REFUSED_FOR:
         return None
@@ -263,9 +293,11 @@ def _alert_on_refused_join(s: Situation, silent: Sequence[str], danger: str) -> 
 
 
 def _last_kept_out(s: Situation) -> datetime | None:
-    """Return when etcd last refused to add this instance's learner. While another learner has the slot, return now.
+    """Return the last time at which this instance was kept from joining, or None if the rule `join` should run.
 
-    None: `join` should run. It has another step to take first, or its last try was not refused within `JOIN_PAUSE`.
+    - If another learner takes up the one place for a learner, this instance is kept out now.
+    - If etcd has refused to add this instance's learner within `JOIN_PAUSE`, it was kept out at that try.
+    - Otherwise `join` has another step to take first, or its next try is due.
     """
     tried = s.memory.attempts.last(actions.AddLearner)
     members = s.observed.membership
@@ -295,17 +327,19 @@ def _find_deadlock(s: Situation, observed: Observation) -> _Deadlock | None:
     if not group_awaits_launch(fleet, s.me.instance) or any(report.seat is InitialSlot.OPEN for report in reports):
         return None
 
-    # Every agent must have been without a leader for the whole `leaderless_grace`. A roll call may shorten that wait
-    # for a recovery, but not for an action that destroys disks.
+    # `LEADERLESS` means "without a leader for less than `leaderless_grace`", and no report may say that. A roll call
+    # may shorten that wait for a recovery, but not for an action that destroys disks.
     if any(report.sight is LeaderView.LEADERLESS for report in reports):
         return None
 
+    # What the recovery waits for: the hung instances, and the kept volumes of instances that file no report.
     reporting = {report.instance for report in reports}
     silent = [instance for instance in fleet.instances if instance.id not in reporting]
     hung = tuple(instance.id for instance in silent if _awaits_replacement(instance))
     volumes = [entry for entry in missing_volumes(observed, record, s.policy) if entry.instance not in reporting]
 
-    # Would the loss be proven if these instances and volumes were gone?
+    # It is a deadlock only if nothing else blocks the recovery. So suppose that these instances and volumes were gone,
+    # with the silent instances that end by themselves, and ask whether the loss would then be proven.
     gone = {*hung, *(instance.id for instance in silent if _is_ending(instance)), *(entry.volume for entry in volumes)}
     verdict = judge_loss(observed, s.memory, s.policy, supposed_gone=gone)
     if not (hung or volumes) or not isinstance(verdict, Lost):
@@ -322,7 +356,7 @@ def _is_ending(instance: Instance) -> bool:
 
 
 def _end_hung_instances(s: Situation, deadlock: _Deadlock) -> actions.Decision | None:
-    """Follow the module's table from "there is nothing to recover from" on."""
+    """Return the decision for a deadlock without a quorum, in which some instance hangs: alert, wait or complete."""
     # 1. Something must remain to recover from.
     source_step = _secure_source(s, deadlock)
     if source_step is not None:
@@ -346,6 +380,7 @@ def _end_hung_instances(s: Situation, deadlock: _Deadlock) -> actions.Decision |
         return wait(Blocker.UNKNOWN_FACT, f"{deadlock}; whether members still write to the bucket is {hung_for}")
 
     overdue_in = _backup_overdue_in(s)
+    # A wait beyond `LAUNCH_TIMEOUT` is too long for a launch, so an operator has to decide.
     if overdue_in > LAUNCH_TIMEOUT:
         why = f"they may still serve, and without the log archive that can take {duration(overdue_in)} to show"
         return _alert_on_deadlock(deadlock, why)
@@ -382,7 +417,7 @@ def _secure_source(s: Situation, deadlock: _Deadlock) -> actions.Decision | None
     # There is a snapshot. It counts once it is downloaded and verified, and the local etcd can read it.
     if isinstance(installed, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"{deadlock}; the local etcd version is {installed}")
-    if snapshot.sha256 not in s.disk.seeds:
+    if snapshot.sha256 not in s.disk.seeds:  # `seeds` has the digests of the verified snapshots on this disk
         return fetch_snapshot(s, snapshot)
     if is_newer_minor(needed := version_in_file(s, snapshot), installed):
         # The advice is to bring the hung instances back. "That is impossible" refers to that first step.
@@ -412,7 +447,10 @@ def _alert_with_steps(deadlock: str, why: str, *steps: Step) -> actions.Decision
 
 
 def _grace(policy: Policy, *, keeps_volumes: bool) -> timedelta | None:
-    """Return the grace that applies. None and zero both mean that hung instances are never given up."""
+    """Return the grace that applies. None and zero both mean that hung instances are never given up.
+
+    If the setting is unset, there is a grace only with kept volumes, because a termination then destroys no data.
+    """
     return GRACE_WITH_KEPT_VOLUMES if policy.hung_grace is None and keeps_volumes else policy.hung_grace
 
 
@@ -420,7 +458,10 @@ def _grace(policy: Policy, *, keeps_volumes: bool) -> timedelta | None:
 
 
 def _members_at_risk(s: Situation, membership: Membership, fleet: Fleet) -> list[str]:
-    """Return the working members that the group must not take: all but those whose agent holds a terminating hook."""
+    """With a quorum, return the instances of the working members, which the group must not take.
+
+    An instance that is terminating already is left out, if its agent runs and can keep its terminating hook waiting.
+    """
     with_agent = known_or(s.observed.terminating_agents, frozenset())
     in_their_hooks = {
         instance.id
@@ -434,12 +475,15 @@ def _members_at_risk(s: Situation, membership: Membership, fleet: Fleet) -> list
 
 
 def _survivors_at_risk(s: Situation, deadlock: _Deadlock) -> list[InstanceId]:
-    """Return the instances with data that the group must not take: all but those that may be left to their hooks."""
+    """Without a quorum, return the instances with data that the group must not take."""
     return [report.instance for report in deadlock.with_data if not _is_left_to_its_hook(s, report, deadlock.fleet)]
 
 
 def _is_left_to_its_hook(s: Situation, survivor: Report, fleet: Fleet) -> bool:
-    """Return whether a member that woke up may be terminated (see the module). Its agent runs, because it reports."""
+    """Return whether the group may terminate this surviving member, because its agent can delay that by a hook.
+
+    This is the module's "member that wakes up". Its agent is known to run, because it has filed a fresh report.
+    """
     instance = fleet.find(survivor.instance)
     if instance is None or not _has_a_hook(s, instance):
         return False
@@ -463,12 +507,13 @@ def _aws_settings(s: Situation) -> AwsSettings | Unknown:
 def _why_group_may_take_more(s: Situation, fleet: Fleet, needed: Sequence[str]) -> str | Unknown | None:
     """Return why a completed launch could make the group terminate one of the `needed` instances.
 
-    A text is a lasting reason, for an alert. An Unknown is a failed read, for a wait. None: it could not.
+    `needed` has the instances whose data must stay. A text is a lasting reason, which calls for an alert. An Unknown is
+    a failed read, which calls for a wait. None means that the group can take none of them.
     """
     settings = _aws_settings(s)
     dangers = [*_dangers_in_listing(fleet, needed, s.me.instance), *_dangers_in_settings(settings, fleet, needed)]
 
-    # A known danger goes before a failed read. A denied read does not pass by itself, so it needs an alert too.
+    # A known danger goes before a failed read. A read that IAM denies keeps failing, so it needs an alert too.
     for danger in dangers:
         if isinstance(danger, str):
             return danger
@@ -479,17 +524,19 @@ def _why_group_may_take_more(s: Situation, fleet: Fleet, needed: Sequence[str]) 
 
 def _dangers_in_listing(fleet: Fleet, needed: Sequence[str], me: InstanceId) -> Iterator[str]:
     """Yield the dangers that EC2's listing shows."""
+    # The group may terminate any of its instances that is not healthy. An instance without a group is safe from that.
     for name in needed:
         instance = fleet.find(name)
         if instance is None or (instance.group is not None and instance.healthy is not True):
             yield f"{name} has data, and its group does not list it as healthy"
 
+    # A hold tag usually pauses only that instance's agent. Here any counts, because the group may take that instance.
     for instance in fleet.live:
         if in_force(instance.hold, has_generation=True):
             yield f"{instance.id} has a hold tag"
 
-    # A group with more instances than it wants terminates one of its own choice. If its capacity is no number of
-    # instances, that cannot be ruled out, so it counts as wanting none.
+    # A group with more instances than it wants terminates one of its own choice. If its desired capacity is no number
+    # of instances (`uncounted`), that cannot be ruled out, so the group counts as wanting none.
     own_group = next(instance.group for instance in fleet.instances if instance.id == me)
     in_own_group = (instance for instance in fleet.live if instance.group == own_group)
     staying = [instance for instance in in_own_group if not instance.terminating_or_in_warm_pool]
@@ -511,8 +558,10 @@ def _dangers_in_settings(
         survivors = [
             instance.id for instance in fleet.instances if instance.group == group.name and instance.id in needed
         ]
+        # `found` says nothing about health checks that could not be read, so that failure is yielded here.
         if isinstance(group.checks, Unknown):
             yield group.checks
+        # A refresh replaces healthy instances too. It is a danger only in a group that has a needed instance.
         if survivors and isinstance(group.refreshes, Unknown):
             yield group.refreshes
         elif survivors and group.refreshes:
@@ -537,17 +586,18 @@ def _hung_for(s: Situation, deadlock: _Deadlock) -> timedelta | Unknown:
         return observed.snapshots
 
     # Collect the ages, in seconds, of all that restarts the grace. The youngest is the result.
-    # 1. Each hung instance's first listing as unhealthy, and its last report.
+    # 1. Each hung instance's first listing as unhealthy, and its last report. `unhealthy_since` is reset by a hold. An
+    #    instance that it lacks counts as unhealthy for no time.
     unhealthy_since = s.memory.hung.unhealthy_since
     ages = [(observed.now - unhealthy_since.get(name, observed.now)).total_seconds() for name in hung]
     ages += [filed.age_seconds for filed in known_or(observed.reports, ()) if filed.report.instance in hung]
 
-    # 2. The last chunk, unless its header names an instance that does not hang.
+    # 2. The last chunk, unless its header shows that an instance shipped it that does not hang.
     if archive is not None and (archive.header is None or archive.header.instance in hung):
         ages.append(archive.newest.age_seconds)
 
     # 3. The snapshots, whichever instance took them. They are skipped if the newest is a rescue or a replay, which is
-    #    no sign of a serving member.
+    #    no sign of a serving member. Without the newest manifest they count, which can only lengthen the wait.
     if not isinstance(manifest, Manifest) or manifest.is_of_a_running_member:
         ages += [snapshot.age_seconds for snapshot in observed.snapshots]
 
@@ -557,8 +607,9 @@ def _hung_for(s: Situation, deadlock: _Deadlock) -> timedelta | Unknown:
 def longest_backup_gap(policy: Policy, size_bytes: int, *, archives: bool) -> timedelta:
     """Return the time within which members that accept writes store their next backup, even if two voters fail to.
 
-    `archives`: the backup is a chunk of the log archive. Otherwise it is a snapshot, at the configured interval. Newer
-    agents shorten that interval while the archive fails, but the members' agents may be of release 0.5.0 or older.
+    `archives` says that the backup is a chunk of the log archive. Otherwise it is a snapshot of `size_bytes`, and the
+    voters' agents take turns to try it. The result assumes the full `snapshot_interval`: newer agents shorten that
+    interval while the archive fails, but the members' agents may be of release 0.5.0 or older.
     """
     if archives:
         # If the shipping agent fails, the next voter's agent takes over after a wait, and the third after another.
@@ -567,7 +618,7 @@ def longest_backup_gap(policy: Policy, size_bytes: int, *, archives: bool) -> ti
 
 
 def backups_have_ceased(s: Situation) -> bool:
-    """Return whether members that still accept writes would have stored another backup by now."""
+    """Return whether members that still accept writes would have stored another backup by now. For the summary."""
     has_read_them = not isinstance(s.observed.log_archive, Unknown) and not isinstance(s.observed.snapshots, Unknown)
     return has_read_them and not _backup_overdue_in(s)
 
@@ -579,10 +630,12 @@ def _backup_overdue_in(s: Situation) -> timedelta:
     """
     archive = _archive_in_use(s)
     manifest = s.observed.manifest
+    # Without a manifest, assume the largest possible snapshot, which gives the longest wait.
     size_bytes = manifest.size_bytes if isinstance(manifest, Manifest) else s.policy.quota_bytes
     gap = longest_backup_gap(s.policy, size_bytes, archives=archive is not None)
 
-    # The youngest backup leaves the most time. Without any backup, none is left.
+    # The youngest backup leaves the most time. Without any backup, the result is zero. So it is with an unread listing
+    # of the snapshots, which the callers must therefore rule out.
     snapshots = known_or(s.observed.snapshots, ())
     ages = [snapshot.age_seconds for snapshot in snapshots] if archive is None else [archive.newest.age_seconds]
     times_left = [gap - timedelta(seconds=age) for age in ages]
@@ -605,18 +658,22 @@ def _has_stopped(s: Situation, archive: ArchiveEnd) -> bool:
     manifest = s.observed.manifest
     listed = known_or(s.observed.snapshots, ())
 
-    # The snapshots that were stored after the next chunk was overdue.
+    # The snapshots that were stored after the next chunk was overdue. The size, 0, does not matter for chunks.
     gap = longest_backup_gap(s.policy, 0, archives=True)
     later = {
         snapshot.name for snapshot in listed if archive.newest.age_seconds - snapshot.age_seconds > gap.total_seconds()
     }
+    # Without the newest manifest, nothing can explain such a snapshot, so the archive counts as stopped. That is the
+    # safe side: the wait is then for the next snapshot, and not for the next chunk.
     if not isinstance(manifest, Manifest):
         return bool(later)
-    if manifest.rescued is not None:
-        return bool(later - {manifest.name})  # a rescue is made after the last write, however well the archive works
 
-    # A later snapshot shows nothing if it has no entry beyond the archive: an idle cluster ships no chunks, and a
-    # replay is made from the archive itself.
+    # A rescue is made after the last write, however well the archive works. So only the other snapshots count.
+    if manifest.rescued is not None:
+        return bool(later - {manifest.name})
+
+    # A later snapshot is no sign of a stopped archive if it has no entry beyond the archive's end. That is so for a
+    # replay, which is made from the archive, and in an idle cluster, which ships no chunks but still takes snapshots.
     was_idle = archive.header is not None and archive.header.end.index == manifest.raft_index
     archive_has_it = manifest.replayed is not None or was_idle or archive.extends(manifest, listed)
     return bool(later) and not archive_has_it
