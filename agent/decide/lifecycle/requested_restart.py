@@ -1,8 +1,11 @@
 """Restarts the local etcd at an operator's request (`agent.model.bucket.restart_request`).
 
 The rule only stops etcd, and the next round starts it as after any exit. A leader first transfers its leadership.
-While the restart is not safe, the rule does not apply. A wait would block the later rules, which may be what mends the
-cluster. The command `restart` shows the operator why it is delayed: `why_it_would_stay_down` and `why_not_now`.
+The request names one etcd process, so it does not apply to the restarted etcd, and the agent need not clear it.
+
+Two functions say why the restart is not safe: `why_it_would_stay_down` for faults that an operator must mend, and
+`why_not_now` for states that may pass. The rule then does not apply. It does not wait, because a wait would block the
+later rules, which may be what mends the cluster. The command `restart` shows both reasons and `what_it_would_apply`.
 """
 
 from __future__ import annotations
@@ -31,6 +34,7 @@ def restart_on_request(s: Situation) -> Decision | None:
     if not s.observed.local_is_leader:
         return do(StopEtcd(StopReason.RESTART), f"{request.who} has asked for a restart")
 
+    # This member leads. After the transfer, a later round finds a follower here, and stops it.
     assert isinstance(s.observed.membership, Membership)  # `why_not_now` has checked that
     own = s.own_entry(s.observed.membership)
     best = best_next_leader(s, [voter for voter in s.observed.membership.voters if voter != own])
@@ -50,6 +54,7 @@ def why_it_would_stay_down(observed: Observation) -> str:
 
 def _obstacles(observed: Observation) -> Iterator[str]:
     """Yield the reasons for `why_it_would_stay_down`, the most important first. Some may be "", for no reason."""
+    # The installed etcd, if its version is unknown or a restart would change the version.
     if isinstance(observed.etcd_version, Unknown):
         yield f"the installed etcd's version is {observed.etcd_version}"
     elif isinstance(observed.local, MemberStatus) and observed.local.version != observed.etcd_version:
@@ -60,9 +65,11 @@ def _obstacles(observed: Observation) -> Iterator[str]:
             )
         yield from (f"{problem.fact}; {problem.fix}" for problem in checks.bad_version(observed.etcd_version))
 
+    # A fault on this host that prevents a start, such as a refused flag.
     if isinstance(observed.obstacle, StartFailure):
         yield observed.obstacle.why
 
+    # The TLS files and handshakes. They are `NOT_ASKED` in a cluster without TLS.
     if isinstance(observed.tls, LocalTls):
         yield why_restart_would_fail(observed)
     elif observed.tls != NOT_ASKED:
@@ -70,14 +77,18 @@ def _obstacles(observed: Observation) -> Iterator[str]:
 
 
 def what_it_would_apply(observed: Observation) -> tuple[str, ...] | None:
-    """Return the flags, and the patch release, that a restart would change. None if that is unknown."""
+    """Return the flags, and the patch release, that a restart would change.
+
+    None: no etcd runs, or it is not known which settings it was started with.
+    """
     if not isinstance(observed.process, EtcdRunning) or observed.process.settings is None:
         return None
     changes = list(observed.process.settings.outdated)
+    # Empty `peer_urls` mean that the running etcd's peer URLs are unknown.
     if observed.process.peer_urls and observed.me.peer_url not in observed.process.peer_urls:
         changes.append("listen-peer-urls")
 
-    # Another version is listed only if a restart could start it. `why_it_would_stay_down` rules out another minor one.
+    # A refused restart changes no version. Another minor version is always refused, so only a patch release is listed.
     has_other_version = isinstance(observed.local, MemberStatus) and observed.local.version != observed.etcd_version
     if has_other_version and not why_it_would_stay_down(observed):
         changes.append(f"version ({observed.etcd_version})")
@@ -85,19 +96,24 @@ def what_it_would_apply(observed: Observation) -> tuple[str, ...] | None:
 
 
 def why_not_now(s: Situation) -> str:
-    """Return what a requested restart waits for, or ""."""
+    """Return what a requested restart waits for, or "" if it may happen now."""
     if isinstance(s.observed.membership, Unknown) or isinstance(s.observed.local, Unknown):
         return "its etcd or the quorum does not answer"
+    # A leader whose disk hangs still says that it `leads`. `local_is_leader` also looks for a leader of a later term.
     is_deposed_leader = s.observed.local.leads and not s.observed.local_is_leader
     if s.observed.local.leader is None or is_deposed_leader:
         return "its etcd does not know the leader"
+
+    # The next round starts etcd from the identity file and the data, so both must be those of the running member.
     if not s.holds_data or s.identity is None or s.identity.member_id != s.observed.local.member_id:
         return "its disk does not show the data of the member that runs"
     if s.terminating:
         return "its instance is terminating"
     if blocking_task(s.observed.work) is not None:
         return "its agent's task has to end first"
+    # A known obstacle is a reason of `why_it_would_stay_down`. An unknown one only delays the restart.
     if isinstance(s.observed.obstacle, Unknown):
         return f"whether etcd can start is {s.observed.obstacle}"
 
+    # Every member must be fit, and the other voters must be a quorum. So an only voter, or one of two, is refused.
     return why_needed(s, s.own_entry(s.observed.membership), RESTART)

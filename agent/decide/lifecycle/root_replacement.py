@@ -46,6 +46,7 @@ from agent.model.units import counted
 
 def allow_root_replacement(s: Situation) -> Decision | None:
     """Allow a root volume replacement when the data is on another volume and the cluster can tolerate the reboot."""
+    # During such a replacement `s.terminating` is False (see `build_situation`), unless AWS also reclaims the instance.
     if s.terminating or not only_reboots(s.observed, s.memory, s.disk):
         return None
     decision = _next_step(s)
@@ -53,7 +54,11 @@ def allow_root_replacement(s: Situation) -> Decision | None:
 
 
 def _next_step(s: Situation) -> Decision | None:
-    """Allow the reboot at once if this instance has no vote. A voter first gives up leadership and awaits its turn."""
+    """Allow the reboot at once if this instance has no vote. A voter first gives up leadership and awaits its turn.
+
+    None leaves the round to other rules: there is no quorum, or this instance's member has to start first.
+    """
+    # If the data turned out to be on the root volume, completing the hook would delete the disk of a listed member.
     if s.disk.on_root is None:
         return wait(Blocker.UNKNOWN_FACT, "root volume replacement waits: it is unknown whether etcd's data is on it")
 
@@ -67,6 +72,8 @@ def _next_step(s: Situation) -> Decision | None:
     if entry is None or entry.is_learner:
         return _allow_replacement(s, "no vote depends on this instance")
 
+    # A leader first gives up its leadership. No voter can take it while all others are unwell, are about to go down
+    # too, or differ. If they all differ, `await_sound_voter` returns a wait that says so.
     others = [voter for voter in membership.voters if voter != entry]
     if s.observed.local_is_leader and others:
         best = termination.best_next_leader(s, others)
@@ -86,6 +93,7 @@ def _must_start_first(s: Situation, membership: Membership) -> bool:
     reboots.
     """
     starts = s.identity is not None and s.identity.stage is Stage.STARTING
+    # `s.own_entry` needs an identity file, which a lost disk does not have. So the entry is found by the instance.
     entry = s.entry_of(s.me.instance, membership)
     return starts or (entry is not None and not entry.is_learner)
 
@@ -93,23 +101,28 @@ def _must_start_first(s: Situation, membership: Membership) -> bool:
 def _reason_to_wait(s: Situation, entry: Member, membership: Membership) -> str | None:
     """Return why this voter may not go down yet, or None if it may."""
     others = [voter for voter in membership.voters if voter != entry]
+    # Other voters may have reached their hooks at the same time, and the listing shows that only after some seconds.
+    # The memory counts a root volume replacement as a termination, so `since` is when this one was announced.
     since = s.memory.lifecycle.terminating_since
     if isinstance(s.observed.fleet, Unknown) or since is None or s.observed.now - since < termination.FLEET_READ_TIME:
         return "root volume replacement waits: the other instances' lifecycle states are not known yet"
 
-    # A working member may depend on connections from before its certificate became invalid. The reboot ends those.
+    # A member with an invalid certificate may still work, over connections from before. The reboot would end those
+    # connections, and the member could open no new ones. An only voter has no peers to connect to.
     if others and s.observed.answers.works(entry.id) and (fault := s.observed.tls_fault(Port.PEER)):
         return f"root volume replacement waits: this member could not reconnect: {fault}"
     if must_issue_before_replacement(s.observed, s.memory, s.policy):
         return "root volume replacement waits: it loses this member's TLS keys, and no new ones have been issued yet"
 
-    # Two voters must never be down at once.
+    # Two voters must never be down at once. So every other voter must work and stay up. A voter that waits at its own
+    # hook passes that test, or all would wait for each other. Among the waiting voters, a fixed order decides.
     if why := why_needed(s, entry, REBOOT):
         return f"root volume replacement waits: {why}"
     if termination.count_voters_ahead(s, entry, others):
         return "root volume replacement waits for that of a voter with a lower member ID"
 
-    # As before a removal, at most one of the wanted voters may be missing.
+    # As before a removal, at most one of the wanted voters may be missing while this one is down. This wait is limited,
+    # because the group may launch no replacement.
     wanted = termination.voters_to_keep(s, membership)
     if len(others) < wanted - 1 and termination.has_time_for_replacement(s):
         count = f"{counted(len(others), 'other votes', 'others vote')}, and {counted(wanted, 'is', 'are')} wanted"

@@ -33,6 +33,8 @@ SILENT_FOR = timedelta(seconds=10)
 
 def update_protection(s: Situation) -> Decision | None:
     """Turn this instance's scale-in protection on while one more loss would cost the quorum, and off afterwards."""
+    # Both are as last known, because the fleet is not read in every round. `protected` is this instance's present flag,
+    # or None if no listing has shown it.
     fleet = s.memory.ec2.fleet
     protected = s.memory.lifecycle.protected
     if not s.policy.protect_voters or s.terminating or fleet is None or protected is None:
@@ -51,7 +53,10 @@ def update_protection(s: Situation) -> Decision | None:
 
 
 def may_be_protected(memory: Memory) -> bool:
-    """Return whether this instance is or may be protected. After a request without a reply, only a listing can tell."""
+    """Return whether this instance is or may be protected. `agent.decide.polling` then keeps the listing fresh.
+
+    A request that got no reply may have set the flag, and only a later listing can tell.
+    """
     failed_at = memory.attempts.failed_at(ProtectFromScaleIn)
     read_at = memory.ec2.fleet_read_at
     unread_since_the_failure = failed_at is not None and read_at is not None and read_at <= failed_at
@@ -73,12 +78,14 @@ def _should_protect(s: Situation, fleet: Fleet) -> bool | None:
     if any(voter.id not in s.observed.answers.of for voter in membership.voters):
         return None
 
+    # The two conditions are the first two columns of the module's table. With 3 voters wanted, 2 serving ones are
+    # protected. If the operator scales in to 1, they are not: the group must be able to choose one of them.
     serving = _count_serving(s, membership, fleet)
     return serving <= quorum_of(len(membership.voters)) and serving < voters_wanted(membership, fleet)
 
 
 def _count_serving(s: Situation, membership: Membership, fleet: Fleet) -> int:
-    """Count the remaining voters that are not stalled, and answer or have been silent for less than `SILENT_FOR`."""
+    """Count the voters that serve: they are not terminating, not stalled, and not silent for `SILENT_FOR` or more."""
     silent_since = s.memory.cluster.silent_since
     silent = {member for member, since in silent_since.items() if s.observed.now - since >= SILENT_FOR}
     away = silent.union(s.memory.health.stalled_since(s.observed.now))

@@ -29,7 +29,11 @@ from agent.model.policy import Policy
 
 
 def silent_in_their_hooks(observed: Observation, policy: Policy) -> dict[Member, Instance]:
-    """Return the silent members whose terminating hook waits, if the settings let an agent complete it."""
+    """Return each silent member whose instance waits at its terminating hook, with that instance.
+
+    The result is empty unless `autoscaling.replace_unhealthy` is on. The loop calls this too, to learn which agents it
+    must ask for `observed.silent_agents`.
+    """
     membership = observed.membership
     fleet = observed.fleet
     if not policy.replace_unhealthy or isinstance(membership, Unknown) or isinstance(fleet, Unknown):
@@ -49,7 +53,7 @@ def _is_silent(answer: MemberStatus | Unknown | None) -> bool:
 
 
 def complete_hook_of_silent_member(s: Situation) -> Decision | None:
-    """Let the group end a silent member's instance now, if it is ending it anyway and a quorum does without it."""
+    """Complete the terminating hook of a silent member's instance, if all of the module's conditions hold."""
     membership = s.observed.membership
     fleet = s.observed.fleet
     if isinstance(membership, Unknown) or isinstance(fleet, Unknown) or not _may_act(s, membership, fleet):
@@ -59,6 +63,7 @@ def complete_hook_of_silent_member(s: Situation) -> Decision | None:
 
     for member, instance in silent_in_their_hooks(s.observed, s.policy).items():
         action = CompleteHookOf(member.id, instance.id, instance.group or "")
+        # The silent member is not fit, so the voters that `_others_are_a_quorum` counts never include it.
         is_unneeded = _others_are_a_quorum(s, membership, fleet) and not _is_to_be_kept(s, instance, fleet)
         if is_unneeded and _stays_silent(s, member, instance) and s.may_try(action):
             return do(action, f"{member} is silent in its terminating hook, and the other voters are a quorum")
@@ -74,11 +79,13 @@ def _may_act(s: Situation, membership: Membership, fleet: Fleet) -> bool:
     stays = not s.terminating and any(instance.id == s.me.instance for instance in fleet.staying_with_agent)
 
     # No operator is at work. A hold tag on any instance counts: an operator may be examining the silent one's disk.
+    # `has_generation` leaves out the tag value `adopt`, which lapses once there is a cluster, as there is here.
     in_handover = membership.has_unmanaged or (s.handover is not None and s.handover.is_open)
     has_hold_tag = bool(in_force(*(instance.hold for instance in fleet.live), has_generation=True))
+    # Only None means that the bucket has no hold. A hold that could not be read is Unknown, and stops this rule too.
     may_be_held = s.observed.hold is not None or isinstance(s.observed.handover, Unknown)
 
-    # The lifecycle states are of this round.
+    # A completion cannot be undone, so this round must have read the groups, and not only EC2's instances.
     has_read_groups = s.memory.ec2.groups_read_at == s.observed.now
     return is_this_cluster and stays and has_read_groups and not (in_handover or has_hold_tag or may_be_held)
 
@@ -86,14 +93,18 @@ def _may_act(s: Situation, membership: Membership, fleet: Fleet) -> bool:
 def _a_replacement_runs(s: Situation, fleet: Fleet) -> bool:
     """Return whether the groups have all the running instances that they want, or this instance is without data.
 
-    An instance without data counts as the replacement, because it waits to join.
+    An instance without data counts as the replacement, because it waits to join. It is the only one that can tell if
+    the desired capacity is `uncounted`, that is, in weights, vCPUs or memory.
     """
     running = sum(instance.state is InstanceState.RUNNING for instance in fleet.staying_with_agent)
     return not s.holds_data or (fleet.uncounted is None and running >= fleet.desired_capacity)
 
 
 def _stays_silent(s: Situation, member: Member, instance: Instance) -> bool:
-    """Return whether the member's silence lasts. An agent that answers may be restarting etcd or saving data."""
+    """Return whether the member will stay silent: its agent is silent too, and it is stopped or has been silent long.
+
+    An agent that answers may be restarting etcd or saving data, so its hook is left alone.
+    """
     agent_is_silent = not isinstance(s.observed.silent_agents, Unknown) and instance.id in s.observed.silent_agents
     silent_for = s.observed.now - s.memory.cluster.silent_since.get(member.id, s.observed.now)
     return agent_is_silent and (instance.state is InstanceState.STOPPED or silent_for >= LONG_SILENT)
@@ -112,7 +123,10 @@ def _others_are_a_quorum(s: Situation, membership: Membership, fleet: Fleet) -> 
 
 
 def _is_to_be_kept(s: Situation, instance: Instance, fleet: Fleet) -> bool:
-    """Return whether the instance or its volume may be meant to outlast the hook."""
+    """Return whether the instance or its volume may be meant to outlast the hook.
+
+    In doubt it is: an unread ledger and a group that is not listed both leave the hook alone.
+    """
     ledger = s.observed.volumes
     if isinstance(ledger, Unknown):
         return True

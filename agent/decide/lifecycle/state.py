@@ -13,8 +13,11 @@ read as soon as IMDS reports a termination:
     not listed, or no answer    anything       as IMDS says, but a root volume replacement in the last listing still
                                                counts, and a left-over `Terminated` is still ignored
 
-IMDS may not report a root volume replacement at all. So a settled member also reads its group periodically, at most as
+IMDS may not report a root volume replacement at all. So a working voter also reads its group periodically, at most as
 often as it checks for a newer generation.
+
+The loop applies this before the rules decide. `must_read_own_group` asks for the listing, `end_is_outdated` recognises
+a left-over `Terminated`, and `with_lifecycle_from_group` then corrects the observation by the table.
 """
 
 from __future__ import annotations
@@ -36,6 +39,7 @@ TERMINATED = "Terminated"
 
 def must_read_own_group(observed: Observation, memory: Memory, policy: Policy) -> bool:
     """Return whether this round needs an extra read of the groups for this instance's lifecycle state."""
+    # `lifecycle_target` is the answer of IMDS. The memory sets `group_terminates_since` when it accepts a termination.
     is_unconfirmed = observed.lifecycle_target == TERMINATED and memory.lifecycle.group_terminates_since is None
 
     # 1. IMDS reports a termination that the memory has not accepted yet. Only the groups can confirm it, and the
@@ -58,7 +62,7 @@ def must_read_own_group(observed: Observation, memory: Memory, policy: Policy) -
     if not is_settled(observed) or read_at is None or observed.now - read_at < every:
         return False
 
-    # It stays due if it fails. Without a pause, every member would then retry in every round.
+    # A failed read leaves `read_at` unchanged. Without this pause, every member would then retry in every round.
     tried_at = memory.polling.asked_at.get("fleet")
     return tried_at is None or observed.now - tried_at >= policy.fleet_interval
 
@@ -68,7 +72,7 @@ def end_is_outdated(observed: Observation, memory: Memory) -> bool:
 
     After the reboot, the group lists the instance as launching while IMDS may still say `Terminated`. From then on
     that answer is outdated, for as long as IMDS repeats it and the group lists the instance as launching or in service.
-    The loop stores the result as `termination_outdated`.
+    The loop stores the result as `termination_outdated`, so that field is the previous result.
     """
     if isinstance(observed.lifecycle_target, Unknown):
         return memory.lifecycle.termination_outdated
@@ -79,7 +83,8 @@ def end_is_outdated(observed: Observation, memory: Memory) -> bool:
     if memory.lifecycle.termination_outdated:
         return True
 
-    # The answer first becomes outdated in a round that has itself read that the instance is launching.
+    # The answer first becomes outdated in a round that has itself read that the instance is launching. "In service" is
+    # not enough for that: it is also what a lagging listing says when a real termination has just begun.
     return phase is LifecyclePhase.LAUNCHING and observed.fleet != NOT_ASKED and _listing_is_current(observed, memory)
 
 
@@ -99,6 +104,8 @@ def with_lifecycle_from_group(observed: Observation, memory: Memory) -> Observat
     )
     if observed.lifecycle_target != TERMINATED or not contradicted:
         return observed
+
+    # The table's third and fourth rows. While the target is unknown, the listing is read again until the two agree.
     if phase is LifecyclePhase.LAUNCHING:
         return replace(observed, lifecycle_target="InService")
 
@@ -107,12 +114,14 @@ def with_lifecycle_from_group(observed: Observation, memory: Memory) -> Observat
 
 
 def _listing_is_current(observed: Observation, memory: Memory) -> bool:
-    """Return whether the group's last word on this instance is recent enough to contradict IMDS."""
+    """Return whether the last listing of this instance is recent enough to contradict IMDS."""
+    # If this round has tried to read the fleet, only that answer counts. It may be partial, but must have the state.
     if observed.fleet != NOT_ASKED:
         listing = described(observed.fleet)
         return listing is not None and listing.lifecycle_of(observed.me.instance) is not None
 
-    # Between two reads the last listing counts. But once a termination was accepted, it must have been read after that.
+    # Between two reads the last listing counts. But if the memory has accepted a termination, a listing from before
+    # that time says nothing against it.
     terminates_since = memory.lifecycle.group_terminates_since
     return terminates_since is None or memory.ec2.lifecycle_was_read(observed.me.instance, terminates_since)
 
@@ -123,12 +132,16 @@ def _state(observed: Observation, memory: Memory) -> str | None:
         if listing is not None and (state := listing.lifecycle_of(observed.me.instance)):
             return state
 
-    # The listings omit this instance. An earlier state still counts if IMDS may be reporting a termination, so that an
-    # omission does not turn a root volume replacement into one. Otherwise the instance may have left its group.
+    # Neither this round's listing nor the remembered one has this instance. If IMDS says `Terminated` or is silent, the
+    # last state ever seen counts, so that the omission does not make a root volume replacement look like a termination.
+    # With any other answer of IMDS, the instance may have left its group, and the old state is not used.
     may_end = observed.lifecycle_target == TERMINATED or isinstance(observed.lifecycle_target, Unknown)
     return memory.lifecycle.state if may_end else None
 
 
 def only_reboots(observed: Observation, memory: Memory, disk: Disk) -> bool:
-    """Return whether the root volume is being replaced and etcd's data is not known to be on it: the member stays."""
+    """Return whether the root volume is being replaced and etcd's data is not known to be on it: the member stays.
+
+    If it is unknown where the data is, the member does not leave. `root_replacement` then waits until that is known.
+    """
     return phase_of(_state(observed, memory)) is LifecyclePhase.REPLACING and disk.on_root is not True

@@ -52,6 +52,10 @@ Even with 5 s left, a leader transfers leadership (0.3 s; an election takes 1 to
 A spot instance that EC2 stops or hibernates keeps its disk. It stays a member, and only transfers leadership. A
 rebalance recommendation is only shown as a metric and by `status`. With capacity rebalancing, the group launches
 another instance and terminates this one through its hook; without it, the instance may run for days.
+
+The rules come first in this file, and `leave` is the usual one. If the only voter cannot pass its vote on, four steps
+in separate rounds save its data: `leave` stops etcd, `save_last_voter_log` uploads the raft log, `fence_saved_disk`
+fences the disk, and once the data is in quarantine, `leave` completes the hook.
 """
 
 from __future__ import annotations
@@ -113,6 +117,7 @@ CONFIRMATION_TIMEOUT = timedelta(minutes=1)
 """How long to wait for the group to confirm a termination. After that IMDS is trusted: the hook may time out, and a
 voter that is terminated without being removed harms the cluster more than a member that has to rejoin."""
 
+# Also returned by the rules that move a kept volume (`agent.decide.volumes.departure`).
 AWAIT_CONFIRMATION = wait(
     Blocker.UNKNOWN_FACT, "IMDS reports a termination, but the Auto Scaling group has not confirmed it"
 )
@@ -124,8 +129,8 @@ AWAIT_CONFIRMATION = wait(
 def fence_saved_disk(s: Situation) -> actions.Decision | None:
     """Fence the disk of a terminating instance once all its data is in a verified snapshot, to prevent further writes.
 
-    This precedes completing the hook, which cannot be undone. The instance may keep running while another hook waits,
-    and an instance launched meanwhile starts from the snapshot. A hold suspends this rule, and etcd keeps serving.
+    This precedes completing the hook, which cannot be undone. The instance may keep running while another hook waits.
+    An instance launched meanwhile starts from the snapshot, so any later write to this disk would be lost.
     """
     quorum_answers = not isinstance(s.observed.membership, Unknown)
     if s.identity is None or not s.terminating or s.running or quorum_answers or not _is_saved(s):
@@ -133,6 +138,7 @@ def fence_saved_disk(s: Situation) -> actions.Decision | None:
     because = "this disk's data is all in the bucket, and this instance is terminating"
     if not s.imds_reports_termination:
         return wait(Blocker.UNKNOWN_FACT, f"{because}, but IMDS does not answer now to confirm that")
+    # `ends` lets a hold suspend this fence, unlike a fence that a removal or a newer generation forces.
     return do(actions.StampIdentity(replace(s.identity, stage=Stage.FENCED), ends=True), because)
 
 
@@ -147,6 +153,7 @@ def fence_after_removal(s: Situation) -> actions.Decision | None:
         return None
 
     # A removed leader runs on for a moment, to tell the others that its removal is committed. Let etcd exit by itself.
+    # The removal's time is the later of the member list's last change and this agent's last request for a removal.
     changes = filter(None, (s.memory.cluster.members_since, s.memory.attempts.last_at(actions.RemoveMember)))
     if s.running and s.observed.now - max(changes, default=s.observed.now) < EXIT_GRACE:
         return None
@@ -158,7 +165,11 @@ def fence_after_removal(s: Situation) -> actions.Decision | None:
 
 
 def save_last_voter_log(s: Situation) -> actions.Decision | None:
-    """Save the stopped last voter's raft log as a snapshot when the fleet scales to zero or its disk is about to go."""
+    """Save the stopped last voter's raft log as a snapshot when the fleet scales to zero or its disk is about to go.
+
+    `_leave_as_only_voter` has stopped etcd for this. The rule precedes the restart of a stopped etcd, so its waits keep
+    etcd down until the log is saved.
+    """
     identity = s.identity
     inspection = s.observed.survey
     if not s.terminating or identity is None or identity.stage is Stage.FENCED or not s.holds_data or s.running:
@@ -169,11 +180,13 @@ def save_last_voter_log(s: Situation) -> actions.Decision | None:
     if not no_other_voter_comes or quorum_answers:
         return None
 
+    # etcd is stopped, so only its files can show that this member was the only voter.
     if not isinstance(inspection, DataInspection):
         return wait(Blocker.RESCUE, f"the last voter is terminating, and its raft log is {inspection}")
     if not is_only_voter(inspection):
         return None
 
+    # No task is due while another one runs, or during the backoff after a failed save.
     if not s.task_is_due:
         trouble = s.observed.work.trouble if isinstance(s.observed.work, TaskEnded) else "another task is not over"
         return alert_if_stuck(s) or wait(Blocker.RESCUE, f"the last voter's log could not be saved yet: {trouble}")
@@ -186,6 +199,7 @@ def leave(s: Situation) -> actions.Decision | None:
     """Take a terminating instance's member out of the cluster, then complete the hook once nothing depends on it."""
     if not s.terminating:
         return None
+    # Nothing on this instance is needed: it has no member's data, or only some in quarantine.
     if not s.running and not s.holds_data:
         return _remove_unstarted_learner(s) or complete_terminating_hook(s, "this instance has no member")
 
@@ -197,8 +211,11 @@ def leave(s: Situation) -> actions.Decision | None:
     entry = s.own_entry(membership)
     if entry is None:
         return wait(Blocker.TERMINATING, "this member is removed, and its etcd is about to exit")
+    # A voter has no name until it has served, so this is an initial member that is still starting. It is removed
+    # without having started only after it has been silent for longer than a start takes.
     if entry.is_unnamed_voter and not has_never_answered(s, entry):
         return wait(Blocker.TERMINATING, "this initial member is about to start, and leaves after that")
+    # The steps below change the membership, so a remembered answer of IMDS is not enough for them.
     if not s.imds_reports_termination:
         why = "IMDS does not answer; its last answer was that this instance is terminating"
         return snapshot_while_waiting(s, wait(Blocker.UNKNOWN_FACT, why))
@@ -217,7 +234,11 @@ def has_never_answered(s: Situation, entry: Member) -> bool:
 
 
 def snapshot_while_waiting(s: Situation, decision: actions.Decision) -> actions.Decision:
-    """Take a due snapshot instead of waiting. The wait may last days, and its writes could end with the instance."""
+    """Return `decision`, but take a due snapshot instead if that decision is a wait without a spot deadline.
+
+    A wait blocks the later rules, including the one for snapshots. It may last days, and the writes of that time could
+    end with the instance.
+    """
     waits = isinstance(decision.action, actions.Wait) and s.time_left is None
     return (take_snapshot(s) if waits else None) or decision
 
@@ -276,11 +297,12 @@ def _next_leave_step(s: Situation, entry: Member, membership: Membership) -> act
     others = [voter for voter in membership.voters if voter.id != entry.id]
     if not others:
         return _leave_as_only_voter(s, membership)
+    # If the data of all other voters differs, this member has the only right copy, and waits for a new voter.
     if (waiting := await_sound_voter(s, others)) is not None:
         return waiting
 
-    # 1. The others must be a quorum without this member. A voter that is about to stop counts for that only if this
-    #    member cannot wait: its own vote is then lost anyway.
+    # 1. The others must be a quorum without this member. For `LEAVE`, a voter that may stop at any moment (the grade
+    #    `GOES`) does not count. For `REMOVE` it does: this member cannot wait, so its own vote is lost anyway.
     can_wait = has_time_for_replacement(s) and Fitness.seen_in(s).standing(entry).grade < Grade.GOES
     if why := why_needed(s, entry, LEAVE if can_wait else REMOVE):
         lacking = f"no quorum of the other {counted(len(others), 'voter')} works and stays up"
@@ -311,13 +333,18 @@ def _remove(s: Situation, entry: Member, because: str) -> actions.Decision:
     """Remove this member, but not on IMDS alone: the group may still report a mere root volume replacement."""
     if entry.is_unmanaged:
         return wait(Blocker.TERMINATING, f"cannot leave: {entry} counts as unmanaged, and no agent removes it")
+    # With a spot notice, the instance ends whatever the group says.
     if is_unconfirmed(s) and s.time_left is None:
         return AWAIT_CONFIRMATION
     return do(actions.RemoveMember(entry.id), because)
 
 
 def is_unconfirmed(s: Situation) -> bool:
-    """Return whether only IMDS has reported the termination, and there is time to wait for the group's listing."""
+    """Return whether only IMDS has reported the termination, and there is time to wait for the group's listing.
+
+    Any listing of this instance since the termination began ends the wait. If it had shown a root volume replacement or
+    no termination, the module `state` would have corrected the answer of IMDS.
+    """
     since = s.memory.lifecycle.group_terminates_since
     if since is None or s.memory.ec2.lifecycle_was_read(s.me.instance, since):
         return False
@@ -349,6 +376,7 @@ def _leave_as_only_voter(s: Situation, membership: Membership) -> actions.Decisi
     # Otherwise a replacement may come, unless the fleet scales to zero. A stop would make clients wait for a restore.
     if not s.group_terminates or not scales_to_zero(s):
         return wait(Blocker.TERMINATING, "cannot leave: this is the only voter, and it waits for another")
+    # The learners terminate too, and their removal needs this voter's etcd.
     if membership.learners:
         why = "the fleet scales to zero: the only voter waits for the learners to leave first"
         return wait(Blocker.TERMINATING, why)
@@ -372,7 +400,10 @@ def _gives_up_on_promotion(s: Situation) -> bool:
 
 
 def transfer_leadership(s: Situation, others: list[Member]) -> actions.Decision:
-    """Transfer leadership to a remaining voter. Two terminating voters would pass it back and forth forever."""
+    """Transfer leadership to a voter that is not terminating, or wait until there is one.
+
+    Two terminating voters would pass the leadership back and forth forever.
+    """
     if _awaits_fleet_read(s) and not _deadline_is_near(s):
         return wait(Blocker.UNKNOWN_FACT, "cannot transfer leadership yet: other voters may be terminating too")
     best = best_next_leader(s, others)
@@ -383,7 +414,10 @@ def transfer_leadership(s: Situation, others: list[Member]) -> actions.Decision:
 
 
 def best_next_leader(s: Situation, others: list[Member]) -> Member | None:
-    """Return the working, remaining voter with the highest applied index. Near a deadline, terminating ones count."""
+    """Return the working voter of `others` that stays and has the highest applied index, or None if there is none.
+
+    A voter may lag, but must not be terminating or about to reboot. Near a spot deadline, such a voter will do too.
+    """
     return Fitness.seen_in(s).next_leader(others, Grade.GOES if _deadline_is_near(s) else Grade.LAGS)
 
 
@@ -391,7 +425,9 @@ def best_next_leader(s: Situation, others: list[Member]) -> Member | None:
 
 
 def voters_to_keep(s: Situation, membership: Membership) -> int:
-    """Return how many voters the fleet should have, by the last listing. 0: there is none, or no member may join.
+    """Return how many voters the fleet should have, by the last listing.
+
+    0 lets this member go without a replacement: there has been no listing, or a handover lets no agent's member join.
 
     The listing may be old, because a needless wait or an extra voter does no harm. During a handover, the unmanaged
     voters take up some of the `MOST_VOTERS` places.
@@ -405,7 +441,7 @@ def voters_to_keep(s: Situation, membership: Membership) -> int:
 
 
 def _count_staying(s: Situation, others: list[Member]) -> int:
-    """Count the voters that are not known to be terminating."""
+    """Count the voters of `others` that are not known to be terminating. Without a recent listing, all count."""
     fleet = s.recent_listing
     return sum(fleet is None or not _leaves(fleet, member) for member in others)
 
@@ -414,7 +450,7 @@ def count_voters_ahead(s: Situation, entry: Member, others: list[Member]) -> int
     """Count the voters that go down before this one. Without an order, each would rely on the others staying.
 
     Voters whose root volume is replaced are back soon, and go before terminating ones. Within each kind the lowest
-    member ID goes first. The leader goes last.
+    member ID goes first. The leader goes last. Without a recent listing, no other voter is known to go down.
     """
     fleet = s.recent_listing
     leader = None if isinstance(s.observed.local, Unknown) else s.observed.local.leader
@@ -457,7 +493,8 @@ def has_time_for_replacement(s: Situation) -> bool:
 def _hook_is_waiting(s: Situation, since: datetime) -> bool:
     """Return whether a hook is assumed to delay the termination: no heartbeat has been refused since it began.
 
-    A heartbeat without a reply is no refusal. An earlier refusal for the launching hook says nothing about this hook.
+    A heartbeat without a reply is no refusal. `since` is when the termination began. A refusal before that was for the
+    launching hook, and says nothing about this hook.
     """
     answered = s.memory.attempts.last(actions.HeartbeatHook, *ANSWERED)
     return answered is None or answered.done or answered.at < since
@@ -502,18 +539,25 @@ def _must_save_now(s: Situation) -> bool:
 
 
 def _save_takes(s: Situation) -> timedelta:
-    """Return how long before a spot instance's end its only voter begins to save its raft log."""
+    """Return how long before a spot instance's end its only voter begins to save its raft log.
+
+    That is 45 s for up to 1 GB, 90 s for 2 GB, and never more than 100 s.
+    """
     return min(LAST_SAVE * max(1, s.memory.etcd.db_size_bytes / 1e9), EARLIEST_SAVE)
 
 
 def scales_to_zero(s: Situation) -> bool:
-    """Return whether a recent, complete listing shows a desired capacity of 0."""
+    """Return whether a recent, complete listing has at least one group, and a desired capacity of 0."""
     fleet = s.recent_fleet
     return fleet is not None and bool(fleet.groups) and fleet.desired_capacity == 0
 
 
 def _only_disk_is_replaced(s: Situation) -> bool:
-    """Return whether the root volume that holds the data is being replaced, and the desired capacity is 1."""
+    """Return whether the root volume that holds the data is being replaced, and the desired capacity is 1.
+
+    The callers have tested `s.terminating`. During a replacement, that means that the data is on the root volume, or
+    that AWS reclaims the instance as well.
+    """
     fleet = s.recent_fleet
     here = None if fleet is None else fleet.find(s.me.instance)
     replaced = here is not None and phase_of(here.lifecycle) is LifecyclePhase.REPLACING
@@ -526,6 +570,8 @@ def _is_saved(s: Situation) -> bool:
     work = s.observed.work
     if not isinstance(inspection, DataInspection):
         return False
+
+    # A rescue's manifest names the instance, the member and the position of the raft log that it has saved.
     local = Rescued(s.me.instance, inspection.member_id, inspection.position)
     uploaded = work.manifest if isinstance(work, TaskEnded) and work.trouble is None else None
     return any(

@@ -4,15 +4,18 @@ The member list alone gives the order: voters by member ID, the leader last. The
 one is an interval old, and each further voter waits one turn longer. So if a voter fails to take one (dead, cut
 off, disk full), the next does, without knowing why.
 
-After an idle period the same delays count from the first new write. Otherwise all voters would stream the same
-database at once.
+After an idle period, the last snapshot is old for every voter. So the same delays also count from the first new write.
+Otherwise all voters would stream the same database at once.
 
-A long interval relies on the log archive. While that fails to protect the writes, the default interval applies.
+A long interval is safe only because the log archive has the writes in between. While the archive fails to store them,
+the interval is at most the default.
 
 A generation without a snapshot has no backup of its writes. So the leader, the one voter that is sure to run, takes the
 first at once, and the others wait only about as long as that takes.
 
 A member whose data differs from the majority's has no turn.
+
+A variable `turn` is a voter's position in the order, counted from 0. `turn_length` is the wait for each position.
 """
 
 from __future__ import annotations
@@ -56,7 +59,10 @@ def may_make_backups(s: Situation, record: GenerationRecord) -> bool:
 
 
 def backup_turn(observed: Observation, memory: Memory) -> int | None:
-    """Return `snapshot_turn` among the voters that make backups, which are those that do not differ."""
+    """Return this member's position among the voters that make backups, or None if it makes none.
+
+    Snapshots, restore tests and the log archive all use this order. It leaves out the members that differ.
+    """
     return snapshot_turn(observed.membership, observed.local, without=memory.cluster.differing)
 
 
@@ -65,7 +71,8 @@ def snapshot_turn(
 ) -> int | None:
     """Return this member's position in the order of the fleet's voters, counted from 0, or None if it has none.
 
-    The voters in `without` are skipped. The order is by member ID, with the leader last.
+    The voters in `without` are skipped. The order is by member ID, with the leader last. The rules for DNS use it too,
+    only as an order on which the agents agree.
     """
     if isinstance(membership, Unknown) or isinstance(local, Unknown) or local.is_learner:
         return None
@@ -87,6 +94,7 @@ def is_turn_for_first(s: Situation, turn: int) -> bool:
     if s.observed.local.leads:
         return True
 
+    # The generation has no snapshot whose age could be used. So a follower counts from when it began to serve.
     size_bytes = s.observed.local.db_size_bytes
     one_turn = min(FIRST_SNAPSHOT_TURN + TURN_PER_GB * (size_bytes / 1e9), turn_length(size_bytes, s.policy))
     serving_for = s.observed.now - (s.memory.etcd.serving_since or s.observed.now)
@@ -101,7 +109,8 @@ def is_turn(observed: Observation, memory: Memory, policy: Policy, age: timedelt
     size_bytes = 0 if isinstance(observed.local, Unknown) else observed.local.db_size_bytes
     delay = turn_length(size_bytes, policy) * turn
 
-    # After an idle period, the snapshot is old for all voters at once. So the delay also counts from the first write.
+    # After an idle period, the snapshot is old for all voters at once. So the delay must also have passed since the
+    # first write that the snapshot lacks (`behind_since`).
     behind_since = memory.snapshots.behind_since
     waited = timedelta(0) if behind_since is None else observed.now - behind_since
     return age >= interval_in_force(observed, memory, policy, delay) + delay and waited >= delay
@@ -115,9 +124,10 @@ def turn_length(size_bytes: int, policy: Policy) -> timedelta:
 def interval_in_force(observed: Observation, memory: Memory, policy: Policy, delay: timedelta) -> timedelta:
     """Return the snapshot interval that applies now. It is at most the default while the log archive is overdue.
 
-    `delay` is this voter's wait for its turn, and also delays the shorter interval. Otherwise all voters would stream
-    at once when the archive fails late in a long interval.
+    `delay` is this voter's wait for its turn. The voter changes to the shorter interval that much later. Otherwise all
+    voters would stream at once when the archive fails late in a long interval.
     """
+    # This is when the archive last had every write. None: the archive is off, or this member does not serve.
     protected_at = memory.snapshots.archive_protected_at
     if protected_at is None or observed.now - protected_at <= policy.archive_overdue_after + delay:
         return policy.snapshot_interval

@@ -1,5 +1,8 @@
 """Issues this instance's certificates for `tls.mode = "ca"`, and makes etcd trust the current CAs in any mode.
 
+A CA is a certificate authority. In the mode `ca`, the agents keep their own numbered CAs in Parameter Store, and each
+agent issues its instance's certificates from them. An operator can instead supply files, with *bundles* of trusted CAs.
+During a change from one mode to another, `tls.also` names the second mode.
     Parameter Store   certificates on this disk           action
     unknown           any                                 none: unknown is not absent
     no CA             -                                   create one if no cluster was ever formed, or if the mode
@@ -54,6 +57,7 @@ HEALTHY_FOR = timedelta(seconds=10)
 """How long every member must have answered before the next one restarts. It is above the 5 s for which etcd itself,
 before a membership change, treats a newly connected peer as unavailable."""
 
+# The alerts for a missing CA. During a change of mode, the cluster may never have had one, so the advice differs.
 RESTORE_AUTHORITY = repair("restore the certificate authority in Parameter Store (tls.parameters)")
 NO_AUTHORITY = AlertOperator.advising(
     Reason.NO_AUTHORITY,
@@ -76,6 +80,7 @@ NO_AUTHORITY_IN_A_CHANGE = AlertOperator.advising(
 
 def issue_certificates(s: Situation) -> Decision | None:
     """Issue certificates when they are missing, due for renewal, or do not match this instance or the CAs."""
+    # `authorities` are the CAs in Parameter Store, and `issued` the certificates on this disk. None: there are none.
     authorities = s.observed.authorities
     issued = s.observed.issued
     if not s.policy.issues_certificates or isinstance(issued, Unknown) or isinstance(authorities, Unknown):
@@ -103,13 +108,15 @@ def _without_an_authority(s: Situation, issued: IssuedCertificates | None) -> De
     if s.observed.head is None and issued is None and not s.holds_data:
         return None if _failed_recently(s, issued) else do(CreateAuthority(), "a new cluster needs its first CA")
 
-    # 2. An alert here would decide every round, so give way to later rules that can still work.
+    # 2. This rule is near the top of the table, so its alert would block nearly all others. Give way to those that can
+    #    still do their work without a CA.
     if issued is not None:
         return None  # the existing certificates still work: see `alert_on_missing_authority`
     if _terminates_without_data(s) or file_report(s) is not None:
-        return None  # the hook can be completed, or a report is due: a recovery waits for that of every instance
+        return None  # the hook can be completed, or this instance's report is due, and a recovery may wait for it
 
     # 3. A running cluster changes to the mode `ca`. Every other member must be known to trust no CA of the agents.
+    #    In `trust`, an empty set is a member that trusts none, and None is a member of which that is not known.
     trust = _trust_of_members(s)
     a_member_trusts_one = any(trust)
     if s.policy.tls_also and not s.without_a_cluster and not a_member_trusts_one:
@@ -118,13 +125,16 @@ def _without_an_authority(s: Situation, issued: IssuedCertificates | None) -> De
             return None
         return do(CreateAuthority(), "the TLS mode changes, and no member trusts a CA of the cluster yet")
 
-    # 4. The CA is gone, unless this instance's settings are wrong.
+    # 4. The CA is gone. But if this instance's settings differ from the members', it may be looking in the wrong place.
     alert = NO_AUTHORITY_IN_A_CHANGE if s.policy.tls_also else NO_AUTHORITY
     return alert_if_settings_differ(s) or do(alert, "there is no certificate authority in Parameter Store")
 
 
 def _trust_of_members(s: Situation) -> list[frozenset[int] | None]:
-    """Return, for each other member, the numbers of the agents' CAs that it trusts, or None if that is unknown."""
+    """Return, for each other member, the numbers of the agents' CAs that it trusts, or None if that is unknown.
+
+    If nothing was read, the result is `[None]`. An empty list would say that no member trusts a CA.
+    """
     membership = s.observed.membership
     trusting = s.observed.trusting
     if isinstance(membership, Unknown) or isinstance(trusting, Unknown):
@@ -141,6 +151,7 @@ def _terminates_without_data(s: Situation) -> bool:
 def alert_on_missing_authority(s: Situation) -> Decision | None:
     """Alert when this instance's certificates are about to expire and there is no CA to renew them."""
     issued = s.observed.issued
+    # Only None means that there is no CA. A failed read raises no alert.
     if not s.policy.issues_certificates or s.observed.authorities is not None:
         return None
     if not isinstance(issued, IssuedCertificates) or not issued.is_nearly_expired(s.observed.wall):
@@ -164,7 +175,8 @@ def _why_issue(s: Situation, authorities: Authorities, issued: IssuedCertificate
     if (issued.instance, issued.address) != (s.me.instance, s.me.private_ip):
         return f"its certificates are for {issued.instance} at {issued.address}"
 
-    # Parameter Store may give an outdated answer. Issuing from that would undo a step of a CA rotation.
+    # Parameter Store may give an outdated answer. Issuing from that would undo a step of a CA rotation. So these two
+    # changes wait for a current answer. The other reasons do not wait.
     is_stale_read = authorities.are_older_than(issued.authorities)
     if issued.names != s.policy.certificate_names and not is_stale_read:
         return f"its certificates must carry these names: {', '.join(s.policy.certificate_names) or 'none'}"
@@ -193,7 +205,7 @@ def _unusable_file(s: Situation) -> str:
 
 
 def _failed_recently(s: Situation, issued: IssuedCertificates | None) -> bool:
-    """Return whether issuing failed recently. The pause lets other rules act while the attempts keep failing."""
+    """Return whether issuing, or creating a CA, failed recently. The pause lets other rules act between attempts."""
     failed_at = s.memory.attempts.failed_at(CreateAuthority | IssueCertificates)
 
     # An instance without any certificates cannot start etcd, so it tries again sooner.
@@ -211,6 +223,7 @@ def await_certificates(s: Situation) -> Decision | None:
     if isinstance(s.observed.issued, IssuedCertificates):
         return _await_own_certificates(s, s.observed.issued)
 
+    # There are no certificates, or they could not be read. If a read has failed, the wait says why.
     reads = (s.observed.issued, s.observed.authorities)
     trouble = next((read for read in reads if isinstance(read, Unknown)), None)
     why = "none were issued" if trouble is None or trouble == NOT_ASKED else str(trouble)
@@ -236,7 +249,11 @@ def _await_own_certificates(s: Situation, issued: IssuedCertificates) -> Decisio
 
 
 def reload_authorities(s: Situation) -> Decision | None:
-    """Restart the local etcd when it trusts outdated CAs and it is this member's turn."""
+    """Restart the local etcd when it trusts outdated CAs and it is this member's turn.
+
+    Until then the rule does not apply, so it blocks no later rule. The helpers below assert that `observed.tls` was
+    read: `_could_reconnect` checks that first.
+    """
     membership = s.observed.membership
     issued = s.observed.issued
     if not s.running or isinstance(membership, Unknown) or not trusts_outdated_authorities(s.observed):
@@ -258,7 +275,8 @@ def reload_authorities(s: Situation) -> Decision | None:
     if isinstance(s.observed.local, Unknown):
         return _reload_if_left_behind(s, membership)
 
-    # One member at a time: a restart while another member is down could cost the quorum.
+    # One member at a time: a restart while another member is down could cost the quorum. So all members must have
+    # answered for a while, all must be fit now (`PAUSE`), and those before this one must have had their restart.
     since = s.memory.cluster.all_answer_since
     if since is None or s.observed.now - since < HEALTHY_FOR or why_needed(s, None, PAUSE):
         return None
@@ -275,6 +293,7 @@ def _reload_if_left_behind(s: Situation, membership: Membership) -> Decision | N
     answers, so the usual wait for every member would not end.
     """
     assert isinstance(s.observed.tls, LocalTls)
+    # A client's handshake with the local etcd must be known to fail, and every other member must work (`UNLOCK`).
     if s.observed.tls.client_refusal is None or why_needed(s, s.own_entry(membership), UNLOCK):
         return None
     if not all(_has_reloaded(s.observed, member) for member in _others(s, membership)):
@@ -285,6 +304,7 @@ def _reload_if_left_behind(s: Situation, membership: Membership) -> Decision | N
 def _why_reload(observed: Observation) -> str:
     """Return the reason of a reload: either the operator's bundles have changed, or the agents' CAs."""
     assert isinstance(observed.local, MemberStatus)
+    # `loaded` has the numbers of the agents' CAs that the local etcd trusts. If they are right, the bundles changed.
     trusted_by_member = known_or(observed.trusting, {})
     loaded = known_or(trusted_by_member.get(observed.local.member_id, NOT_ASKED), None)
     issued = observed.issued
@@ -298,6 +318,7 @@ def _in_words(ca_numbers: Iterable[int]) -> str:
 
 
 def _others(s: Situation, membership: Membership) -> list[Member]:
+    """Return all members but the one on this disk, including learners."""
     return [member for member in membership.members if s.identity is None or member.id != s.identity.member_id]
 
 
@@ -334,6 +355,7 @@ def why_restart_would_fail(observed: Observation) -> str:
         for member, peer in known_or(observed.peers_tls, {}).items()
         if peer.refusal is not None
     )
+    # The first finding is returned. `*Port` checks the certificates of both the client and the peer port.
     return files.unusable or files.why_invalid(observed.wall, *Port) or next(own, "") or next(others, "")
 
 
@@ -341,7 +363,7 @@ def _has_reloaded(observed: Observation, member: Member) -> bool:
     """Return whether another member is known to need no reload, so that it is not about to restart."""
     assert isinstance(observed.tls, LocalTls)
 
-    # With the agents' CAs, its handshake shows which of them it trusts.
+    # With the agents' CAs, its handshake shows which of them it trusts. An unknown answer counts as not reloaded.
     if isinstance(observed.issued, IssuedCertificates):
         trusted = known_or(observed.trusting, {}).get(member.id)
         if trusted != frozenset(observed.issued.authorities.trusted):

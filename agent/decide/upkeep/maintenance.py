@@ -19,7 +19,9 @@ maintenance guide:
 3. Defragment each voter.
 4. Disarm the alarm if that freed enough space. Otherwise alert, and begin again once keys were deleted.
 
-A full etcd still deletes keys, as when leases expire. So a newer revision or snapshot does not interrupt these steps.
+A full etcd still deletes keys, as when leases expire, so its revision can grow during these steps. If each new revision
+or snapshot led back to step 1 or 2, they might never end. So both steps only have to reach the revision at which the
+database became full.
 """
 
 from __future__ import annotations
@@ -78,10 +80,13 @@ def handle_full_database(s: Situation) -> Decision | None:
     if not s.observed.local_is_leader or isinstance(membership, Unknown) or isinstance(s.observed.alarms, Unknown):
         return None
 
+    # An alarm of a member that is no longer listed is ignored here.
     full = [alarm for alarm in s.observed.alarms if alarm.kind is AlarmKind.NOSPACE and membership.find(alarm.member)]
     if not full:
         return None
 
+    # `why` begins the reason of each decision from here on. While a member has no agent, another tool may maintain the
+    # databases, so the agent only alerts.
     why = f"{membership.find(full[0].member)} raised NOSPACE: its database is full, and etcd refuses writes"
     if not s.policy.nospace or membership.has_unmanaged:
         return do(AlertOperator(HINT, Reason.DATABASE_FULL), why)
@@ -89,7 +94,8 @@ def handle_full_database(s: Situation) -> Decision | None:
         upgrade = repair("install etcd's latest patch release, or raise etcd.quota_backend_bytes and disarm the alarm")
         return do(AlertOperator.advising(Reason.DATABASE_FULL, upgrade), f"{why}; {unsafe}")
 
-    # An alert would decide the round instead of the next try. So alert only during the backoff after a failure.
+    # If this alerted in every round after the failures, there would never be another try. So it alerts only during the
+    # backoff after a failure, in which no task is due.
     failure = _failure(s)
     if failure is not None and s.memory.tasks.failures >= FAILURES_BEFORE_ALERT and not s.task_is_due:
         mend = repair("fix that cause, and the agent goes on; or free space by hand, as the runbook shows")
@@ -123,7 +129,7 @@ def _make_room(s: Situation, membership: Membership, full: list[Alarm], why: str
     if saved < full_at and _failure(s) is None:
         return _snapshot(s, newest.name.generation, saved, why)
 
-    # 2. Compact, unless this agent has done so since the database became full, or as far as the snapshot allows.
+    # 2. Compact, unless this agent has already compacted up to `full_at`, or up to `saved` if that is lower.
     #    A remembered compaction above `revision` belongs to the history before a restore, and does not count.
     compacted = s.memory.attempts.compacted_revision or 0
     compact = do(Compact(saved), f"{why}; what came before revision {saved} is in {newest.name}")
@@ -131,8 +137,9 @@ def _make_room(s: Situation, membership: Membership, full: list[Alarm], why: str
     if not has_compacted:
         return compact
 
-    # 3. Defragment each voter. `tried_at` has only the tries since the last compaction.
-    #    The quota is this leader's. The command `restart` restarts the leader last, so a new quota applies here last.
+    # 3. Defragment each voter. `tried_at` has the time of each member's last try since the last compaction.
+    #    All members are measured against the quota of this leader's etcd. The command `restart` restarts the leader
+    #    last, so a raised quota counts only once the others have it too.
     tried_at = s.memory.tasks.defragmented
     quota_bytes = s.observed.quota_in_force(s.policy)
     too_big = [member for member in membership.members if statuses[member.id].db_size_bytes >= ROOM * quota_bytes]
@@ -141,7 +148,7 @@ def _make_room(s: Situation, membership: Membership, full: list[Alarm], why: str
         if member.id not in tried_at or needs_another_try:
             return _defragment(s, member, statuses[member.id], why)
 
-    # 4. Disarm the alarm.
+    # 4. Disarm the alarm. If several members have one, later rounds disarm the others.
     if not too_big:
         return do(Disarm(full[0]), f"{why}; there is room again")
 
@@ -156,13 +163,16 @@ def _make_room(s: Situation, membership: Membership, full: list[Alarm], why: str
 
 
 def _failure(s: Situation) -> Unknown | None:
-    """Return why the last task failed, if it is one that frees space."""
+    """Return why the last task failed, if it was a snapshot or a defragmentation. Otherwise None."""
     work = s.observed.work
     return work.trouble if isinstance(work, TaskEnded) and isinstance(work.task, TakeSnapshot | Defragment) else None
 
 
 def _snapshot(s: Situation, generation: GenerationNumber, saved_revision: int, why: str) -> Decision:
-    """Take a snapshot, or wait if one that was just taken is not listed yet."""
+    """Take a snapshot, or wait if one that was just taken is not listed yet.
+
+    `saved_revision` is how far the listed snapshots reach. Without the wait, a lagging listing would cause another one.
+    """
     work = s.observed.work
     taken = work.manifest if isinstance(work, TaskEnded) and s.observed.now - work.at < BEGIN_AGAIN_AFTER else None
     if taken is not None and taken.name.revision > saved_revision:
@@ -195,6 +205,7 @@ def defragment(s: Situation) -> Decision | None:
         return None
 
     # Leave the databases alone while a member reports an error, such as a CORRUPT alarm.
+    # `_reason_to_wait` has found every member fit, so each one has a status.
     statuses = Fitness.seen_in(s).statuses
     if any(status.errors for status in statuses.values()):
         return None
@@ -210,6 +221,7 @@ def defragment(s: Situation) -> Decision | None:
 
 
 def _defragment(s: Situation, member: Member, status: MemberStatus, why: str) -> Decision:
+    """Begin the task that defragments this member. The task runs in this agent, and calls the member's client URL."""
     used = size(status.db_size_in_use_bytes)
     whole = size(status.db_size_bytes)
     task = Defragment(member.id, s.policy.preferred(member.client_urls))
@@ -217,6 +229,7 @@ def _defragment(s: Situation, member: Member, status: MemberStatus, why: str) ->
 
 
 def _is_fragmented(s: Situation, status: MemberStatus) -> bool:
+    """Return whether the database is large enough, and has enough unused space, for a routine defragmentation."""
     return status.db_size_bytes >= s.policy.defragment_size and _has_unused(status, s.policy.defragment_share)
 
 
@@ -236,8 +249,10 @@ def _reason_to_wait(s: Situation, membership: Membership) -> str | None:
     """Return why no member may be blocked now, or None if the cluster has been healthy and stable long enough."""
     if membership.has_unmanaged:
         return "a member has no agent, and another tool may maintain it"
+    # Every member must be fit, including the leader and any learner.
     if why := why_needed(s, None, PAUSE):
         return why
+    # The task needs a member's client URL.
     if not all(member.client_urls for member in membership.members):
         return "a member has not published its address yet"
     if unsafe := _unsafe_versions(s):

@@ -31,16 +31,17 @@ def run_restore_test(s: Situation) -> Decision | None:
     """
     record = s.record
     listed = s.memory.snapshots.listed
-    every = s.policy.drill_interval
+    every = s.policy.drill_interval  # zero turns restore tests off
     if record is None or listed is None or not every or not _may_test_restore(s, record):
         return None
 
-    # This is the time of the last result in the bucket. A later test that has failed here for good counts too.
+    # This is the time of the last result in the bucket. If a later attempt of this agent has failed in a way that no
+    # retry would mend, it is the time of that attempt.
     tested_at = s.memory.snapshots.restore_test_at
     if tested_at is not None and s.observed.now - tested_at < every:
         return None
 
-    # A snapshot in an archive storage class cannot be downloaded.
+    # Test the snapshot that a recovery would try first. One in an archive storage class cannot be downloaded.
     name = best_snapshot(record, listed)
     if name is None or archived_snapshot.find(name, listed) is not None:
         return None
@@ -49,23 +50,30 @@ def run_restore_test(s: Situation) -> Decision | None:
         why = "no restore test has run yet"
     else:
         why = f"the last restore test ran {duration(s.observed.now - tested_at)} ago"
+
+    # The test compares the restored keys with a member's. It must not pick a member that differs for that.
     return do(BeginTask(RestoreTest(name, differing=tuple(sorted(s.memory.cluster.differing)))), why)
 
 
 def _may_test_restore(s: Situation, record: GenerationRecord) -> bool:
     """Return whether this member is first in turn, is free for a task, and knows when the last restore test ran."""
-    # `task_is_due` overlooks a running restore test, which blocks no other task. But a second test must not begin.
+    # `task_is_due` is True even while a restore test runs, because that test blocks no other task. So `TaskRunning`
+    # is tested too, or a second restore test would begin.
     if not may_make_backups(s, record) or not s.task_is_due or isinstance(s.observed.work, TaskRunning):
         return False
     if restore_test_pauses(s.memory, s.observed.now, s.policy):
         return False
 
-    # An invalid result counts as none: only the next restore test replaces it.
+    # This round must have read the last result (`last_drill`), or another voter's recent test could be repeated.
+    # A malformed result counts as none: only the next restore test replaces it, so waiting would never end.
     unread = isinstance(s.observed.last_drill, Unknown) and s.observed.last_drill.why is not UnknownReason.MALFORMED
     return backup_turn(s.observed, s.memory) == 0 and not unread
 
 
 def restore_test_pauses(memory: Memory, now: datetime, policy: Policy) -> bool:
-    """Return whether a restore test could not run a short while ago. The pause is at most `drill_interval`."""
+    """Return whether this agent's last restore test could not run, and the pause before its next try still lasts.
+
+    The pause is at most `drill_interval`. `agent.decide.polling` asks too, to skip reading the last result meanwhile.
+    """
     failed_at = memory.snapshots.restore_test_failed_at
     return failed_at is not None and now - failed_at < min(RESTORE_TEST_RETRY, policy.drill_interval)

@@ -1,6 +1,8 @@
 """Decides whether this agent may ship its member's raft log to the log archive.
 
 The shipper runs on its own thread. In each round, the loop gives it an `Assignment`, or None if it must not ship.
+Every working voter gets one. Which of them ships is the shippers' own business: the assignment's `turn` only says how
+long each waits before it takes over from another.
 """
 
 from __future__ import annotations
@@ -22,9 +24,11 @@ from agent.model.policy import Policy
 def assignment(observed: Observation, memory: Memory, policy: Policy, before: Assignment | None) -> Assignment | None:
     """Return the shipper's assignment for this round. `before` is that of the last round.
 
-    A member is shipped once it has been seen as a working voter of the newest generation. None: it must not be shipped.
-    If this round cannot tell, as without a quorum, the last assignment stays, with `is_current` off. That is safe,
-    because the entries that the member has applied are committed.
+    There are three results:
+    - A new assignment, if this round shows the member as a working voter of the newest generation.
+    - The last assignment with `is_current` off, if this round cannot tell, as without a quorum. That is safe, because
+      the entries that the member has applied are committed.
+    - None, if the member must not be shipped, or has not been seen as a working voter yet.
     """
     head = memory.bucket.head
     formed = memory.bucket.formed
@@ -32,8 +36,9 @@ def assignment(observed: Observation, memory: Memory, policy: Policy, before: As
     if isinstance(observed.disk, Unknown):
         return unconfirmed
 
-    # 1. Ship nothing of another generation, cluster or site, of a stopped etcd, or of a member that differs. That
-    #    member has the right entries, but each chunk also states its revision, which no replay would reach.
+    # 1. Ship nothing of another generation, cluster or site, of a stopped etcd, or of a member that differs. A member
+    #    that differs has the right raft entries. But each chunk also states the member's revision, and no replay of
+    #    those entries would reach that wrong revision.
     identity = _generation_and_cluster_id(observed.disk)
     if head is None or formed is None or identity != (head.generation, formed.cluster_id) or observed.is_foreign:
         return None
@@ -50,11 +55,13 @@ def assignment(observed: Observation, memory: Memory, policy: Policy, before: As
     if turn is None or not isinstance(observed.membership, Membership) or not is_settled(observed):
         return None if unconfirmed is None else replace(unconfirmed, applied_index=local.applied_index)
 
-    # 3. The member list comes with a linearizable read. If the local etcd has served that, it has every write.
+    # 3. The member list comes with a linearizable read, and `via` is the endpoint that answered. If that is the local
+    #    etcd, it has every write. If it is another member, the time of the last such read is kept.
     endpoint = policy.client_url(observed.me.private_ip)
     is_current = observed.membership.via == endpoint
     last_current_at = None if before is None else before.current_at
 
+    # A snapshot, whether stored or only begun here, can start a series of chunks only in its own generation.
     newest = memory.snapshots.manifest
     return Assignment(
         generation=head.generation,
@@ -77,7 +84,8 @@ def with_begun_snapshot(job: Assignment | None, action: Action, observed: Observ
     The archive can then continue from that point at once. Otherwise the writes during a generation's first snapshot
     would be in no backup when that snapshot is stored.
     """
-    scheduled_snapshot = None if job is None else BeginTask(TakeSnapshot(job.generation))  # and so no rescue
+    # Only an ordinary snapshot of this generation counts. Any other task, such as a rescue, does not equal this action.
+    scheduled_snapshot = None if job is None else BeginTask(TakeSnapshot(job.generation))
     if job is None or action != scheduled_snapshot:
         return job
     return replace(job, begun=SnapshotStart(job.applied_index, observed.wall, job.etcd_version))
