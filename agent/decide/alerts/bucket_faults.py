@@ -26,7 +26,7 @@ FENCING = ("fence-older-generation", "fence-removed-member", "fence-volume", "st
 RESTARTS = ("restart-without-record", "restart-in-place")
 SKIPPED = ("file-report", "record-volume", "replay-early", "prepare-rescue", "fetch-early")
 """These rules precede the restart, but only prepare a recovery or a move. Their decisions are passed over, so that they
-do not hide the restart. It does without them while S3 is down too."""
+do not hide the restart. The restart does not need them: it also goes ahead without them while S3 is down."""
 
 
 def past_bucket_faults(s: Situation, decisions: Iterator[Decision]) -> Iterator[Decision]:
@@ -39,8 +39,9 @@ def past_bucket_faults(s: Situation, decisions: Iterator[Decision]) -> Iterator[
 
 
 def _leaves_no_doubt(decision: Decision, s: Situation) -> bool:
-    """Return whether this is one of the two alerts."""
-    # `garbled-record` also alerts on an invalid record. That does raise a doubt: it might replace this generation.
+    """Return whether this is one of the two alerts whose fault raises no doubt about the local data."""
+    # `garbled-record` also alerts if the newest record itself is invalid. That does raise a doubt, because that record
+    # might replace this disk's generation.
     has_valid_record = isinstance(s.observed.head, GenerationRecord)
     return decision.rule == "unsound-bucket" or (decision.rule == "garbled-record" and has_valid_record)
 
@@ -51,12 +52,13 @@ def _in_place_of(alert: Decision, s: Situation, later: Iterator[Decision]) -> De
     `later` is the caller's own iterator, so the decisions that are read here are gone for the caller. That does no
     harm: `decide` asks for a further decision only after one that a hold suspends, and this never returns such a one.
     """
+    # There always is such a decision, because the table's last rule always applies.
     following = next(
         decision for decision in later if decision.rule not in SKIPPED and not _leaves_no_doubt(decision, s)
     )
 
     # The rule `stop-fenced` may also retire a volume, or complete a hook. Those steps reach beyond this instance, and
-    # must stay blocked. A hold draws the same line, so `is_held_back` is used here even if no hold is set.
+    # must stay blocked. They are the steps that a hold suspends, so `is_held_back` finds them, even without a hold.
     is_local = not following.action.is_held_back(s.disk)
     if following.rule in (*FENCING, *RESTARTS) and is_local:
         return following

@@ -1,5 +1,6 @@
 """Alerts the operator when this instance's settings cannot work with what the cluster uses.
 
+There are two cases: the TLS settings do not suit a handover, or etcd's authentication rejects this agent.
 Such an instance adds no member and does not complete its launching hook, so an instance refresh stops at it.
 """
 
@@ -20,9 +21,10 @@ def alert_on_refused_pair(s: Situation) -> Decision | None:
     For example, unmanaged members can get no certificate from the agents' CA. `agent.model.settings.combinations` has
     the pairs of features that exclude each other.
     """
-    # Without a quorum every member may be needed, so none is kept out.
+    # Without a quorum, the cluster may need this member's vote. So the alert must not keep it from starting.
     if isinstance(s.observed.membership, Unknown):
         return None
+    # A restart in place goes ahead. An instance that terminates or is in the warm pool is not going to join.
     if not is_about_to_join(s.observed) or s.terminating or s.in_warm_pool:
         return None
 

@@ -2,6 +2,11 @@
 
 Tools that carried on in such cases have lost data: they read a missing marker in the bucket as "no cluster yet",
 "repaired" the good copy from a corrupt one, or started another cluster's data directory.
+
+These rules are near the top of the rule table, so an alert blocks nearly all other rules. A running etcd goes on, and a
+stopped one stays stopped. There are three exceptions: `agent.decide.alerts.bucket_faults` lets a restart or fencing
+pass the first two alerts, `restart_without_record` precedes the alert on a missing generation, and the alerts about
+corruption give way to fencing.
 """
 
 from __future__ import annotations
@@ -29,7 +34,8 @@ INVALID_RECORD_ADVICE = (
 
 
 def alert_on_unsafe_bucket(s: Situation) -> Decision | None:
-    """Alert when the bucket ignores conditional writes, so that it cannot arbitrate."""
+    """Alert when the bucket ignores conditional writes, so that two agents could both win the same record or claim."""
+    # The bucket is checked only once, so later rounds go by the remembered verdict.
     verdict = known_or(s.observed.bucket, s.memory.bucket.verdict)
     if isinstance(verdict, BucketUnsound):
         return do(AlertOperator(verdict.hint, Reason.UNSOUND_BUCKET), verdict.why)
@@ -73,6 +79,7 @@ def alert_on_bucket_behind_disk(s: Situation) -> Decision | None:
 
     newest = "none" if s.record is None else s.record.generation
     why = f"this disk belongs to generation {s.identity.generation}, the bucket's newest is {newest}"
+    # The earlier rule `restart_without_record` decides whether a stopped etcd starts. This only says why it has not.
     if s.holds_data and not s.running and (reason := why_not_to_start(s, s.identity)):
         why += f"; etcd stays down: {reason}"
     return do(AlertOperator.advising(Reason.BUCKET_BEHIND_DISK, *MISSING_RECORDS_ADVICE), why)
@@ -85,6 +92,7 @@ def alert_on_wrong_cluster_id(s: Situation) -> Decision | None:
     identity = s.identity
     if formed is None or identity is None or not isinstance(local, MemberStatus):
         return None
+    # `formed` belongs to the newest generation. An older one's data has another ID anyway, and gets fenced.
     if not isinstance(s.record, GenerationRecord) or s.record.generation != identity.generation:
         return None
     if local.cluster_id == formed.cluster_id:
@@ -126,7 +134,8 @@ def _is_being_replaced(s: Situation) -> bool:
     if s.identity is None or s.record is None or s.record.generation <= s.identity.generation:
         return False
 
-    # A new fence needs a record that was read in this round. One that is under way goes on without it.
+    # The fencing rules begin only on a record that was read in this round. Data that is already marked as fenced needs
+    # no such read for the remaining steps.
     return s.identity.stage is Stage.FENCED or isinstance(s.observed.head, GenerationRecord)
 
 

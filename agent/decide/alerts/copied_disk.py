@@ -9,8 +9,10 @@ Two etcd processes with one member ID corrupt that member. So such data starts o
     is terminated, but ran while this disk was here      unknown     alert the operator: it may have written more
     does not answer, and EC2 has no state for it yet     unknown     wait
 
-An instance that reports data of the same member also counts as an original. Without a quorum only the reports reveal
-such an instance, so the start waits for them while any other instance is running.
+The *original* is the instance that the identity file names. An *owner* is any other instance that has or had this
+member: the original, the instance that the member list names, or one that reports data of the same member. The table
+applies to each owner. Without a quorum only the reports reveal a further owner, so the start waits until they have
+been read, if any other instance is running.
 
 This is only for ordinary disks. With a kept volume, the volume's ID tells a move from a clone.
 """
@@ -37,7 +39,10 @@ from agent.model.observation import Observation
 
 
 def check_copied_disk(s: Situation) -> Decision | None:
-    """When another instance wrote this data, fence a clone, or delay the start until the original is terminated."""
+    """When another instance wrote this data, fence a clone, or delay the start until the original is terminated.
+
+    None lets the later rules restart the member here.
+    """
     identity = s.identity
     membership = s.observed.membership
     if identity is None or identity.instance == s.me.instance or not s.holds_data or s.running:
@@ -45,7 +50,7 @@ def check_copied_disk(s: Situation) -> Decision | None:
     if is_from_elsewhere(s):
         return None  # a kept volume is involved, which `agent.decide.volumes.takeover` handles
 
-    # 1. The member answers although this etcd is stopped. So it runs on the original.
+    # 1. The member answers although this etcd is stopped. So it runs on another instance, and this disk is a clone.
     entry = None if isinstance(membership, Unknown) else s.own_entry(membership)
     if entry is not None and s.observed.answers.answered(entry.id):
         why = f"this disk is a clone: member {entry} runs on another instance"
@@ -58,8 +63,9 @@ def check_copied_disk(s: Situation) -> Decision | None:
         why = f"this disk may be a clone: it was written on {identity.instance}, which still runs"
         return do(StampIdentity(replace(identity, maybe_copy_of=identity.instance)), why)
 
-    # 3. Every other instance that had this member must be ruled out. A terminating instance does not wait for an
-    #    operator to do that, if a quorum answers without its disk. `entry` is set only if a quorum lists the member.
+    # 3. Every owner must be ruled out. `doubt` is the wait or the alert about the first that is not.
+    #    If this instance is terminating, it does not wait for an operator, provided that a quorum answers without its
+    #    disk. `entry` is set only if a quorum lists the member.
     owners = _other_owners(s, identity, entry)
     doubt = next(filter(None, (_doubt_about(owner, s) for owner in sorted(owners))), None)
     needs_operator = doubt is not None and isinstance(doubt.action, AlertOperator)
@@ -82,7 +88,11 @@ def _other_owners(s: Situation, identity: Identity, entry: Member | None) -> set
 
 
 def _wait_for_reports(s: Situation, others: set[InstanceId]) -> Decision | None:
-    """Wait until a quorum or the reports can show whether one of these running instances has a clone of this disk."""
+    """Wait while neither the member list nor the reports are known, if there are `others`. Otherwise return None.
+
+    `others` are the running instances that are not known to be owners. Any of them may have a clone of this disk.
+    One successful read of the reports ends the wait, whether or not each of them has reported.
+    """
     if not others or not isinstance(s.observed.membership, Unknown) or not isinstance(s.observed.reports, Unknown):
         return None
 
@@ -98,15 +108,19 @@ def _doubt_about(owner: InstanceId, s: Situation) -> Decision | None:
     ran_beside_this_disk = s.identity is not None and s.identity.maybe_copy_of == owner
     instance = None if listing is None else listing.find(owner)
     has_no_data = any(report.instance == owner and report.data is ReportedData.NONE for report in _fresh(s))
+    # An owner without data cannot run the member. A terminated one cannot either, but if it was seen running while this
+    # disk was here, it may have acknowledged writes that this disk lacks.
     if has_no_data or (_is_terminated(owner, s) and not ran_beside_this_disk):
         return None
 
-    # It is shutting down, or EC2 has no state for it yet. Time will tell.
+    # The owner is shutting down, or EC2 has no state for it yet. A later listing may show it as terminated.
     if not ran_beside_this_disk and (instance is None or not instance.live):
         return wait(
             Blocker.UNKNOWN_FACT, f"this disk was written on {owner}, whose termination EC2 has not confirmed yet"
         )
 
+    # Only an operator can resolve the doubt. The advice's first step depends on whether the owner runs, is gone, or is
+    # stopped.
     first = repair(f"bring back {owner} and its agent", owner)
     if instance is None or not instance.live:
         first = repair("find out whether this disk is a clone: the runbook has the steps for a volume that was moved")
@@ -126,10 +140,12 @@ def _is_terminated(owner: InstanceId, s: Situation) -> bool:
     instance = None if listing is None else listing.find(owner)
     if instance is not None:
         return instance.state is InstanceState.TERMINATED
+    # An instance's absence means something only in a complete listing, and only this round's is used for that.
     if not isinstance(fleet, Fleet) or s.identity is None:
         return False
 
-    # The listing lacks the instance. It is `unheard_of` if EC2, asked by its ID, does not know it.
+    # The listing lacks the instance. It is `unheard_of` if EC2, asked by its ID, does not know it. EC2 also says that
+    # of a very new instance, so the answer must have lasted for `UNKNOWN_FOR`.
     unknown_for = s.observed.now - s.memory.ec2.ended_since.get(owner, s.observed.now)
     forgotten = owner in fleet.unheard_of and unknown_for >= UNKNOWN_FOR
     return owner in fleet.ended_by_group or (

@@ -27,8 +27,8 @@ def is_copy(s: Situation) -> bool:
     if identity is None or identity.volume == volume:
         return False
 
-    # If only one side names a volume, the data may still be on its first volume. It is a copy then only if another
-    # instance wrote it.
+    # If the identity file and this instance name different volumes, the data is a copy. If only one of them names a
+    # volume, the data may still be on its first volume. It is a copy then only if another instance wrote it.
     from_another_instance = identity.instance != s.me.instance
     both_volumes_are_known = identity.volume is not None and volume is not None
     return from_another_instance or both_volumes_are_known
@@ -58,7 +58,7 @@ def why_it_needs_no_quorum(s: Situation) -> str | None:
 
     None: it may not, or its files could not be inspected.
     """
-    files = s.observed.survey
+    files = s.observed.survey  # the inspection of the stopped etcd's files, which have its member list
     handover = s.handover
     if not isinstance(files, DataInspection):
         return None
@@ -70,8 +70,9 @@ def why_it_needs_no_quorum(s: Situation) -> str | None:
         return None
 
     # If at least half of the voters are unmanaged, this member can make a quorum with them: they have kept their
-    # addresses, so it finds them. The fleet alone has no quorum then, so no proof of loss depends on this start.
-    # That share must hold in the applied member list, and also in the list that raft may use after a restart.
+    # addresses, so it finds them. The fleet's own voters are no quorum then, so a proof of loss does not rely on this
+    # member staying parked. The member must also be one of the fleet's voters itself.
+    # Both must be true of the applied member list, and of the other list, if any, that raft may use after a restart.
     member_lists = (files.members, files.restart_members or files.members)
     for members in member_lists:
         voters = [member for member in members if not member.is_learner]
@@ -83,7 +84,10 @@ def why_it_needs_no_quorum(s: Situation) -> str | None:
 
 
 def is_parked(s: Situation) -> bool:
-    """Return whether this data is certain not to start unless a quorum answers, so that it cannot help to form one."""
+    """Return whether this data is certain not to start unless a quorum answers, so that it cannot help to form one.
+
+    The agent's report states this, and the proof of loss then counts no vote for the member. So in doubt it is False.
+    """
     if s.running:
         return False
 

@@ -1,7 +1,7 @@
 """Keeps the data of a member that differs from the majority from spreading, and from becoming the only copy.
 
 A member differs if it has another revision than the majority at the same raft index. A learner copies the leader's
-database, so a leader that differs would pass its wrong data on.
+database, so a leader that differs would pass its wrong data on. A member is *sound* here if it is not known to differ.
 
 The learner's own agent is new, and may be unable to find the difference: if only two voters are left, there is no
 majority that shows which is wrong. So the voters' agents are asked for their earlier findings before each step that
@@ -20,7 +20,10 @@ from agent.model.etcd.comparison import at_a_glance
 
 
 def admits_a_learner(action: Action) -> bool:
-    """Return whether the action adds a learner, starts it for the first time, or promotes it."""
+    """Return whether the action adds a learner, starts it for the first time, or promotes it.
+
+    Before such an action, the loop asks the voters' agents which members differ, and decides again.
+    """
     if isinstance(action, StartEtcd):
         # A learner's first start names all its peers. A restart names only its own member.
         names_its_peers = len(action.launch.initial_cluster) > 1
@@ -29,7 +32,7 @@ def admits_a_learner(action: Action) -> bool:
 
 
 def differing_leader(s: Situation, membership: Membership) -> Member | None:
-    """Return the leader if it differs, else None."""
+    """Return the leader if it is known to differ. None: it is not, or no member names a leader."""
     # Ask the member with the highest term: one that is cut off may still name the leader of an older term.
     following = [status for status in s.observed.statuses if status.leader is not None]
     newest = max(following, key=lambda status: status.raft_term, default=None)
@@ -52,8 +55,8 @@ def withhold_vote(s: Situation, learner: Member, membership: Membership) -> Deci
     if not s.differing:
         return None
 
-    # The learner may have copied an earlier, wrong leader so recently that no agent has compared it yet.
-    # So compare its revision with the sound voters' now. One round's answers prove nothing, but are enough to wait.
+    # The learner may have copied an earlier, wrong leader so recently that no agent has compared it yet. So compare its
+    # revision with the sound voters' now. One round's answers are no proof of a difference, but a wait needs no proof.
     sound = [
         voter for voter in membership.voters if voter.id not in s.differing and s.observed.answers.answered(voter.id)
     ]

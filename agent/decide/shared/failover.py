@@ -3,6 +3,9 @@
 The leader's agent removes dead members, and a learner's agent promotes its learner. If that has not happened after
 `STAND_IN_AFTER`, other agents do it on the same evidence. No lock is needed: both changes name a member ID, and etcd
 applies membership changes one at a time.
+
+To stand in, a follower's agent needs facts that it does not read in every round. So this module also says when it
+polls the other members' status, and when it asks EC2.
 """
 
 from __future__ import annotations
@@ -38,7 +41,8 @@ def polls_other_members(observed: Observation, memory: Memory) -> bool:
     """Return whether a follower's agent polls the other members in this round."""
     last_round_at = memory.polling.as_of or observed.now
 
-    # In every round while a member is silent or applies nothing, or while a learner made no progress in the last round.
+    # It polls in every round while a member is silent or applies nothing (a standstill), or while a learner made no
+    # progress in the last round.
     member_is_unwell = bool(memory.cluster.silent_since or memory.health.standstills)
     last_advances = (progress.since for progress in memory.cluster.learners.values())
     learner_stalls = any(advanced_at < last_round_at for advanced_at in last_advances)
@@ -49,7 +53,10 @@ def polls_other_members(observed: Observation, memory: Memory) -> bool:
 
 
 def has_unhealthy_member(answers: Answers) -> bool:
-    """Return whether one round's answers show a member that is silent or does not work, or a learner far behind."""
+    """Return whether one round's answers show a member that is silent or does not work, or a learner far behind.
+
+    If so, the loop keeps the answers of a follower's occasional poll, which it discards while all is well.
+    """
     return any(
         isinstance(status, Unknown)
         or not status.works

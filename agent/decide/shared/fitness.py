@@ -3,6 +3,11 @@
 Each member gets a `Grade`. From best to worst: FIT, LAGS, AWAITS_HOOK (its instance waits at a lifecycle hook), GOES
 (it may stop at any moment), STALLED, SILENT. Each step that pauses or removes a member has a `Purpose`, which says
 which members need which grade. A lower grade is a better one, so `grade <= worst` means "good enough".
+
+For example, `STOP` in a cluster of five voters needs three other voters of grade AWAITS_HOOK or better. `MOVE` needs
+that grade of all four.
+
+`Fitness` grades the members, and `reasons_to_keep` compares the grades with a purpose. Rules call `why_needed`.
 """
 
 from __future__ import annotations
@@ -34,7 +39,8 @@ class Purpose:
     worst: Grade  # the worst grade with which a member still counts
     among: Among
     enough: Callable[[int], int]
-    """From the number of all voters, the number of other voters that the step needs. With `quorum_of`, 2 of 3."""
+    """From the number of all voters, the number of other voters that the step needs. With `quorum_of`, 2 of 3.
+    With 0, the step needs no particular number, and only `among` and `worst` apply."""
 
 
 def _quorum_after_removal(voters: int) -> int:
@@ -66,7 +72,7 @@ STOP = Purpose(Grade.AWAITS_HOOK, Among.ENOUGH_VOTERS, enough=quorum_of)
 LEAVE = Purpose(Grade.AWAITS_HOOK, Among.ENOUGH_VOTERS, enough=_quorum_after_removal)
 """The removal of a terminating member that can wait."""
 
-# 3. The vote of these members is lost whether or not they wait, so more of the other voters count.
+# 3. The member to be removed loses its vote whether or not the step waits. So voters of worse grades count too.
 
 REMOVE = Purpose(Grade.GOES, Among.ENOUGH_VOTERS, enough=_quorum_after_removal)
 """The removal of a member that is broken, or whose instance is about to be terminated."""
@@ -79,12 +85,14 @@ def reasons_to_keep(own: Standing | None, others: Sequence[Standing], purpose: P
 
     `own` is the standing of that member. With None, no member is singled out, and only `others` are judged.
     """
-    # Are there enough other voters, whatever their grades?
+    # Are there enough other voters, whatever their grades? `+ 1` is the member itself. A learner has no vote, so no
+    # number of voters is needed to spare it.
     voters = [standing for standing in others if standing.votes]
     needed = purpose.enough(len(voters) + 1) if own and own.votes else 0
     if own and len(voters) < needed:
         return [f"only {voters[0].name} would be left to vote" if voters else f"{own.name} is the only voter"]
 
+    # With `ENOUGH_VOTERS`, some voters may have a bad grade, as long as enough others have a good one.
     if purpose.among is Among.ENOUGH_VOTERS and sum(voter.grade <= purpose.worst for voter in voters) >= needed:
         return []
 
@@ -142,6 +150,7 @@ class Fitness:
 
         It is never one that differs, because a leader copies its data to each member that joins.
         """
+        # `worst` must be better than SILENT, because a silent voter has no status to compare.
         able = (voter for voter in voters if voter.id not in self.differing and self.standing(voter).grade <= worst)
         return max(able, key=lambda voter: (self.statuses[voter.id].applied_index, -voter.id), default=None)
 
@@ -170,6 +179,7 @@ class Fitness:
         """Return the grade that the member's instance allows, and why."""
         if member.id in self.spot_interrupted:
             return Grade.GOES, "has a spot interruption notice"
+        # An outage of EC2 must not block every step. Without a listing, the member's etcd alone decides its grade.
         if self.fleet is None:
             return Grade.FIT, ""
         instance = self.fleet.find(member.name)

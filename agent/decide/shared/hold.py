@@ -44,13 +44,14 @@ TAGS_UNREAD = Unknown(UnknownReason.FAILED, "EC2 does not describe this instance
 def current_hold(observed: Observation, memory: Memory) -> Hold | Unknown | None:
     """Return the last known hold from the bucket, a group's tag or this instance's tag.
 
-    Unknown: `hold.json` or this instance's tags could not be read yet. None: no hold is known. That includes the case
-    that EC2 has never answered, so ask `reason_to_pause` before an action.
+    Unknown: `hold.json` or this instance's tags could not be read yet. None: no hold is known. None is also returned if
+    EC2 has never answered, although a tag may then set a hold. So ask `reason_to_pause` before an action.
     """
     in_bucket = memory.bucket.hold if isinstance(observed.hold, Unknown) else observed.hold
     if isinstance(in_bucket, Hold):
         return in_bucket
 
+    # The bucket says "not held" (None), or has never answered (Unknown). That is the result unless the tags say more.
     fleet = memory.ec2.known_fleet if isinstance(observed.fleet, Unknown) else observed.fleet
     tagged = None if fleet is None else _hold_from_tags(fleet, observed, known_or(observed.head, memory.bucket.head))
     return in_bucket if tagged is None else tagged
@@ -58,8 +59,8 @@ def current_hold(observed: Observation, memory: Memory) -> Hold | Unknown | None
 
 def depends_on_hold(decision: Decision, observed: Observation) -> bool:
     """Return whether the loop must read the hold again before it carries out this decision."""
-    # The hold of `recover` forbids even a restart. But a restart must not wait for a failing S3, so the hold is read
-    # for it only if S3 has answered the read of the newest generation in this round.
+    # An ordinary hold allows a restart, but the hold of `recover` does not. Yet a restart must not wait for a failing
+    # S3. So the hold is read before a start only if S3 has answered the read of the newest generation in this round.
     if isinstance(decision.action, StartEtcd) and not isinstance(observed.head, Unknown):
         return True
     return isinstance(observed.disk, Disk) and decision.action.is_held_back(observed.disk)
@@ -77,6 +78,7 @@ def reason_to_pause(observed: Observation, memory: Memory) -> Hold | Unknown | N
     if not never_read or memory.lifecycle.terminating_since is not None:
         return None
 
+    # The result is Unknown. If a read of EC2 has failed, add its reason for the operator.
     failed_reads = memory.outages.ec2
     if failed_reads is None:
         return TAGS_UNREAD
@@ -99,7 +101,11 @@ def may_start_unread(observed: Observation, memory: Memory) -> bool:
 def _hold_from_tags(
     fleet: FleetDescription, observed: Observation, record: GenerationRecord | None
 ) -> Hold | Unknown | None:
-    """Return the first hold that a tag of a group or of this instance sets. Unknown: this instance's are unread."""
+    """Return the first hold that a tag of a group or of this instance sets, or None if no tag sets one.
+
+    Unknown: no group's tag sets one, and this instance's own tags could not be read. `record` only shows whether there
+    is a generation, because the tag value `adopt` sets a hold only until there is one.
+    """
     own_instance = fleet.find(observed.me.instance)
     holds = [group.hold for group in fleet.groups] + ([] if own_instance is None else [own_instance.hold])
     if holds_in_force := in_force(*holds, has_generation=record is not None):
@@ -111,8 +117,9 @@ def _hold_from_tags(
 
 
 def first_allowed(hold: Hold | Unknown, decisions: Iterator[Decision], disk: Disk, exempt: str | None) -> Decision:
-    """Return the first decision that the hold allows. If that is to do nothing, return a wait that names the hold.
+    """Return the first decision that the hold allows.
 
+    If a decision was suspended and the allowed one does nothing, return a wait that names the hold instead.
     `decisions` are those of the rules that apply, in order. `exempt` names a rule whose decision is allowed if it comes
     first. The caller passes the rule that starts an initial member, if `may_start_unread`.
     """

@@ -1,4 +1,8 @@
-"""Tells which lifecycle hook Auto Scaling waits for, and whether it is time to complete it."""
+"""Tells which lifecycle hook to complete for an instance that leaves service, and whether it is time to do so.
+
+The agent cannot rely on one completion, because the hook may not be waiting yet. So it repeats the completion for as
+long as the instance runs. Whether the instance may go at all is for the calling rule to decide.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +22,7 @@ nothing to do with the handover of `adopt` or `release`."""
 
 
 def hook_is_due(s: Situation) -> bool:
-    """Return whether to complete the hook now. It may not be waiting yet, so this repeats while the instance runs."""
+    """Return whether to complete `pending_hook` now. Never for a spot interruption alone, which has no hook."""
     return s.group_terminates and not was_just_completed(s, pending_hook(s))
 
 
@@ -35,7 +39,10 @@ def pending_hook(s: Situation) -> Transition:
 
 
 def completed_at(s: Situation, transition: Transition) -> datetime | None:
-    """Return when this agent last completed that lifecycle hook. A root volume replacement uses the terminating one."""
+    """Return when this agent last completed that lifecycle hook, or None if it has not.
+
+    A root volume replacement also waits at the terminating hook, so `LetRootBeReplaced` counts as its completion.
+    """
     actions: list[Action] = [CompleteHook(transition)]
     if transition is Transition.TERMINATING:
         actions.append(LetRootBeReplaced())

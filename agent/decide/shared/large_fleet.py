@@ -30,9 +30,13 @@ due in this round, so `file_report` still files this agent's own."""
 def queue_position(observed: Observation, memory: Memory) -> int | None:
     """Return this instance's position in its queue, counted from 0, or None if the fleet is small.
 
-    An instance that has or is starting a member gets 0. Each group has its own queue, because another group may run no
-    agent. So does each lifecycle state, because launching hooks are completed one at a time in the same order.
+    Position 0 is not the same as None: in a large fleet, `min_fleet_interval` also limits the front of the queue.
+    An instance that has or is starting a member gets 0.
+
+    Each group has its own queue, because another group may run no agent, and its instances would then fill the front.
+    So does each lifecycle state, because launching hooks are completed one at a time, also in the order of instance ID.
     """
+    # The fleet's size is that of `up`, the instances that should run an agent. The first test is only a shortcut.
     fleet = memory.ec2.known_fleet
     if fleet is None or len(fleet.instances) <= SMALL_FLEET:
         return None
@@ -59,8 +63,8 @@ def queue_position(observed: Observation, memory: Memory) -> int | None:
 def min_fleet_interval(observed: Observation, memory: Memory, policy: Policy) -> timedelta:
     """Return the minimum time between two reads of the fleet, whatever is in progress.
 
-    With the defaults it is 2 s at the front of the queue, and 5 s for each place behind it, up to 5 minutes. These are
-    `trouble_interval`, `patient_interval` and `head_interval`.
+    A small fleet has no minimum. In a large one it is `trouble_interval` (2 s by default) at the front of the queue.
+    Further back it is `patient_interval` (5 s) times the position, up to `head_interval` (5 minutes).
     """
     place = queue_position(observed, memory)
     if place is None:

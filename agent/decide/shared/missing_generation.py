@@ -15,6 +15,9 @@ One case is stricter (`_may_have_begun_anew`). Say that this disk has generation
 of generation 1, and no snapshot of generation 3. That record may belong to a new cluster, which formed after the bucket
 was emptied. Its agents see nothing wrong, and file no reports. So the wait for reports has no time limit then, and a
 report of an older generation's data keeps etcd down too.
+
+In this module, `identity` describes this disk's data. `s.record` is the bucket's newest record, so it is None or of an
+older generation than that data.
 """
 
 from __future__ import annotations
@@ -52,7 +55,8 @@ def lacks_own_generation(observed: Observation, memory: Memory) -> bool:
     if identity is None:
         return False
     if head is None:
-        # The memory has no record either if the bucket has never answered. Only the answer "there is none" counts.
+        # `head` is None in two cases: the bucket has answered that it has no record, or it has never answered. Only the
+        # first counts. `no_generation_since` remembers that answer through later failed reads.
         return observed.head is None or memory.bucket.no_generation_since is not None
     return head.generation < identity.generation
 
@@ -90,7 +94,8 @@ def _sign_of_another_cluster(s: Situation, identity: Identity) -> str | None:
     if (newest := _newest_saved_generation(s)) > identity.generation:
         return f"the bucket has a snapshot of generation {newest}"
 
-    # 5. A contradiction: `formed` belongs to the bucket's older record, but each generation has its own cluster ID.
+    # 5. A contradiction. `formed` has the cluster ID of the bucket's older generation. Each generation has its own
+    #    cluster ID, so this data cannot have that one and be of a later generation.
     formed = s.memory.bucket.formed
     if formed is not None and formed.cluster_id == identity.cluster_id:
         return "the bucket has this cluster ID in another generation"
@@ -104,14 +109,15 @@ def _open_question(s: Situation, identity: Identity) -> str | None:
     if isinstance(s.observed.other_clusters, Unknown):
         return "the members have not been asked yet"
 
-    # 1. Beside its own quorum, the member adds no second cluster. If the bucket has an older record, that is enough. If
-    #    it has none, the start still waits for step 2 or 3.
+    # 1. If a quorum of its own cluster answers, the member adds no second cluster. If the bucket has an older record,
+    #    that is enough. If it has none, the start still waits for step 2 or 3.
     if s.record is not None and has_quorum:
         return None
 
     # 2. The time limit. A successor may be out of reach, and its agents report only once they read the records again,
-    #    which takes up to `head_interval`. The time counts from when the bucket was first seen without a record. If it
-    #    has an older record, the time counts from the loss of the quorum.
+    #    which takes up to `head_interval`. So that interval is added, unless this data's own quorum answers.
+    #    The time counts from when the bucket was first seen without a record. If the bucket has an older record, the
+    #    time counts from the loss of the quorum.
     fleet = s.recent_fleet
     since = s.memory.bucket.no_generation_since or s.memory.cluster.no_quorum_since
     time_limit = s.policy.leaderless_grace + (timedelta(0) if has_quorum else s.policy.head_interval)
@@ -124,8 +130,8 @@ def _open_question(s: Situation, identity: Identity) -> str | None:
     if has_quorum:
         return None
 
-    # 4. Without a quorum, every other instance must have reported. A stopped one cannot, so it is awaited only if it
-    #    may belong to a new cluster.
+    # 4. Without a quorum, every other instance must have reported. A stopped instance cannot report, so it is awaited
+    #    only if it may belong to a new cluster: `fleet.live` includes the stopped instances, and `fleet.up` does not.
     reports = fresh_reports(s.observed.reports, s.policy.report_max_age)
     cleared = {s.me.instance, *(report.instance for report in reports if _starts_no_other_cluster(s, identity, report))}
     others = fleet.live if _may_have_begun_anew(s, identity) else fleet.up
@@ -136,11 +142,14 @@ def _open_question(s: Situation, identity: Identity) -> str | None:
 
 
 def _starts_no_other_cluster(s: Situation, identity: Identity, report: Report) -> bool:
-    """Return whether the report shows that its instance is not about to start another cluster."""
+    """Return whether the report shows that its instance is not about to start another cluster.
+
+    A report of another cluster's data need not be tested for: `_sign_of_another_cluster` has already judged that.
+    """
     if report.generation == identity.generation:
         return True
 
-    # An initial member of a new cluster reports an empty disk until it starts.
+    # An initial member of a new cluster reports an empty disk until it starts, so its report does not clear it.
     is_initial = s.record is not None and report.instance in s.record.founders
     may_start_new_cluster = is_initial and _may_have_begun_anew(s, identity)
     return not may_start_new_cluster

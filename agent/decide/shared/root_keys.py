@@ -3,6 +3,9 @@
 With `tls.mode = "ca"`, the private keys are on the root volume, and the replacement deletes them. etcd then starts
 again only if the agent can read the CA and issue new certificates. So the agent tries that first, while it still has
 the old keys. If the attempt fails, the replacement waits, and the voter keeps serving.
+
+Two rules ask `must_issue_before_replacement`: one issues the certificates, and the other delays the replacement.
+`observed.issued` describes the certificates that this instance has now.
 """
 
 from __future__ import annotations
@@ -29,7 +32,7 @@ def must_issue_before_replacement(observed: Observation, memory: Memory, policy:
     if not policy.issues_certificates or phase_of(memory.lifecycle.state) is not LifecyclePhase.REPLACING:
         return False
 
-    # One failed read of the certificates must not skip the proof. Only a long series of failures does.
+    # One failed read of the certificates must not skip the proof. It is skipped only after `UNREADABLE_FOR`.
     if isinstance(observed.issued, Unknown):
         failed_reads = memory.outages.certificates
         return failed_reads is None or failed_reads.last_at - failed_reads.first_at < UNREADABLE_FOR
@@ -39,7 +42,9 @@ def must_issue_before_replacement(observed: Observation, memory: Memory, policy:
     if observed.issued is None:
         return not isinstance(observed.process, EtcdStopped)
 
-    # The proof is a certificate that was issued after the replacement was announced, and within `RECENT`.
+    # The proof is a certificate that was issued after the replacement was announced, and within `RECENT`. IMDS
+    # announces a replacement as a termination. That time is on the monotonic clock, and the certificate's date is on
+    # the wall clock, so the two ages are compared instead of the two times.
     announced_at = memory.lifecycle.group_terminates_since
     waited = RECENT if announced_at is None else observed.now - announced_at
     certificate_age = observed.wall - observed.issued.issued_at

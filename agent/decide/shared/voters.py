@@ -1,4 +1,8 @@
-"""Counts the voters that the cluster has and should have. If it has enough, a learner is a standby learner."""
+"""Counts the voters that the cluster has and should have. If it has enough, a learner is a standby learner.
+
+The counts are of the fleet's own voters (`managed_voters`). The unmanaged voters of a handover count only towards the
+limit of `MOST_VOTERS`.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +17,7 @@ from agent.model.observation import Observation, is_settled
 def remaining_voters(membership: Membership, fleet: FleetDescription) -> list[Member]:
     """Return the fleet's voters that are not terminating or moving to the warm pool.
 
-    The others still vote. Leaving them out lets a learner be promoted in their place before they have gone.
+    A terminating voter still votes. Leaving it out lets a learner be promoted in its place before it has gone.
     """
     return [
         voter
@@ -24,6 +28,7 @@ def remaining_voters(membership: Membership, fleet: FleetDescription) -> list[Me
 
 def voters_wanted(membership: Membership, fleet: FleetDescription) -> int:
     """Return the number of voters that the cluster should have. It follows from the desired capacity, if possible."""
+    # `uncounted` names a group whose desired capacity is not a number of instances. A capacity of 0 is 0 in any unit.
     counts_instances = fleet.uncounted is None
     if counts_instances or fleet.desired_capacity == 0:
         return voter_target(fleet.desired_capacity)
@@ -40,8 +45,9 @@ def voters_wanted(membership: Membership, fleet: FleetDescription) -> int:
     remaining = len(remaining_voters(membership, fleet))
     odd_remaining = remaining if remaining % 2 else remaining + 1
 
-    # 3. Follow the instances in service, because two voters may be lost at once. A partial listing does not describe
-    #    the instances of an impaired zone, but Auto Scaling still gives their states.
+    # 3. Follow the number of instances in service. If two of five voters are lost at once, the first two estimates both
+    #    say 3. A partial listing does not describe the instances of an impaired zone, but Auto Scaling still gives
+    #    their states.
     impaired_states = () if isinstance(fleet, Fleet) else dict(fleet.undescribed).values()
     in_service = [*(instance.lifecycle for instance in fleet.up_with_agent), *impaired_states].count("InService")
 
@@ -59,13 +65,18 @@ def has_no_room(membership: Membership) -> bool:
 
 
 def is_standby(observed: Observation, memory: Memory) -> bool:
-    """Return whether the local etcd is a learner in a cluster that last had a quorum and all the voters it needs."""
+    """Return whether the local etcd is a learner in a cluster that last had a quorum and all the voters it needs.
+
+    This goes by remembered facts. It sets the polling intervals and keeps the learner out of the target groups, but
+    does not decide a promotion.
+    """
     if not isinstance(observed.local, MemberStatus) or not observed.local.is_learner or observed.local.leader is None:
         return False
     if memory.cluster.membership is None or memory.ec2.fleet is None or memory.cluster.no_quorum_since is not None:
         return False
 
-    # Unlike `has_enough_voters`, this still counts a voter that is terminating.
+    # Unlike `has_enough_voters`, this still counts a voter that is terminating. So a learner that is to replace such a
+    # voter counts as a standby until it is promoted, or that voter is removed.
     membership = memory.cluster.membership
     return has_no_room(membership) or len(membership.managed_voters) >= voters_wanted(membership, memory.ec2.fleet)
 

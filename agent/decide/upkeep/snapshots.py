@@ -10,6 +10,11 @@ A snapshot is also taken out of turn in these cases:
     is of a member that differs                      the other voters in turn
 
 The *newest* snapshot is the one with the highest revision. The *last* one is the one that was stored last.
+`observed.manifest` is the manifest of the newest. It may be of an older generation, while this one has no snapshot.
+`turn` is this voter's position in the order, counted from 0. A learner and a member that differs have none.
+
+`agent.decide.polling` asks the same questions of the remembered listing, to list the snapshots when one may be due.
+That is why some functions here take the manifest as an argument, and no `Situation`.
 """
 
 from __future__ import annotations
@@ -77,7 +82,8 @@ def take_snapshot(s: Situation) -> Decision | None:
     if turn is None or not is_snapshot_due(s, record, listed, turn):
         return None
 
-    # Let a new learner start first. That wait is skipped if the writes have no backup until this snapshot is stored.
+    # Let a new learner start first, so that the manifest has its name. That wait is skipped if the writes have no
+    # backup until this snapshot is stored.
     has_a_snapshot = last_snapshot_age(record, listed) is not None
     if has_a_snapshot and _awaits_a_learner(s) and not archive_needs_snapshot(s.observed, s.observed.manifest):
         return None
@@ -88,7 +94,8 @@ def take_snapshot(s: Situation) -> Decision | None:
 def _awaits_a_learner(s: Situation) -> bool:
     """Return whether a learner was just added, and has no name yet.
 
-    A manifest would list it without one. If all disks were then lost, no proof could tell which instance it was.
+    The snapshot's manifest would list the learner without a name. If all disks were then lost, the proof of loss could
+    not tell which instance had that member.
     """
     assert isinstance(s.observed.membership, Membership), "only a member with a turn asks"
     unnamed = (learner for learner in s.observed.membership.learners if not learner.started)
@@ -112,6 +119,8 @@ def _why_it_is_due(s: Situation, record: GenerationRecord, listed: tuple[ListedS
     if archive_needs_snapshot(observed, observed.manifest):
         return "the log archive has started from scratch, and continues no snapshot yet"
 
+    # The interval in force is shorter than the configured one only while the log archive is overdue. `timedelta(0)`
+    # asks for the interval of the first voter, which does not wait for its turn.
     is_old = f"the last snapshot is {duration(age)} old"
     if interval_in_force(observed, s.memory, s.policy, timedelta(0)) < s.policy.snapshot_interval:
         return f"{is_old}, and the log archive does not protect the writes"
@@ -129,7 +138,7 @@ def is_snapshot_due(s: Situation, record: GenerationRecord, listed: tuple[Listed
     if newest is None or age is None:
         return is_turn_for_first(s, turn)
 
-    # Out of turn, by the module's table.
+    # Out of turn: the four rows of the module's table, in the same order.
     if is_too_new(observed.manifest, observed.answers.of.values()) and observed.local_is_leader:
         return True
     if looks_rolled_back(observed, s.memory, observed.manifest, record, listed):
@@ -197,19 +206,23 @@ def looks_rolled_back(
     if isinstance(local, Unknown) or isinstance(observed.membership, Unknown) or not isinstance(manifest, Manifest):
         return False
 
-    # A snapshot has a higher revision than a majority of the voters.
+    # The first sign: a snapshot has a higher revision than a majority of the voters. `undone` has such snapshots, which
+    # are not marked yet. The sign is ignored while tasks keep failing, because each try costs an upload.
     comparison = at_a_glance(observed.membership.members, observed.statuses)
     undone = undone_by(comparison, local, listed, record.generation)
     lacks_revisions = memory.tasks.failures < TRIES_OUT_OF_TURN and bool(undone)
 
-    # The leader also acts if the snapshot has no higher revision, but a higher raft index. It does so only if its new
-    # snapshot replaces the old one as the newest. Otherwise it would take snapshots without end.
+    # The second sign is for the leader only: the newest snapshot has a later raft entry than the leader has. It counts
+    # only if a new snapshot would become the newest, because the old one gets marked or has no higher revision.
+    # Otherwise the leader would take snapshots without end. An older generation's manifest has another raft log, so
+    # the leader does not act on it.
     if local.leads:
         can_be_replaced = bool(undone) or manifest.name.revision <= local.revision
         lacks_entries = is_ahead(manifest, local) and can_be_replaced
         return manifest.name.generation == record.generation and (lacks_revisions or lacks_entries)
 
-    # A rollback restarts every member. So the followers count their turns from when they began to serve.
+    # A rollback restarts every member. So the followers count their turns from when they began to serve. The extra
+    # turn is the leader's.
     serving_for = observed.now - (memory.etcd.serving_since or observed.now)
     turn = backup_turn(observed, memory)
     return lacks_revisions and turn is not None and serving_for >= STAND_IN_AFTER * (turn + 1)
@@ -218,7 +231,8 @@ def looks_rolled_back(
 def is_behind_a_snapshot(observed: Observation, memory: Memory) -> bool:
     """Return whether a listed snapshot has a higher revision than the local etcd.
 
-    Only the other members' answers can then tell whether this member lags, or the cluster was rolled back.
+    If so, the agent polls the other members in every round. Only their answers can tell whether this member lags, or
+    the cluster was rolled back.
     """
     head = memory.bucket.head
     listed = memory.snapshots.listed
@@ -230,11 +244,12 @@ def is_behind_a_snapshot(observed: Observation, memory: Memory) -> bool:
 def archive_needs_snapshot(observed: Observation, newest: Manifest | Unknown | None) -> bool:
     """Return whether this agent ships a log archive that cannot be replayed on the newest snapshot.
 
-    Either chunks have left the bucket, or a new series has begun after that snapshot.
+    Either chunks have left the bucket, or a new series has begun after that snapshot. `newest` is its manifest.
     """
     if observed.shipping.lacks_chunks_after(newest):
         return True
 
+    # The header of the shipper's newest chunk names the series that is being written.
     header = observed.shipping.newest
     if header is None or observed.shipping.state is not ShippingState.SHIPPING or not isinstance(newest, Manifest):
         return False
@@ -257,11 +272,11 @@ def _replaces_a_differing_snapshot(
         return False
     assert isinstance(s.observed.local, MemberStatus), "only a member with a turn asks"
 
-    # One replacement is enough. The differing snapshot may stay the newest, if its revision is too high. So test
-    # whether it is also the last one that was stored.
+    # One replacement is enough. The differing snapshot may stay the newest, if its revision is too high. So it is
+    # replaced only while it is also the last one that was stored.
     age = timedelta(seconds=newest.age_seconds)
     none_has_followed = age == last_snapshot_age(record, listed)
 
-    # The turns count from the snapshot or from the finding, whichever came later.
+    # The turns count from when the snapshot was stored, or from when its member was found to differ, if that was later.
     waited = min(age, s.observed.now - s.memory.cluster.differing[source].since)
     return none_has_followed and waited >= turn_length(s.observed.local.db_size_bytes, s.policy) * turn

@@ -39,11 +39,14 @@ def expire_copies(s: Situation) -> Decision | None:
         return None
     if not may_expire_copies(s.observed, s.policy) or s.terminating:
         return None
+    # An operator may set a hold to inspect these copies, and a deletion is final. So this round must have read
+    # `hold.json` (an Unknown is not None either), and also the fleet, whose tags can set a hold.
     if s.observed.hold is not None or isinstance(s.observed.fleet, Unknown):
-        return None  # a hold, also as a tag, must be ruled out in this round
+        return None
     if not isinstance(head, GenerationRecord) or not _serves_with_a_backup(s, head):
         return None
 
+    # `saved` maps each copy that may expire to the source snapshot that has its whole raft log.
     steps = _recoveries_up_to(head, ancestry)
     older = [copy for copy in with_a_later_copy(copies) if copy.volume == s.disk.volume]
     saved = {copy.name: source for copy in older if (source := _saved_in(copy, steps, listed)) is not None}
@@ -55,11 +58,15 @@ def expire_copies(s: Situation) -> Decision | None:
 
 
 def may_expire_copies(observed: Observation, policy: Policy) -> bool:
-    """Return whether the local facts allow it: a member of a working cluster, on a kept volume with several copies."""
+    """Return whether the local facts allow an expiry: a working cluster's member, on a kept volume with several copies.
+
+    The copies are polled only while this is true.
+    """
     if not policy.expire_quarantine or not isinstance(observed.disk, Disk) or observed.disk.volume is None:
         return False
 
-    # A copy can expire only if its folder has a note of what it holds. The newest always stays, so two are needed.
+    # A copy can expire only if it is *noted*: the agent inspected the data when it quarantined it, and left the result
+    # in the folder. The newest copy always stays, so two are needed.
     is_member = observed.disk.identity is not None and observed.disk.identity.stage is Stage.MEMBER
     has_leader = not isinstance(observed.local, Unknown) and observed.local.leader is not None
     return is_member and observed.disk.noted_copies > 1 and has_leader
@@ -94,7 +101,11 @@ def _serves_with_a_backup(s: Situation, head: GenerationRecord) -> bool:
 
 
 def _recoveries_up_to(head: GenerationRecord, ancestry: Sequence[Ancestor]) -> list[Ancestor]:
-    """Return the unbroken line of the agents' own recoveries that ends in the newest generation, newest first."""
+    """Return the generations that lead to the newest one through the agents' own recoveries, newest first.
+
+    `ancestry` begins with the newest generation, and each further element is the generation of the previous one's
+    source. The result ends before the first that is out of that order, or that did not begin with a lost quorum.
+    """
     line = []
     wanted = head.generation
     for ancestor in ancestry:
@@ -109,7 +120,10 @@ def _recoveries_up_to(head: GenerationRecord, ancestry: Sequence[Ancestor]) -> l
 def _saved_in(
     copy: QuarantinedCopy, steps: Sequence[Ancestor], listed: Sequence[ListedSnapshot]
 ) -> SnapshotName | None:
-    """Return the source snapshot that carried the copy's whole raft log into the newest generation, if there is one."""
+    """Return the source snapshot that carried the copy's whole raft log into the newest generation, if there is one.
+
+    Each of `steps` is one recovery: the generation that it began, and the source snapshot that it began from.
+    """
     # After a rollback, the same term and index may stand for another entry.
     if any(snapshot.undone and snapshot.name.generation == copy.generation for snapshot in listed):
         return None
@@ -117,10 +131,11 @@ def _saved_in(
     sound = {snapshot.name for snapshot in listed if snapshot.sound}
     backed_up = {name.generation for name in sound}
     for step in steps:
-        # The manifest must be that of the very bytes that the record names.
+        # The manifest is the evidence, so it must describe the very bytes that the generation's record names.
         manifest = step.manifest
         if manifest is None or step.source is None or manifest.sha256 != step.source.sha256:
             continue
+        # The source must still be valid, and the generation that began from it must have a valid snapshot too.
         if manifest.name in sound and step.generation in backed_up and _contains(manifest, copy):
             return manifest.name
 
@@ -135,8 +150,9 @@ def _contains(manifest: Manifest, copy: QuarantinedCopy) -> bool:
     if (manifest.name.generation, manifest.cluster_id) != (copy.generation, copy.cluster_id):
         return False
 
-    # A snapshot that is no rescue must equal the copy. A recovery chooses such a snapshot if it is ahead of every
-    # volume. But the volumes may then have been rolled back, and have other writes, so being ahead proves nothing.
+    # A snapshot that is no rescue must end exactly where the copy ends. A recovery chooses such a snapshot if it is
+    # ahead of every volume. But the volumes may then have been rolled back, and have other writes, so being ahead
+    # proves nothing.
     own = copy.position
     if manifest.rescued is None:
         return (manifest.end, manifest.name.revision) == (own.end, copy.revision)
@@ -147,6 +163,7 @@ def _contains(manifest: Manifest, copy: QuarantinedCopy) -> bool:
     ends = (*log.ends, log.end)
     same_leader = any(end.term == own.last_term and end.index >= own.last_index for end in ends)
 
-    # The rescued log may begin after the copy's last term. Then both must be committed up to the copy's last index.
+    # The rescued log may begin after the copy's last term, so that `ends` lacks that term. Then both logs must be
+    # committed up to the copy's last index, because committed entries are the same on all members.
     both_committed = own.last_term < ends[0].term and own.last_index <= min(own.committed_index, log.committed_index)
     return (same_leader or both_committed) and manifest.name.revision >= copy.revision

@@ -23,6 +23,8 @@ rules do not apply, and the member *leaves* as it would without a kept volume (`
     stopped       -                                                       request the volume's handover
     no data       -                                                       retire the volume
 
+The table's last two rows are the rule `hand_over_volume`, and the others are `stop_for_move`. `s.terminating` also
+trusts a remembered answer of IMDS. A stop or a handover needs `s.imds_reports_termination`, which is this round's.
 A privileged unit does the volume's handover: it stops this agent, unmounts and detaches the volume, and completes the
 hook. If the agent still runs after HANDOVER_TIMEOUT, it completes the hook itself, and the termination detaches the
 volume. This has nothing to do with the handover of `adopt` or `release`.
@@ -45,28 +47,34 @@ from agent.model.known import Unknown
 
 
 def hand_over_volume(s: Situation) -> Decision | None:
-    """Hand over a terminating instance's kept volume once etcd is stopped, or retire it if it has no data."""
+    """Hand over a terminating instance's kept volume once etcd is stopped, or retire it if it has no data.
+
+    If the handover fails or takes too long, complete the hook instead.
+    """
     if not s.terminating or s.running:
         return None
     if not s.holds_data:
         return retire_own_volume(s)
 
-    # The volume may go in three cases: `stop_for_move` has stopped its member, that member never started here, or the
-    # quorum does not matter. After any other stop, the later rules decide: a crashed etcd restarts and awaits its turn,
-    # and an only voter saves its raft log.
+    # The volume may go in three cases: `stop_for_move` has stopped its member, the data came from another instance or
+    # volume and never started here, or the quorum does not matter. After any other stop, the later rules decide: a
+    # crashed etcd restarts and awaits its turn, and an only voter saves its raft log.
     last = s.memory.attempts.last(StartEtcd | StopEtcd)
     was_stopped = last is not None and last.action == StopEtcd(StopReason.MOVE)
     if not _keeps_its_data(s) or not (was_stopped or is_from_elsewhere(s) or _why_quorum_does_not_matter(s)):
         return None
+    # IMDS also reports a termination for a mere root volume replacement. So the group's listing is awaited for a while.
     if not s.imds_reports_termination or termination.is_unconfirmed(s):
         return wait(Blocker.UNKNOWN_FACT, f"the move of {s.disk.volume} waits: the termination is not confirmed")
 
+    # Request the handover once. If that succeeded, the privileged unit has `HANDOVER_TIMEOUT` to stop this agent.
     asked_at = s.memory.attempts.last_at(HandOverVolume)
     if asked_at is None:
         return do(HandOverVolume(), f"this instance is terminating, and {s.disk.volume} moves on with its member")
     if s.observed.now - asked_at < HANDOVER_TIMEOUT and s.memory.attempts.last(HandOverVolume, Outcome.DONE):
         return wait(Blocker.TERMINATING, f"etcd-volume-handover.service is about to detach {s.disk.volume}")
 
+    # The request has failed, or the unit has not stopped this agent in time. The termination then detaches the volume.
     return termination.complete_terminating_hook(s, f"{s.disk.volume} was not detached, and outlives this instance")
 
 
@@ -78,8 +86,8 @@ def stop_for_move(s: Situation) -> Decision | None:
     if not s.running or not s.holds_data or not s.imds_reports_termination or not _keeps_its_data(s):
         return None
 
-    # The quorum does not matter if there is no leader, or if the fleet scales to zero. With a member list there is a
-    # leader, so it is the latter.
+    # The quorum does not matter if there is no leader, or if the fleet scales to zero. Without a member list, etcd just
+    # stops. A member list is known only if there is a leader, so with one the fleet must be scaling to zero.
     why = _why_quorum_does_not_matter(s)
     membership = s.observed.membership
     if why is not None:
@@ -87,12 +95,14 @@ def stop_for_move(s: Situation) -> Decision | None:
     if isinstance(membership, Unknown):
         return None
 
+    # Each None here is a row of the module's table that says "leave". `entry` is this member in the member list.
     entry = s.own_entry(membership)
     if entry is None or entry.is_learner or entry.is_unnamed_voter:
         return None
     if _is_better_replaced(s, membership) or _volume_may_hang(s, entry):
         return None
 
+    # The member moves. Its waits may be long, so it goes on taking snapshots meanwhile.
     others = [voter for voter in membership.voters if voter != entry]
     if s.observed.local_is_leader:
         return termination.snapshot_while_waiting(s, termination.transfer_leadership(s, others))
@@ -110,6 +120,7 @@ def _stop_at_zero(s: Situation, membership: Membership, because: str) -> Decisio
 
     A voter without one needs a quorum until it has left. So then this returns None, and all voters leave in turn.
     """
+    # Only the ledger shows which voters have a kept volume. If it is still unread when time is up, etcd stops.
     ledger = s.observed.volumes
     if isinstance(ledger, Unknown) and termination.has_time_for_replacement(s):
         return wait(Blocker.UNKNOWN_FACT, f"{because}, and the ledger of kept volumes is {ledger}")
@@ -121,7 +132,8 @@ def _stop_at_zero(s: Situation, membership: Membership, because: str) -> Decisio
 def _stop_after_differing_members(s: Situation, membership: Membership, because: str) -> Decision | None:
     """Stop etcd once the members that differ have left. None if this is one of them, so that it leaves.
 
-    The next start is a recovery, which compares only raft logs, and could otherwise choose their data.
+    The fleet scales to zero, so its next start is a recovery. That compares only raft logs, and could choose the wrong
+    data of a member that differs. Such a member is awaited only while it works, and this instance has time to wait.
     """
     differing = [
         member for member in membership.members if member.id in s.differing and s.observed.answers.works(member.id)
@@ -134,7 +146,11 @@ def _stop_after_differing_members(s: Situation, membership: Membership, because:
 
 
 def _keeps_its_data(s: Situation) -> bool:
-    """Return whether the data is on a kept volume that can move on. An instance that enters a warm pool keeps it."""
+    """Return whether the data is on a kept volume that can move on to another instance.
+
+    The identity file names the volume only once the ledger has it. A volume whose instance enters a warm pool stays
+    with that instance.
+    """
     return s.disk.volume is not None and s.identity is not None and s.identity.volume is not None and not s.in_warm_pool
 
 
@@ -172,7 +188,8 @@ def _volume_may_hang(s: Situation, entry: Member) -> bool:
 
 def _reason_to_wait(s: Situation, entry: Member, others: list[Member]) -> str | None:
     """Return why this voter may not stop yet, or None if it may."""
-    # The quorum is never risked. The further conditions hold only while this instance has time to wait.
+    # `STOP` requires a quorum of the other voters, and is never waived. `MOVE` requires all other voters. That and the
+    # further conditions apply only while this instance has time to wait.
     if why := why_needed(s, entry, STOP):
         return f"once the other voters have a quorum while it is down: {why}"
     if not termination.has_time_for_replacement(s):
@@ -182,6 +199,7 @@ def _reason_to_wait(s: Situation, entry: Member, others: list[Member]) -> str | 
     if termination.count_voters_ahead(s, entry, others):
         return "after the other terminating voters"
 
+    # The round that learns of this termination does not know of other ones yet, so the count above may be too low.
     since = s.memory.lifecycle.terminating_since or s.observed.now
     if isinstance(s.observed.fleet, Unknown) or s.observed.now - since < termination.FLEET_READ_TIME:
         return "once it is known which other instances are terminating"

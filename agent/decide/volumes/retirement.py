@@ -1,7 +1,8 @@
 """Retires a kept volume whose instance is terminated, when a quorum answers and the volume is not worth waiting for.
 
 To retire a volume is to append to its ledger that it may never serve again. It is not deleted, but its data is fenced
-if an instance attaches it.
+if an instance attaches it. In this module, `entry` is a volume's last entry in the ledger. It names the last instance
+that used the volume, and its age is the time since that instance took the volume.
 
 A volume without a voter is retired at once. One with a voter is retired if a quorum of the others is in sync, and:
 
@@ -44,7 +45,7 @@ def retire_volume(s: Situation) -> Decision | None:
     if isinstance(membership, Unknown) or isinstance(ledger, Unknown) or record is None or formed is None:
         return None
 
-    # If another generation's etcd answered, the volumes of the newest one would look unused.
+    # The member list must be the newest generation's. By another generation's list, its volumes would look unused.
     if formed.cluster_id != membership.cluster_id or not s.may_try(RetireVolume):
         return None
 
@@ -61,21 +62,25 @@ def _why_to_retire(
 ) -> str | None:
     """Return why this agent should retire the volume now, or None. The volume's instance must provably have ended."""
     its_members = [member for member in membership.members if entry.holds(member, record, s.memory.bucket.formed)]
+    # This agent cannot judge an entry of a later generation than it knows. A member that answers still needs its data.
     if entry.generation > record.generation or any(s.observed.answers.answered(member.id) for member in its_members):
         return None
 
     # That EC2 does not know an instance is proof only if the instance is old. Its ledger entry gives its minimum age.
+    # `answers` is False, because the test above has shown that no member of this volume answers.
     is_old = entry.age_seconds >= TERMINATED_LISTED_FOR.total_seconds()
     proof = s.proof_that_instance_ended(entry.instance, answers=False, is_old=is_old)
     voter = next((member for member in its_members if not member.is_learner), None)
     if proof is None:
         return None
 
-    # Without a voter there is no hurry, so the leader's agent does it. But the volume's learner blocks all joins until
-    # it is removed, so another agent may stand in for that.
+    # Without a voter there is no hurry, so the leader's agent retires the volume. But a learner on the volume blocks
+    # all joins until it is removed. So in that case another agent may stand in for the leader's.
     if voter is None:
         may_act_on_learner = any(is_responsible_for(s, learner, membership) for learner in its_members)
         return f"it holds no voter, and {proof}" if s.observed.local_is_leader or may_act_on_learner else None
+
+    # With a voter, the leader's agent is responsible, or one that stands in for it.
     if not is_responsible_for(s, voter, membership) or not _others_have_its_writes(s, voter, membership):
         return None
 
@@ -85,11 +90,12 @@ def _why_to_retire(
 
 def _why_it_may_hang(s: Situation, voter: Member, entry: VolumeEntry) -> str | None:
     """Return what suggests that the volume hangs, or None. The next instance would then hang on it too."""
+    # `unrecovered` has the members that were stalled, and have not been seen to work since.
     if voter.id in s.memory.health.unrecovered:
         return "its member was stalled"
 
     # An etcd that starts on a hung volume never hears of a leader, so it is silent and does not count as stalled.
-    # It shows as a member that has been silent since its last instance took the volume, for longer than a start takes.
+    # Such a member has been silent since the ended instance took the volume, and for longer than a start takes.
     taken_at = s.observed.now - timedelta(seconds=entry.age_seconds)
     silent_since = s.memory.cluster.silent_since.get(voter.id, s.observed.now)
     ended_at = s.memory.ec2.ended_since.get(entry.instance, s.observed.now)
@@ -101,7 +107,8 @@ def _why_it_may_hang(s: Situation, voter: Member, entry: VolumeEntry) -> str | N
 def _others_have_its_writes(s: Situation, voter: Member, membership: Membership) -> bool:
     """Return whether a quorum of the other voters has all that is committed.
 
-    A removal proves that by being committed itself. A retirement only writes to the bucket, so it must be checked.
+    The removal of a member proves that, because the others have to commit it. A retirement only writes to the bucket,
+    so it needs this test. The quorum is that of the cluster without this voter.
     """
     local = s.observed.local
     if not isinstance(local, MemberStatus):
@@ -124,7 +131,12 @@ def _why_not_to_wait(s: Situation, entry: VolumeEntry, ledger: Ledger, members: 
 
 
 def _has_no_taker(s: Situation, fleet: Fleet, entry: VolumeEntry, ledger: Ledger, membership: Membership) -> bool:
-    """Return whether the groups launch no more instances, and each one in the volume's zone has another disk."""
+    """Return whether no instance can take the volume any more.
+
+    A volume is attached only at boot, and only in its zone. So that is the case once the groups launch no more
+    instances, and each instance in that zone has another disk.
+    """
+    # An instance has a disk if it has a member, if the ledger names it, or if its agent has been reachable for a while.
     agent_since = s.memory.cluster.agent_since
     with_a_member = {member.name for member in membership.members}
     in_the_ledger = {recorded.instance for recorded in ledger}

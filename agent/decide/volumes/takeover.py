@@ -5,12 +5,16 @@
     a moved member              the volume is retired         fence it
     a moved member              a quorum answers              append to the ledger, update the peer URL, start
     a moved member              it is the only voter          append to the ledger, start
-    a moved member              a handover needs its vote     the same; the peer URL follows once a quorum answers
+    a moved member              a handover needs its vote     append to the ledger, start; update the peer URL later
     a moved member              it cannot start for too long  remove it: this instance, or another, joins again
     a moved member, or a copy   no quorum answers             stay parked: a recovery may use its raft log
     a copy                      a quorum answers, or no data  fence it
 
+A *moved member* came here with its kept volume from another instance. To take it over is to write this instance's ID
+into the identity file, after which the ordinary restart starts it. Until then it is parked.
 A *copy*, or clone, is data that was written on another volume (`agent.decide.shared.data_origin`).
+
+The four rules are in the order of the rule table: fence, record, give up a move, take over.
 
 EC2 attaches a volume to one instance at a time, so a moved member cannot also run elsewhere. The ledger's entry comes
 before etcd's start, so a recovery knows every volume that may have data.
@@ -53,6 +57,7 @@ def fence_copied_or_retired(s: Situation) -> Decision | None:
     entry = own_ledger_entry(s)
     if has_moved(s) and entry is not None and entry.retired:
         return _fence(identity, f"{entry.volume} is retired: {entry.retired}")
+    # A copy never starts, but a recovery may use its raft log. So it is kept until its cluster has a quorum without it.
     if is_copy(s) and (not s.holds_data or _own_quorum(s, identity) is not None):
         where = identity.volume or f"a volume of {identity.instance}"
         return _fence(identity, f"this data may be an outdated clone: it was written on {where}")
@@ -81,6 +86,8 @@ def record_volume(s: Situation) -> Decision | None:
             return None
         return alert_if_invalid(ledger) or wait(Blocker.UNKNOWN_FACT, f"the ledger of {volume} is {ledger}")
 
+    # The ledger's entry comes first, and the identity file follows in a later round. So a volume that an identity file
+    # names is always in the ledger.
     last = entry_of(ledger, volume)
     if last is None or not _is_current(last, s, identity):
         entry = VolumeEntry(
@@ -112,21 +119,26 @@ def _write_has_failed(s: Situation) -> bool:
 
 def _is_current(entry: VolumeEntry, s: Situation, identity: Identity) -> bool:
     """Return whether the ledger's entry already says that this instance uses the volume for this member."""
+    # An entry that was written before the member's ID was known has None. It need not be written again.
     same_member = entry.member_id in (None, identity.member_id)
     return entry.is_in_use(identity.generation) and entry.instance == s.me.instance and same_member
 
 
 def remove_stuck_moved_member(s: Situation) -> Decision | None:
-    """Remove a moved member whose etcd version or address has been refused for `volume_wait`. It blocks all joins."""
+    """Remove a moved member that cannot start here, and has been silent for `volume_wait`. It blocks all joins.
+
+    Its start is prevented if the installed etcd version is refused, or if etcd refuses its new peer URL.
+    """
     if s.identity is None or s.running or not has_moved(s):
         return None
 
+    # `entry` is the member in the member list. The other voters must have a quorum without it.
     membership = _own_quorum(s, s.identity)
     entry = None if membership is None else s.own_entry(membership)
     if entry is None or entry.is_unnamed_voter or why_needed(s, entry, REMOVE):
         return None
 
-    # A removal costs a copy of the whole database, so one refusal is not enough.
+    # After a removal, a new member has to copy the whole database. So one refusal is not enough.
     silent_for = s.observed.now - s.memory.cluster.silent_since.get(entry.id, s.observed.now)
     if entry.is_unmanaged or silent_for < s.policy.volume_wait:
         return None
@@ -141,7 +153,11 @@ def remove_stuck_moved_member(s: Situation) -> Decision | None:
 
 
 def take_over_member(s: Situation) -> Decision | None:
-    """Make a moved member this instance's own once a quorum has its new address. Until then it stays parked."""
+    """Make a moved member this instance's own once a quorum has its new address. Until then it stays parked.
+
+    A copy gets here only while no quorum answers, because `fence_copied_or_retired` fences it otherwise. It is never
+    taken over.
+    """
     identity = s.identity
     if identity is None or not s.holds_data or s.running or not is_from_elsewhere(s):
         return None
@@ -149,8 +165,9 @@ def take_over_member(s: Situation) -> Decision | None:
     moved = f"this member moved here from {identity.instance} with {identity.volume}"
     membership = _own_quorum(s, identity)
     if membership is None:
-        # While the member is parked, this rule decides every round, and `let_group_replace` would never be reached. But
-        # the recovery may need another volume, and the group may launch an instance for it only after this launch.
+        # While the member is parked, this rule decides every round, and the later rule `let_group_replace` would never
+        # be reached. So it is called here: the recovery may need another kept volume, and the group may launch an
+        # instance for that volume only once this instance has completed its launching hook.
         return _take_over_without_quorum(s, identity, moved) or let_group_replace(s) or _stay_parked(s, moved)
 
     # A voter without a name is tied to its instance only by its peer URL, so it cannot move.
@@ -164,7 +181,8 @@ def take_over_member(s: Situation) -> Decision | None:
 def _take_over_without_quorum(s: Situation, identity: Identity, moved: str) -> Decision | None:
     """Take over a moved member that needs no quorum to start, or return None.
 
-    Such a member could serve even if a newer generation has replaced it. So this round must have read the newest one.
+    Such a member could serve even if a newer generation has replaced it. So this round must have read the newest
+    record: if that were of a newer generation, an earlier rule would have fenced the data.
     """
     why = why_it_needs_no_quorum(s)
     if why is None or not has_moved(s) or not isinstance(s.observed.head, GenerationRecord):
@@ -173,7 +191,10 @@ def _take_over_without_quorum(s: Situation, identity: Identity, moved: str) -> D
 
 
 def _stay_parked(s: Situation, moved: str) -> Decision:
-    """Wait for a quorum, or alert if something shows that none will answer without an operator."""
+    """Wait for a quorum, or alert if something shows that none will answer without an operator.
+
+    The wait blocks all later rules, so the alerts that would explain the outage have to be raised here.
+    """
     state = "this data is a clone, and never starts" if is_copy(s) else f"{moved}, and starts when a quorum answers"
     alert = alert_if_it_blocks_recovery(s) or (alert_if_settings_differ(s) if s.without_a_cluster else None)
     alert = alert or alert_on_lockout(s) or alert_on_parked_handover(s)
@@ -181,7 +202,10 @@ def _stay_parked(s: Situation, moved: str) -> Decision:
 
 
 def _own_quorum(s: Situation, identity: Identity) -> Membership | None:
-    """Return the member list if a quorum of this data's cluster answered."""
+    """Return the member list if a quorum of this data's cluster answered, else None.
+
+    If the identity file has no cluster ID yet, there is nothing to compare, and any member list is accepted.
+    """
     membership = s.observed.membership
     if isinstance(membership, Unknown) or identity.cluster_id not in (None, membership.cluster_id):
         return None
