@@ -70,8 +70,8 @@ class InvalidAuthority(Unavailable):
 class Keys:
     """The two root certificates of one CA with their keys, and its chain to the earlier CAs."""
 
-    peers: signing.Pair
-    clients: signing.Pair
+    peers: signing.Pair  # signs the certificates for connections between members
+    clients: signing.Pair  # signs the certificates of clients, and those that etcd presents to them
     # Certificates in PEM that lead from `clients` back to earlier CAs: CA 3 signed by CA 2, then CA 2 signed by CA 1.
     chain: tuple[str, ...] = ()
 
@@ -83,7 +83,8 @@ class Keys:
 def chain_to(old: Keys, new: Keys, now: datetime) -> tuple[str, ...]:
     """Return the chain for `new`, which succeeds `old`. It is empty if `old` cannot sign another CA.
 
-    Go's etcd client reads its bundle only at its start. With the chain it accepts the new server certificates.
+    Go's etcd client reads its bundle of CAs only at its start. A client that trusts only `old` would reject the server
+    certificates from `new`. The chain prevents that: it begins with `new`'s root for clients, signed by `old`'s.
     """
     if not signing.can_cross_sign(old.clients, now):
         return ()
@@ -96,7 +97,11 @@ def inherited_chain(old: Keys, now: datetime) -> tuple[str, ...]:
 
 
 class AuthorityStore:
-    """The parameters below one path. `cluster` identifies their cluster by S3 URI and name."""
+    """Reads and creates the parameters below one path.
+
+    `cluster` identifies their cluster by S3 URI and name. An empty `kms_key_id` leaves the choice of the key to SSM.
+    Each new parameter notes `who` has written it.
+    """
 
     def __init__(self, aws: Aws, path: str, kms_key_id: str, cluster: str, now: Callable[[], datetime]) -> None:
         self._aws = aws
@@ -113,22 +118,27 @@ class AuthorityStore:
         return authorities_in(names)
 
     def issuers(self) -> tuple[Issuer, ...]:
-        """Return the trusted CAs, oldest first, each with the time of the step that let it issue. Decrypts no key."""
+        """Return the trusted CAs, oldest first, each with the time at which it began to issue. Decrypts no key.
+
+        That time is None for a CA without the step `issues` or `alone`.
+        """
         stored = dict(self._parameters(decrypted=False))
         trusted = authorities_in(stored).trusted if stored else ()
         return tuple(Issuer(number, _issues_since(number, stored)) for number in trusted)
 
     def encrypted_with(self, kms_key_id: str, numbers: Collection[int]) -> frozenset[int]:
-        """Return those of these CAs that SSM lists under this name of a KMS key. Decrypts no key.
+        """Return those of these CAs that are encrypted with this KMS key. Decrypts no key.
 
-        DescribeParameters would name each key, but needs a permission on all parameters of the account.
+        SSM compares the key's name, so a CA that was stored under another name of the key, such as an alias, is left
+        out. DescribeParameters would name each key, but needs a permission on all parameters of the account.
         """
         with_that_key = [{"Key": "KeyId", "Option": "Equals", "Values": [kms_key_id]}]
         names = {name for name, _ in self._parameters(decrypted=False, ParameterFilters=with_that_key)}
         return frozenset(number for number in numbers if f"{number:06d}/{AUTHORITY}" in names)
 
     def create(self, number: int, who: str) -> bool:
-        """Create a CA. Return False if one with this number exists."""
+        """Create a CA, which is the step `AUTHORITY`. Return False if one with this number exists."""
+        # `OWN_AUTHORITY` in `mutual_handshakes.py` recognises a CA of the agents by the form of its subject.
         name = self._cluster.rstrip("/").rpartition("/")[2][:32]  # a CN has 64 characters at most
         suffix = secrets.token_hex(4)  # gives a CA that is created again under the same number another subject
         now = self._now().replace(microsecond=0)
@@ -148,7 +158,10 @@ class AuthorityStore:
         return self._put(number, step, (document | {"chain": chain}) if step == ISSUES else document, "String")
 
     def keys(self, numbers: Collection[int]) -> dict[int, Keys]:
-        """Return the signing keys of these CAs. Raise `Unavailable` if one is missing or invalid."""
+        """Return the signing keys of these CAs, by number.
+
+        Raise `InvalidAuthority` if one is missing or invalid, and `Refused` if one belongs to another cluster.
+        """
         stored: dict[str, str] = {}
         for number in numbers:
             stored.update(self._parameters(f"/{number:06d}", decrypted=True))
@@ -219,6 +232,7 @@ class AuthorityStore:
             more["NextToken"] = page["NextToken"]
 
     def _request(self, operation: str, name: str, key: str = "") -> ApiCall:
+        """Describe a request for its error messages. `key`, the name below the path, selects the IAM statement."""
         return ApiCall("ssm", operation, name, f"arn:aws:ssm:*:*:parameter{name}", key)
 
 
@@ -233,7 +247,10 @@ def _issues_since(number: int, stored: Mapping[str, str]) -> datetime | None:
 
 
 def _chain_in(step: str) -> tuple[str, ...]:
-    """Return the chain in the value of `ISSUES`. A missing or invalid one must not stop the renewal of certificates."""
+    """Return the chain in the value of an `issues` parameter, or () if it is missing or invalid.
+
+    That is no error: only clients with an old bundle need the chain, so it must not stop the renewal of certificates.
+    """
     try:
         return tuple(map(signing.certificate_from, Document(step).sequence("chain", Document.text)))
     except ValueError:
@@ -248,8 +265,8 @@ def authorities_in(names: Collection[str]) -> Authorities:
         if number.isdecimal() and step in steps:
             steps[step].add(int(number))
 
-    # The last CA with `alone` ends the trust in all before it. Of the rest, the newest that was told to issue does so.
-    # If none was told to, no rotation has reached the step `issues`, and the oldest CA still issues.
+    # The highest number with `alone` ends the trust in all lower numbers. The issuer is the highest trusted number with
+    # `issues` or `alone`. If there is none, no rotation has got that far, and the oldest CA still issues.
     trusted = sorted(number for number in steps[AUTHORITY] if number >= max(steps[ALONE], default=0))
     issuing = [number for number in trusted if number in steps[ISSUES] | steps[ALONE]]
     if not trusted:

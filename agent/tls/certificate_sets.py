@@ -1,12 +1,17 @@
-"""Stores this instance's sets of certificates and keys off the data volume, which may outlive the instance.
+"""Stores this instance's certificates and keys, and replaces them all at once.
 
-    DATA_ROOT/tls/current -> STATE/TIME-NONCE    renaming this link commits a set
-    STATE/TIME-NONCE/                            the files of a set (`certificates`)
+A *set* is one folder with all TLS files, as `certificates.py` issues them. Each renewal writes a new set, and then
+points one link to it. The sets are on the root volume, because the data volume may outlive the instance, and the keys
+must not.
 
-STATE is the unit's state directory `etcd-asg-agent-tls`. Without one it is DATA_ROOT/tls, as for release 0.2.0.
+    DATA_ROOT/tls/current -> STATE/TIME-NONCE    the link to the set in use
+    STATE/TIME-NONCE/                            a set
+
+STATE is the unit's state directory `etcd-asg-agent-tls`. If the unit has none, STATE is DATA_ROOT/tls on the data
+volume. The agent's release 0.2.0 always keeps the sets there.
 
 - Every reader goes through the link, so a running etcd and an older agent need not know where the set is.
-- On another root volume the link leads nowhere, which means that there are no certificates.
+- If the data volume moves to another instance, the link leads nowhere. That instance then has no certificates yet.
 - etcd opens the certificate and the key separately for each handshake. If the link changes in between, that handshake
   fails and the client reconnects. The previous set is kept, for a process that has just resolved the link.
 """
@@ -50,7 +55,8 @@ class CertificateSets:
     def put_in_place(self, name: str, files: Mapping[str, str]) -> None:
         """Write a set durably, point the link to it, and delete all other sets but the previous one.
 
-        With a state directory, no set stays on the data volume, not even the previous one.
+        `name` is the set's TIME-NONCE, and `files` has each file's text by its name. With a state directory, no set
+        stays on the data volume, not even the previous one.
         """
         folder = self.state or self._on_volume
         with durable_files.refusing(f"writing certificates below {folder}"):
@@ -61,6 +67,7 @@ class CertificateSets:
         for file, text in files.items():
             durable_files.write(folder / name / file, text, mode=0o600)
 
+        # A set beside the link gets a relative link. One in the state directory needs its absolute path.
         previous = self._point_to(Path(name) if self.state is None else folder / name)
         _erase_sets(folder, kept=(name, previous))
         if self.state is not None:
@@ -94,6 +101,7 @@ class CertificateSets:
 
 
 def _text(path: Path) -> str:
+    """Return the text of a set's file, after a check that its size is plausible for a PEM file."""
     bounded_reads.checked(path, PEM_FILE)
     return path.read_text("ascii", errors="replace")
 
@@ -106,6 +114,7 @@ def _erase_sets(folder: Path, kept: Collection[str] = ()) -> None:
     with suppress(OSError):
         for entry in list(os.scandir(folder)):
             if entry.is_dir(follow_symlinks=False) and SET_NAME.fullmatch(entry.name) and entry.name not in kept:
+                # The pattern also matches the temporary file of an interrupted write, such as `.peer.key.new`.
                 for key in Path(entry.path).glob("*.key*"):
                     _overwrite(key)
                 shutil.rmtree(entry.path, ignore_errors=True)

@@ -45,7 +45,7 @@ AGENT = "root"
 BOTH_CLIENTS = "both-clients-ca.crt"
 BOTH_PEERS = "both-peers-ca.crt"
 OWN_PART = {BOTH_CLIENTS: "clients-ca.crt", BOTH_PEERS: "peers-ca.crt"}
-"""For each combined bundle, the file with the cluster's own CAs that it begins with. The operator's CAs follow."""
+"""Each combined bundle begins with a copy of this file, which has the cluster's own CAs. The operator's CAs follow."""
 
 AUTHORITY_REPLACED = (
     "certificate authority {number} was replaced by another, so members would reject each other: restore the original, "
@@ -58,7 +58,7 @@ class CertifiedInstance:
     """The instance that the certificates are issued for."""
 
     instance: str
-    address: str
+    address: str  # its IP address
     names: tuple[str, ...] = ()  # DNS names under which clients reach this instance
 
 
@@ -71,7 +71,7 @@ class OperatorsAuthorities:
 
 
 class InstanceCertificates:
-    """`agent.interfaces.Certificates` of this instance."""
+    """Issues and describes this instance's certificates. It implements `agent.interfaces.Certificates`."""
 
     def __init__(
         self,
@@ -98,7 +98,11 @@ class InstanceCertificates:
         self._within = handshake_within
 
     def issued(self) -> IssuedCertificates | None:
-        """Return the current set's metadata. None makes the agent issue a set: there is none, or it is outdated."""
+        """Return the current set's metadata, or None, which makes the agent issue a new set.
+
+        It is None if there is no valid set, or if the set lacks the operator's CAs as they are now. The caller judges
+        the dates.
+        """
         about = self._about()
         return None if about is None or not self._has_current_bundles() else _issued(about)
 
@@ -108,7 +112,10 @@ class InstanceCertificates:
         return {} if also is None else {BOTH_CLIENTS: read_pem(also.clients), BOTH_PEERS: read_pem(also.peers)}
 
     def _has_current_bundles(self) -> bool:
-        """Return whether the set's combined bundles have the operator's CAs as their files are now."""
+        """Return whether the set's combined bundles have the operator's CAs as their files are now.
+
+        Outside a change of mode there are no such bundles, and the answer is True.
+        """
         folder = self._sets.current
         bundles = self._operators_bundles()
         return all(
@@ -120,6 +127,7 @@ class InstanceCertificates:
         return self._store.authorities()
 
     def create_authority(self) -> bool:
+        """Create the cluster's first CA. Return False if it exists. Only an operator creates the later ones."""
         return self._store.create(FIRST, self._here.instance)
 
     def issue(self, authorities: Authorities) -> None:
@@ -131,6 +139,7 @@ class InstanceCertificates:
         now = self._now()
         addresses = (self._here.address, *LOOPBACK)
         server = CertificateSpec(self._here.instance, addresses, ("localhost", *self._here.names), server=True)
+        # A member both accepts and makes peer connections. `server=True` makes its peer certificate valid for both.
         pairs = {
             "peer": issue(CertificateSpec(self._here.instance, addresses, server=True), issuer.peers, now, self._life),
             "server": issue(server, issuer.clients, now, self._life),
@@ -139,7 +148,11 @@ class InstanceCertificates:
         self._put_in_place(pairs, keys, authorities, now)
 
     def trusted_by(self, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, frozenset[int] | Unknown]:
-        """Return the numbers of the CAs that each etcd trusts for clients, as its TLS handshake shows."""
+        """Return the numbers of the CAs that each etcd trusts for clients, as its TLS handshake shows.
+
+        etcd loads its CAs only at its start. So this shows which members still need a restart during a rotation.
+        A CA that this instance's set does not have is `UNKNOWN_AUTHORITY`.
+        """
         known = _subjects(self._about() or {})
         operators = _der_in(self._operators_bundles().get(BOTH_CLIENTS, ""))
         return {url: self._trusted_at(url, known, operators) for url in endpoints}
@@ -147,7 +160,7 @@ class InstanceCertificates:
     def _trusted_at(
         self, endpoint: ClientUrl, known: Mapping[bytes, int], operators: bytes
     ) -> frozenset[int] | Unknown:
-        """Return the numbers of the CAs that one etcd trusts.
+        """Return the numbers of the CAs that one etcd trusts: none without TLS, and Unknown if the handshake fails.
 
         `known` has the numbers of the cluster's CAs by subject. `operators` are the operator's certificates in DER.
         """
@@ -160,9 +173,9 @@ class InstanceCertificates:
         except CallError as trouble:
             return trouble.unknown if isinstance(trouble, Unavailable | Refused) else Unknown(UnknownReason.FAILED)
 
-        # A subject is that of one of the cluster's CAs, of one of the operator's, or of an unknown CA. Leave out the
-        # operator's, which this instance trusts too. etcd sends a subject exactly as the certificate has it, so a
-        # search for its bytes in `operators` finds it.
+        # During a change of mode, etcd is meant to trust the operator's CAs too. Leave them out, so that they do not
+        # appear as unknown CAs. etcd sends a subject exactly as the certificate has it, so a search for its bytes in
+        # `operators` finds it.
         subjects = (subject for subject in shown.authorities if subject in known or subject not in operators)
         return frozenset(known.get(subject, UNKNOWN_AUTHORITY) for subject in subjects)
 
@@ -183,7 +196,10 @@ class InstanceCertificates:
     def _put_in_place(
         self, pairs: Mapping[str, Pair], keys: Mapping[int, Keys], authorities: Authorities, now: datetime
     ) -> None:
-        """Write the certificates, keys and CA bundles as a new set."""
+        """Write the certificates, keys and CA bundles as a new set.
+
+        `pairs` has this instance's certificates and keys by their files' stem. `keys` has the trusted CAs by number.
+        """
         roots = [pair for number in authorities.trusted for pair in (keys[number].peers, keys[number].clients)]
         about = {
             "trusted": list(authorities.trusted),
@@ -194,6 +210,8 @@ class InstanceCertificates:
             "issued_at": now.isoformat(),
             "expires_at": min(expiry_of(pair.certificate) for pair in pairs.values()).isoformat(),
             "authority_expires_at": min(expiry_of(pair.certificate) for pair in roots).isoformat(),
+            # The subjects of the roots for clients. By them `trusted_by` finds a CA's number in a handshake, and the
+            # next renewal notices a CA that was replaced.
             "subjects": {str(number): subject_of(ca.clients.certificate).hex() for number, ca in keys.items()},
         }
 

@@ -23,8 +23,9 @@ from agent.model.host.tls import CertificateInUse, Port, TlsFileContents, warnin
 
 
 def read_files(tls: ServerTls, agent_cert: Path, *, self_issued: bool) -> TlsFileContents:
-    """Return each certificate that etcd and the agent use, each CA in their files, and the first unusable file's fault.
+    """Return the dates of each certificate that etcd and the agent use, and of each CA in their files.
 
+    A file that cannot be used raises no exception. The result names the first such file's fault instead.
     `self_issued` says that the agent has issued the certificates from the cluster's own CA.
     """
     # The agent backdates its certificates. That time is no part of the lifetime from which a warning is computed.
@@ -41,8 +42,8 @@ def read_files(tls: ServerTls, agent_cert: Path, *, self_issued: bool) -> TlsFil
             unusable.append(f"{path} cannot be used: {error}")
         return []
 
-    # Each port has its bundle of CAs, and its certificates' files with their names for messages. If the agent uses the
-    # server's file, both have the same key in the dict, and that one entry is named "the server certificate".
+    # Each port has a bundle of CAs, and its `roles`: each certificate's file, with a name for messages. The agent may
+    # use the server's file. The dict then has only one entry, and the later name wins: "the server certificate".
     ports = (
         (Port.CLIENT, tls.ca, {agent_cert: "the agent's certificate", tls.cert: "the server certificate"}),
         (Port.PEER, tls.peer_ca, {tls.peer_cert: "the peer certificate"}),
@@ -54,8 +55,8 @@ def read_files(tls: ServerTls, agent_cert: Path, *, self_issued: bool) -> TlsFil
         for path, role in reversed(roles.items()):  # the server's first
             if chain := read(path, is_bundle=False):
                 # A file may have further CAs after its certificate. In an operator's file they count like those of the
-                # bundle. In the agent's own file they are the chain to earlier CAs. Only clients with an old bundle use
-                # that, so its expiry is no fault of this instance.
+                # bundle. In a file that the agent has issued, they are the chain to the CAs before a rotation. Only
+                # clients with an old bundle use that chain. Its expiry is no fault of this instance, so it is left out.
                 leaf, *intermediates = chain
                 if not self_issued:
                     authorities = dict.fromkeys(intermediates, path) | authorities  # a known CA keeps its file
@@ -95,7 +96,10 @@ def certificates_in(path: Path, *, is_bundle: bool) -> list[x509.Certificate]:
 
 
 def is_only_for_servers(path: Path) -> bool:
-    """Return whether the file's first certificate is limited to uses that do not include a client's."""
+    """Return whether the file's first certificate lists its allowed uses, and client authentication is not among them.
+
+    This only adds a cause to the message about a rejected certificate. So a file that cannot be read gives False.
+    """
     try:
         uses = certificates_in(path, is_bundle=False)[0].extensions.get_extension_for_class(x509.ExtendedKeyUsage)
     except (OSError, ValueError, x509.ExtensionNotFound, x509.DuplicateExtension):
@@ -104,7 +108,10 @@ def is_only_for_servers(path: Path) -> bool:
 
 
 def key_kind_in(path: Path) -> KeyKind | None:
-    """Return the kind of key of the file's first certificate, or None if it cannot be read."""
+    """Return the kind of key of the file's first certificate, or None if it cannot be read.
+
+    The kind decides which cipher suites etcd can use with that certificate.
+    """
     try:
         key = certificates_in(path, is_bundle=False)[0].public_key()
     except (OSError, ValueError, UnsupportedAlgorithm):
@@ -113,7 +120,11 @@ def key_kind_in(path: Path) -> KeyKind | None:
 
 
 def _authority(certificate: x509.Certificate, path: Path, port: Port, *, is_needed: bool) -> CertificateInUse:
-    """Return a CA's entry. `is_needed`: one of this instance's certificates on that port depends on it."""
+    """Return the dates of one CA.
+
+    `is_needed` says that one of this instance's certificates on that port depends on the CA. If a CA is merely trusted,
+    its expiry does not explain why a handshake with this instance's certificates fails.
+    """
     begins = certificate.not_valid_before_utc
     ends = certificate.not_valid_after_utc
     name = f"the CA {certificate.subject.rfc4514_string()} in {path}"
@@ -122,7 +133,10 @@ def _authority(certificate: x509.Certificate, path: Path, port: Port, *, is_need
 
 
 def _issuers(certificate: x509.Certificate, candidates: Sequence[x509.Certificate]) -> Iterator[x509.Certificate]:
-    """Yield the chain above a certificate. Of a CA and its renewal, the one that lasts longer counts."""
+    """Yield the CA among `candidates` that has signed the certificate, then the CA that has signed that CA, and so on.
+
+    If a CA was renewed with the same key, both of its certificates fit. The one that expires later is yielded.
+    """
     issuers = [candidate for candidate in candidates if _has_signed(candidate, certificate)]
     if issuers:
         issuer = max(issuers, key=lambda candidate: candidate.not_valid_after_utc)

@@ -28,7 +28,7 @@ CERTIFICATE_REQUEST = 13
 SERVER_HELLO_DONE = 14
 
 MAX_HANDSHAKE_BYTES = 256 * 1024
-"""The limit in bytes on the server's first flight. A server that sends more is not an etcd."""
+"""The limit on the server's *first flight*: all that it sends before it waits for the client. No etcd sends more."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,12 +36,15 @@ class ServerHandshake:
     """The server's certificate and the subjects of the CAs that it accepts for clients, all in DER."""
 
     certificate: bytes
-    authorities: frozenset[bytes]
-    has_chain: bool  # more certificates follow the server's
+    authorities: frozenset[bytes]  # empty if the server asks for no client certificate
+    has_chain: bool  # whether certificates of CAs follow the server's; `tls` checks that during a rotation
 
 
 def read_handshake(host: str, port: int, within: timedelta) -> ServerHandshake:
-    """Return what the server presents. Raise `Unavailable` if it does not answer or does not support TLS 1.2."""
+    """Return what the server presents, or raise `Unavailable`. `within` is the timeout of each socket operation.
+
+    The reason `MALFORMED` means that the server accepted the connection, but did not go on with TLS 1.2.
+    """
     try:
         with socket.create_connection((host, port), timeout=within.total_seconds()) as connection:
             connection.sendall(_client_hello())
@@ -55,7 +58,11 @@ def read_handshake(host: str, port: int, within: timedelta) -> ServerHandshake:
 
 
 def _client_hello() -> bytes:
-    """Return the bytes of a ClientHello. The library writes them into memory, and then waits for an answer in vain."""
+    """Return the bytes of a ClientHello for TLS 1.2.
+
+    The library begins a handshake on two buffers in memory. It writes its ClientHello to `outgoing`, and then raises
+    `SSLWantReadError`, because `incoming` has no answer.
+    """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE  # the certificate is only read, not trusted

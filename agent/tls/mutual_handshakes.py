@@ -1,7 +1,9 @@
 """Finds out whether this instance and a member trust each other's certificates, by a mutual TLS handshake.
 
-An instance that the members distrust must not join. But gRPC reports a failed handshake as an unavailable server, just
-like a member that is down, which is no reason not to join. So the agent makes the handshake itself. No request is sent.
+The loop uses this before a join, to detect a skipped step in a change of `tls.mode`: the instance and a member then
+share no CA, and the instance must not join. A gRPC call cannot show that. It reports a failed handshake as an
+unavailable server, just like a member that is down, which is no reason not to join. So the agent makes the handshake
+itself, on the member's client port. No request is sent.
 """
 
 from __future__ import annotations
@@ -26,7 +28,8 @@ UNKNOWN_ISSUER = (
     20,  # unable to get local issuer certificate
     21,  # unable to verify the first certificate
 )
-"""OpenSSL's verification errors for a certificate that leads to no trusted CA. That of an expired one is not here."""
+"""OpenSSL's verification errors for a certificate that leads to no trusted CA. The error for an expired certificate is
+left out, because it is no sign of different CAs."""
 
 REJECTED = ("TLSV1_ALERT_UNKNOWN_CA", "SSLV3_ALERT_BAD_CERTIFICATE")
 """The alerts with which Go rejects a client's certificate. Older releases send only the second."""
@@ -36,7 +39,7 @@ OWN_AUTHORITY = re.compile(rb" etcd clients (\d{6}) [0-9a-f]{8}")
 
 
 class MutualHandshakes:
-    """`agent.interfaces.Handshakes` with the agent's client certificate."""
+    """Makes handshakes with the agent's client certificate. It implements `agent.interfaces.Handshakes`."""
 
     def __init__(self, files: TlsFiles, within: timedelta) -> None:
         self._files = files
@@ -50,7 +53,10 @@ class MutualHandshakes:
         return {url: why for url in endpoints if (why := self._distrust_at(url, context))}
 
     def any_trusts_both(self, endpoints: Sequence[ClientUrl]) -> bool:
-        """Return whether an etcd trusts both a CA of the agents and another one, as during a change of mode."""
+        """Return whether an etcd trusts both a CA of the agents and another one, as during a change of mode.
+
+        Raise `Unavailable` if an etcd cannot be reached before one is found that does: the answer is then unknown.
+        """
         return any(self._trusts_both(url) for url in endpoints if is_tls(url))
 
     def _trusts_both(self, endpoint: ClientUrl) -> bool:
@@ -58,14 +64,17 @@ class MutualHandshakes:
             subjects = read_handshake(*host_and_port(endpoint), self._within).authorities
         except Unavailable as trouble:
             if trouble.unknown.why is UnknownReason.MALFORMED:
-                return False  # it has no TLS 1.2, which the mode `ca` needs, so it is not changing from or to that
+                return False  # the mode `ca` needs TLS 1.2, so an etcd without it is not changing from or to that mode
             raise
 
         own = {subject for subject in subjects if OWN_AUTHORITY.search(subject)}
         return bool(own) and own != subjects
 
     def _distrust_at(self, endpoint: ClientUrl, context: ssl.SSLContext) -> str:
-        """Return which side rejects the other's CA. "" if neither does, and also after any other failure."""
+        """Return a phrase that says which side rejects the other's CA, or "" if neither does.
+
+        Any other failure, such as a member that is down, gives "" too: it does not show that the CAs differ.
+        """
         try:
             with socket.create_connection(host_and_port(endpoint), self._within.total_seconds()) as connection:
                 context.wrap_socket(connection).close()

@@ -1,10 +1,14 @@
-"""Detects settings that were copied to another account or region: they name the same bucket, but not the same cluster.
+"""Detects agents that use this cluster's bucket and prefix from another account or region, as with copied settings.
 
-EC2 in that location has never known the cluster's instances, so it proves nothing about them. The agents there start
-nothing and alert the operator (`alert_on_foreign_bucket`). They also file a report under a separate prefix, so that the
-real cluster alerts too (`alert_on_shared_bucket`).
+A *location* is an account and a region. `s.observed.location` is the one that the bucket names for the newest
+generation, and `s.me.location` is this instance's. An agent is *foreign* if both are known and they differ.
 
-The record that fences a site after `recover --from-copy` has a foreign location too, so the same holds there.
+EC2 in a foreign location has never known the cluster's instances, so there they would all look terminated. A foreign
+agent therefore starts nothing, and alerts the operator (`alert_on_foreign_bucket`). It also files a report in the
+bucket, so that the real cluster alerts too (`alert_on_shared_bucket`).
+
+`recover --from-copy` uses the same mechanism to fence the old site. It writes a last record with another location into
+that site's bucket, which makes the site's own agents foreign.
 """
 
 from __future__ import annotations
@@ -30,17 +34,21 @@ RECENT_REPORT_SECONDS = 5 * REPORT_EVERY.total_seconds()
 
 def alert_on_foreign_bucket(s: Situation) -> Decision | None:
     """In the wrong account or region: file a report and alert, because the newest generation belongs to another."""
-    # A terminating instance without data is left to the later rules, so that it can complete its hook.
+    # A terminating instance without data is left to the later rules, so that it can complete its hook. An instance with
+    # data is not: those rules could start a second cluster from copied disks.
     if not s.observed.is_foreign or (s.terminating and not s.holds_data):
         return None
 
-    # After a move to another site, the newest record only fences this site.
+    # `move` marks the record that fences an old site. The cluster has left this bucket, so no report is needed.
     if s.record is not None and (move := s.record.move) is not None:
         alert = AlertOperator.advising(Reason.FOREIGN_BUCKET, *after_a_move(s.policy))
         return do(alert, f"the cluster has moved to {move.to}")
 
     why = f"the cluster in this bucket belongs to {s.observed.location}, and this instance runs in {s.me.location}"
-    # The report tells the real cluster of this instance. One round in each minute files it, and the other rounds alert.
+
+    # One round in each minute files the report, and the other rounds alert. The round after a failed write alerts too,
+    # so that a bucket that refuses the report cannot hide the alert. `FOREIGN` is a generation number that no proof of
+    # loss reads, so the report cannot affect a recovery.
     last = s.memory.attempts.last_at(FileReport, Outcome.DONE)
     if not s.memory.attempts.just_failed(FileReport) and (last is None or s.observed.now - last >= REPORT_EVERY):
         report = Report(s.me.instance, s.me.peer_url, s.me.boot_id, ReportedData.NONE, location=s.me.location)
@@ -69,7 +77,10 @@ def after_a_move(policy: Policy) -> Advice:
 
 
 def ec2_knows_a_member(fleet: FleetDescription | None, membership: Membership) -> bool:
-    """Return whether EC2 knows a member. The cluster then runs in this account and region, whatever the bucket says."""
+    """Return whether this location's EC2 knows the instance of any member. False if there is no `fleet`.
+
+    If it does, the cluster runs here. Other rules use this as evidence of the location besides what the bucket names.
+    """
     return fleet is not None and any(fleet.mentions(member.name) for member in membership.members)
 
 
@@ -78,7 +89,8 @@ def write_location(s: Situation) -> Decision | None:
 
     Without them, agents with a copy of the settings in another region could take the cluster for lost, and replace it.
     """
-    # Only the agent of a working voter (`is_settled`) knows for sure that the generation serves here.
+    # The location is written only if the bucket was read and names none: an Unknown is not None. And only the agent of
+    # a working voter (`is_settled`) knows for sure that the generation serves here.
     if s.observed.location is not None or s.me.location is None or s.identity is None or not is_settled(s.observed):
         return None
     return do(WriteLocation(s.identity.generation, s.me.location), f"this generation serves in {s.me.location}")

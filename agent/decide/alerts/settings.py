@@ -1,7 +1,8 @@
 """Alerts the operator when this instance's settings keep it from becoming a member.
 
-Such an instance adds no member and does not complete its launching hook, so its group terminates no member in exchange.
-There are two comparisons:
+The alerts precede the rules that join and that complete the launching hook. So during an instance refresh with wrong
+settings, the new instance never goes into service, and its group does not go on to terminate a working member.
+Two rules compare this instance with its cluster:
 
 - `alert_on_wrong_settings` applies while no quorum answers this agent. An answer would show that the cluster's name,
   the TLS mode and the client port match. Recovery comes earlier in the table, so a fleet that was replaced as a whole
@@ -46,14 +47,17 @@ def alert_on_skipped_tls_step(s: Situation) -> Decision | None:
     if isinstance(membership, Unknown) or not is_about_to_join(s.observed) or s.terminating or s.in_warm_pool:
         return None
 
+    # `own` is the member whose data is on this disk, if any. A member that has not started has no client URLs to judge.
     own = s.own_entry(membership)
     others = [member for member in membership.members if member.started and member != own and _stays(s, member)]
 
-    # The CAs are changing if the local settings say so, or if a member trusts those of both "files" and "ca".
+    # Is the cluster changing between the modes "files" and "ca", and so between CAs? The local `tls.also` may say so.
+    # If it does not, a member that trusts the CAs of both modes shows it (`trusts_both`).
     changes_authority = s.policy.tls_also in ("files", "ca") or s.observed.trusts_both is True
 
-    # `distrust` has the members that share no CA with this instance. Outside any change of the mode, that is no sign of
-    # a skipped step, and does not keep this instance out.
+    # `distrust` has the members with which a handshake failed over a CA, each with a phrase for the message. It counts
+    # only during a change of the mode. At other times no step can have been skipped, and one member's bad certificate
+    # must not keep this instance out. A failed read of `distrust` is handled by the wait at the end.
     distrust = known_or(s.observed.distrust, {}) if changes_authority or s.policy.tls_also else {}
 
     conflicts = {member: why for member in others if (why := _conflict_of_urls(s, member) or distrust.get(member.id))}
@@ -65,8 +69,9 @@ def alert_on_skipped_tls_step(s: Situation) -> Decision | None:
         described = "; ".join(f"{member} {why}" for member, why in conflicts.items())
         return do(alert, f"this instance cannot join: tls.mode is {here} here, and {described}")
 
-    # The wait below is for silent members. An instance that already has a member must not wait: its own member is
-    # silent too, so two such instances would wait for each other.
+    # No conflict is known, but a silent member may hide one. An instance that already has a member, under its own name
+    # or on a disk that has moved here, does not wait for silent members. Its own member is silent too, so two such
+    # instances would wait for each other.
     has_moved_here = own is not None and own.started
     if has_moved_here or membership.named(s.me.instance):
         return None
@@ -79,6 +84,8 @@ def _wait_for_unknown_tls_step(s: Situation, others: list[Member], changes_autho
 
     A member's URLs do not show which CAs it trusts. So while those change, nothing is known about a silent member.
     """
+    # The loop makes these two reads only where they matter. So only a failed read is a reason to wait, and not a fact
+    # that was never asked for. If `trusts_both` failed, the CAs may be changing.
     failed = s.observed.failed_reads()
     silent = ", ".join(str(member) for member in others if not s.observed.answers.answered(member.id))
     if silent and (changes_authority or "trusts_both" in failed):
@@ -91,7 +98,11 @@ def _wait_for_unknown_tls_step(s: Situation, others: list[Member], changes_autho
 
 
 def _stays(s: Situation, member: Member) -> bool:
-    """Return False for this instance's old entry, and for a member whose instance is terminating or terminated."""
+    """Return whether this instance will have to talk to that member after it has joined.
+
+    It will not if the member has this instance's own name, or if the member's instance is terminating, terminated or in
+    the warm pool. A member whose instance is not known counts as staying, so that its conflicts are not overlooked.
+    """
     fleet = s.memory.ec2.known_fleet
     instance = None if fleet is None or member.is_unmanaged else fleet.find(InstanceId(member.name))
     ends = instance is not None and (
@@ -101,7 +112,10 @@ def _stays(s: Situation, member: Member) -> bool:
 
 
 def is_about_to_join(observed: Observation) -> bool:
-    """Return whether etcd is stopped, and would start as a new member or under a new peer URL."""
+    """Return whether etcd is stopped, and would start as a new member or under a new peer URL.
+
+    The loop asks this too, and only then makes the handshakes for `distrust` and `trusts_both`.
+    """
     if not isinstance(observed.process, EtcdStopped) or isinstance(observed.disk, Unknown):
         return False
     disk = observed.disk
@@ -112,7 +126,8 @@ def _conflict_of_urls(s: Situation, member: Member) -> str:
     """Return what this member's URLs show that keeps it and this instance apart, or ""."""
     has_tls_peer_url = any(map(is_tls, member.peer_urls))
 
-    # Without TLS here, the member must offer plain text to clients and to peers.
+    # Without TLS here, the member must offer plain text to clients and to peers. One plain client URL is enough.
+    # A member that lists no client URL shows no conflict there.
     if s.policy.client_scheme == "http":
         answers_plain = not member.client_urls or not all(map(is_tls, member.client_urls))
         return "" if answers_plain and not has_tls_peer_url else "requires TLS"
@@ -130,10 +145,12 @@ def alert_on_wrong_settings(s: Situation) -> Decision | None:
     if etcd_refuses_flags(s):
         return do(REFUSED_FLAG, str(s.observed.obstacle))
 
-    # An alert would block this initial member's start, and the others wait until it has started or given up its slot.
+    # An initial member (`founders`) that has no data yet gets no alert. The alert would block the rule that starts it,
+    # and the other initial members wait until it has either started or given up its claim.
     if s.record is not None and s.me.instance in s.record.founders and not s.holds_data:
         return None
 
+    # Compare only if the bucket was read and has no record, or if no quorum has answered and no election explains that.
     return alert_if_settings_differ(s) if s.observed.head is None or s.without_a_cluster else None
 
 
@@ -149,7 +166,8 @@ def etcd_refuses_flags(s: Situation) -> bool:
 def alert_if_settings_differ(s: Situation) -> Decision | None:
     """Return an alert that shows both values if this instance's settings match those of no known member.
 
-    `SharedSettings.differences` compares the cluster's name, the TLS mode and the client port.
+    `SharedSettings.differences` compares the cluster's name, the TLS mode and the client port. There is no alert if
+    nothing is known of the cluster's settings, if one source matches, or if a quorum answers and so proves a match.
     """
     local = SharedSettings.of(s.policy)
     compared = {where: local.differences(theirs) for where, theirs in _cluster_settings(s).items()}
@@ -161,6 +179,7 @@ def alert_if_settings_differ(s: Situation) -> Decision | None:
     # One source is enough for the message. Taking the first by name keeps the text the same in each round.
     where, differences = min(compared.items())
     both = "; ".join(f"{key} is {here} here and {there} {where}" for key, here, there in differences)
+    # An etcd serves although this bucket has no record. So the bucket or the prefix may be wrong here, too.
     if s.observed.head is None:
         hint = "correct these settings, storage.bucket and storage.prefix here and in the launch template"
         why = f"there is no generation in the bucket, but an etcd runs on another instance: {both}"
@@ -174,20 +193,25 @@ def alert_if_settings_differ(s: Situation) -> Decision | None:
 
 
 def _cluster_settings(s: Situation) -> dict[str, SharedSettings]:
-    """Return what is known of the cluster's settings. Each key names its source for a message, such as "on i-0abc"."""
-    # The best source is what the agents of serving members say.
+    """Return what is known of the cluster's settings, or {} if nothing is.
+
+    Each key names its source for a message, such as "on i-0abc".
+    """
+    # The best source is the agents of serving members. They can be asked even if their etcd is out of reach.
     if not isinstance(s.observed.serving, Unknown) and s.observed.serving:
         return {f"on {member.instance}": member.settings for member in s.observed.serving}
 
-    # A member whose data has its present peer URL has already served with these settings' scheme.
+    # What remains is the record, which shows only the TLS mode. It has nothing to add if this disk's data already has
+    # the present peer URL: that member has served with the scheme, http or https, of these settings.
     record = s.record
     if record is None or (s.holds_data and s.identity is not None and s.identity.peer_url == s.me.peer_url):
         return {}
 
-    # Otherwise the initial members' peer URLs in the record imply TLS modes. Two things limit that evidence:
-    # - With `tls.also = "off"` the URLs show no conflict, because this instance asks in both schemes.
-    # - The mode may have changed since the record was written. So only an initial member counts that is still up and
-    #   has filed no report. One that has reported is without a quorum itself.
+    # The scheme of an initial member's peer URL implies its TLS mode at the time of the record. That is weak evidence:
+    # - It is not used with `tls.also = "off"`. This instance then asks in both schemes, so either one would fit.
+    # - The mode may have changed since. So only the initial members in `silent` count, whose instances are up and have
+    #   filed no report. An agent reports when it has no working cluster, so these may be serving out of reach. An
+    #   initial member that has reported lacks a quorum too, which points to an outage and not to wrong settings.
     fleet = s.memory.ec2.known_fleet
     up = {instance.id for instance in fleet.up} if fleet is not None and s.policy.tls_also != "off" else set()
     silent = up - {filed.report.instance for filed in known_or(s.observed.reports, ())} - {s.me.instance}

@@ -2,6 +2,11 @@
 
 *Quick exits* are exits of etcd without a stable run in between. An exit is *unexplained* if no cause on the host has
 been found since, and the installed version has not changed (`agent.model.memory.local_etcd`).
+In a round in which etcd keeps failing, the loop looks for the cause. `s.observed.obstacle` is a cause on the host, such
+as a full disk: None if there is none, and Unknown if the host was not checked. `s.observed.survey` is the inspection of
+etcd's files. An *entry* is this member's entry in the member list.
+
+The rules are tried in the order of this file. If none applies, the rules in `membership/restart.py` restart etcd.
 
     quick exits in a row   cause found while etcd is down          other members       action
     1                      -                                       -                   back off, restart
@@ -66,8 +71,10 @@ def remove_own_broken_member(s: Situation) -> Decision | None:
     """Remove this member when etcd cannot run on its data and the other voters have a quorum without it."""
     broken = _why_data_is_broken(s)
     entry = removable_entry(s)
+    # A removal cannot be undone. So a termination counts here only if IMDS reports it in this round.
     if s.imds_reports_termination and broken is None:
         broken = _crash_loop(s)  # whatever the cause, etcd will not come up on this instance again
+    # A member is unmanaged if a handover names it. It is then never removed from here.
     if broken is None or entry is None or entry.is_unmanaged:
         return None
 
@@ -83,6 +90,7 @@ def remove_own_crashing_learner(s: Situation) -> Decision | None:
     entry = removable_entry(s)
     if _crash_loop(s) is None or entry is None or not entry.is_learner or entry.is_unmanaged:
         return None
+    # A last exit by a stop signal or with status 0 is no crash, whatever the exits before it were.
     if isinstance(s.process, EtcdStopped) and s.process.ended_on_purpose:
         return None
 
@@ -109,7 +117,8 @@ def alert_to_replace(s: Situation, reason: Reason) -> AlertOperator:
     instance = s.me.instance
     termination = replace(terminate(instance, effect="the group launches another"), by_group=True)
 
-    # A kept volume is better repaired: unless a terminating hook lets this agent retire it, the next instance gets it.
+    # For a kept volume, advise a repair first. A termination alone may not help: unless a terminating hook gives this
+    # agent the time to retire the volume, the next instance attaches the same failing volume.
     if reason is Reason.DISK_FAILS and s.disk.volume is not None:
         mend = repair(f"repair {s.disk.volume} on {instance}", instance)
         return AlertOperator.advising(reason, mend, replace(termination, only_if="it is beyond repair"))
@@ -121,11 +130,13 @@ def alert_on_start_failure(s: Situation) -> Decision | None:
     failure = find_start_failure(s)
     broken = _why_data_is_broken(s)
 
-    # Without its member ID, the agent cannot remove the damaged member itself.
+    # The first alert: the data is damaged and a quorum answers, so a removal would help. But the identity file has no
+    # member ID, so `remove_own_broken_member` cannot tell which member to remove.
     unnamed = s.identity is not None and s.identity.member_id is None
     if failure is None and broken is not None and unnamed and not isinstance(s.observed.membership, Unknown):
         return _alert_during_backoff(s, NO_MEMBER_ID_ALERT, f"{broken}; it exited before it reported its member ID")
 
+    # The second alert: a cause on the host. It waits for a crash loop, so that a single failed start alerts no one.
     if failure is None or _crash_loop(s) is None:
         return None
     return _alert_during_backoff(s, ALERTS[failure.kind], str(failure))
@@ -137,6 +148,7 @@ def alert_on_crashes(s: Situation) -> Decision | None:
     # `_why_data_is_broken`, such as a damaged page that was found while no quorum answered.
     if not isinstance(s.process, EtcdStopped) or s.memory.etcd.damage or _why_data_is_broken(s) is not None:
         return None
+    # If etcd's message names data of the v2 API, the cause is known, and the alert need not wait for more exits.
     if s.memory.etcd.unexplained_exits < (CRASH_LOOP_EXITS if s.process.met_v2_data else EXITS_BEFORE_ALERT):
         return None
 
@@ -170,7 +182,11 @@ ALERTS = {
 
 
 def _alert_during_backoff(s: Situation, alert: AlertOperator, why: str) -> Decision | None:
-    """Return the alert during the backoff only, so that etcd is still restarted when the backoff ends."""
+    """Return the alert while the pause before etcd's next start lasts, and otherwise None.
+
+    These rules precede the restart in the table. An alert in every round would keep etcd from being started again, even
+    after the operator has fixed the cause.
+    """
     due = etcd_start_due_in(s)
     return do(alert, why) if due is not None and due > timedelta(0) else None
 
@@ -187,7 +203,10 @@ def _crash_loop(s: Situation) -> str | None:
 
 
 def _why_data_is_broken(s: Situation) -> str | None:
-    """Return why the data is blamed for a crash loop, or None if it is not."""
+    """Return why the data is blamed for a crash loop, or None if it is not.
+
+    That takes enough unexplained exits, a host that was checked in this round, and evidence of damage.
+    """
     crashes = _crash_loop(s)
     exits = s.memory.etcd.unexplained_exits
     if crashes is None or exits < CRASH_LOOP_EXITS or isinstance(s.observed.obstacle, Unknown):
@@ -213,6 +232,7 @@ def _why_instance_is_unfit(s: Situation) -> str | None:
     if isinstance(failure, StartFailure) and failure.kind is StartFailureKind.DISK:
         return str(failure)
 
+    # Damaged data blames the instance only if it has just happened here before, and no cause on the host explains it.
     broken = _why_data_is_broken(s)
     if broken is None or find_start_failure(s) is not None or not quarantined_recently(s):
         return None
@@ -220,15 +240,23 @@ def _why_instance_is_unfit(s: Situation) -> str | None:
 
 
 def quarantined_recently(s: Situation) -> bool:
-    """Return whether broken data was quarantined recently. `abs` limits the effect of a clock step."""
+    """Return whether data on which etcd kept exiting went to this disk's quarantine within `RECENT_QUARANTINE`.
+
+    If the clock was set back, that time lies in the future. With `abs`, a time far in the future is not recent.
+    """
     return any(abs(s.observed.wall - at) < RECENT_QUARANTINE for at in s.disk.broken_at)
 
 
 def find_start_failure(s: Situation) -> StartFailure | None:
-    """Return the start failure found on this host, or one for an installed etcd too old for the others' data format."""
+    """Return the cause on this host that keeps etcd from starting. None: none was found, or the host was not checked.
+
+    Besides the host's own finding, an installed etcd that is too old for the other members is such a cause.
+    """
     if isinstance(s.observed.obstacle, StartFailure):
         return s.observed.obstacle
 
+    # Compare with the format of each member's data (`storage_version`), or else with its version. In a downgrade, the
+    # format is already that of the older version.
     installed = s.observed.etcd_version
     statuses = [status for status in s.observed.answers.of.values() if isinstance(status, MemberStatus)]
     newer = [
@@ -236,8 +264,10 @@ def find_start_failure(s: Situation) -> StartFailure | None:
         for status in statuses
         if is_newer_minor(status.storage_version or status.version, str(installed))
     ]
+    # The installed etcd is blamed only if every member that answers is newer. A mix of versions is an upgrade or a
+    # downgrade under way, in which the older version still works.
     if not newer or len(newer) < len(statuses):
-        return None  # during an upgrade or downgrade, the older version still works
+        return None
 
     why = f"etcd {installed} is installed, and the other members run {max(newer)}"
     return StartFailure(StartFailureKind.BINARY, why)
@@ -247,7 +277,11 @@ def find_start_failure(s: Situation) -> StartFailure | None:
 
 
 def removable_entry(s: Situation) -> Member | None:
-    """Return this member's entry if it is down and the working voters are a quorum without it."""
+    """Return this disk's entry in the member list if the cluster can spare that member, and otherwise None.
+
+    The member must be silent, and the working voters must be a quorum without it. The list must be that of this disk's
+    own cluster and of the newest generation. The callers check whether the member is unmanaged.
+    """
     identity = s.identity
     membership = s.observed.membership
     if identity is None or identity.member_id is None or identity.stage is Stage.FENCED:
@@ -266,7 +300,7 @@ def _is_own_cluster(s: Situation, membership: Membership) -> bool:
 
 
 def _is_newest_generation(s: Situation) -> bool:
-    """Return whether the disk belongs to the newest generation. Older data is fenced, whatever its state."""
+    """Return whether the disk belongs to the newest generation. The fencing rules deal with older data."""
     head = s.record
     identity = s.identity
     return isinstance(head, GenerationRecord) and identity is not None and head.generation == identity.generation

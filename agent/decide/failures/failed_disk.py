@@ -7,6 +7,12 @@
     terminates     does not need this disk                     retire a kept volume, then complete the hook
 
 A full disk only alerts: space can be freed. A kept volume that the quorum may need goes to the next instance.
+
+Both rules precede the fencing and starting rules in the table, which would otherwise fail at the same write in every
+round. The cluster can do without the disk in two cases:
+
+- the disk has a member that the others can spare (`_dispensable_member`);
+- the disk has no member of the current cluster at all (`_is_unneeded`).
 """
 
 from __future__ import annotations
@@ -27,7 +33,8 @@ from agent.model.host.disk import StartFailure, StartFailureKind
 from agent.model.known import Unknown
 
 RETRY_AFTER = timedelta(minutes=1)
-"""How long the alert decides the rounds after a failed write. The other rules then get a round, and retry the write."""
+"""For this long after a failed write, `give_up_on_refused_writes` applies and blocks the rules below it. Then it lets
+them try the write again, so that the agent notices a repaired disk."""
 
 
 def complete_hook_for_failed_disk(s: Situation) -> Decision | None:
@@ -40,10 +47,12 @@ def complete_hook_for_failed_disk(s: Situation) -> Decision | None:
     if failure is None or not s.terminating:
         return None
 
+    # Step 1: remove the member. That cannot be undone, so IMDS must report the termination in this very round.
     entry = _dispensable_member(s)
     if entry is not None and s.imds_reports_termination:
         return do(RemoveMember(entry.id), f"this instance is terminating, and the disk of {entry} fails: {failure}")
 
+    # Steps 2 and 3: once the disk has no member, retire its volume. If there is none to retire now, complete the hook.
     if not _is_unneeded(s) or not hook_is_due(s):
         return None
     completion = do(CompleteHook(pending_hook(s)), f"the cluster does not need this disk, and it fails: {failure}")
@@ -52,17 +61,20 @@ def complete_hook_for_failed_disk(s: Situation) -> Decision | None:
 
 def give_up_on_refused_writes(s: Situation) -> Decision | None:
     """Ask for a new instance, or alert, when a write has just failed and the disk is found to be failing or full."""
+    # `failed_at` is set if the agent's last action that writes to this disk has failed, such as a start of etcd.
     failure = _failure(s, StartFailureKind.DISK, StartFailureKind.FULL)
     failed_at = s.memory.attempts.disk_failed_at
     if failure is None or failed_at is None or s.terminating or s.observed.now - failed_at >= RETRY_AFTER:
         return None
 
+    # Giving up the instance gives up its disk, so the cluster must not need that disk.
     is_replaceable = failure.kind is StartFailureKind.DISK and (_is_unneeded(s) or _dispensable_member(s) is not None)
     if is_replaceable and s.policy.replace_unhealthy and _has_no_hold(s):
         request = have_instance_replaced(s, str(failure))
         if request is not None:
             return request
 
+    # The alert also fills the rounds in which no request can be made, such as those just after a request.
     alert = alert_to_replace(s, Reason.DISK_FAILS) if is_replaceable else ALERTS[failure.kind]
     return do(alert, str(failure))
 
@@ -76,8 +88,8 @@ def _failure(s: Situation, *kinds: StartFailureKind) -> StartFailure | None:
 def _has_no_hold(s: Situation) -> bool:
     """Return whether no hold is or may be in force.
 
-    A hold would suspend the request for a new instance. A later rule would then retry the write, and no alert would
-    be raised.
+    During a hold, the table passes over a request for a new instance and goes on to the later rules. They would retry
+    the failing write, and no alert would be raised. So the caller chooses the alert instead.
     """
     return reason_to_pause(s.observed, s.memory) is None
 
@@ -92,7 +104,9 @@ def _dispensable_member(s: Situation) -> Member | None:
     if entry is None or entry.is_unmanaged or s.identity is None or not s.holds_data or is_copy(s):
         return None
 
-    # A volume that came from another instance is this one's once the ledger says so.
+    # The disk is this instance's own if the identity file names this instance. A kept volume that has moved here still
+    # names its former instance, and the failing disk cannot take a new identity file. Such a volume counts as this
+    # instance's own if its last ledger entry (`recorded`) names this instance.
     has_arrived = has_moved(s) and recorded is not None and not recorded.retired and recorded.instance == s.me.instance
     return entry if s.identity.instance == s.me.instance or has_arrived else None
 
@@ -100,7 +114,8 @@ def _dispensable_member(s: Situation) -> Member | None:
 def _is_unneeded(s: Situation) -> bool:
     """Return whether the cluster cannot need this disk.
 
-    That is so if the disk is of an older generation, or if a quorum answers and the disk has no member's data.
+    That is so if the disk is of an older generation. It is also so if a quorum answers, and the disk either has no data
+    or has that of a removed member. In any doubt, the disk counts as needed.
     """
     membership = s.observed.membership
     identity = s.identity

@@ -5,9 +5,15 @@
     leader     stalled                                               any other voter's        transfer leadership
     follower   stalled for longer than `learner_timeout`             the leader's, then any   mark it unhealthy
 
-A leader whose raft log hangs sends no heartbeats, so the others elect another. One whose database hangs keeps leading.
-A stalled voter's agent may hang on the same disk, so other agents act for it. They remove no member: Auto Scaling
-terminates the instance, with the usual hooks, and only with `autoscaling.replace_unhealthy`.
+A *sync* is an fsync of the raft log, as etcd's metrics time it. A voter is *stalled* if it answers, but applies nothing
+although it is behind.
+
+If a leader's raft log hangs, it sends no heartbeats, and etcd elects another leader by itself. If only its database
+hangs, it keeps leading, so an agent has to move the leadership.
+
+A stalled voter's agent may hang on the same disk. So another agent acts for it, once the work is overdue
+(`may_stand_in`). No rule here removes a member. Auto Scaling terminates an instance that is marked unhealthy, with the
+usual hooks. The agents mark one only with `autoscaling.replace_unhealthy`.
 """
 
 from __future__ import annotations
@@ -48,7 +54,8 @@ def move_lead_from_sick_disk(s: Situation) -> Decision | None:
     if membership is None or isinstance(local, Unknown) or not s.may_try(MoveLeader):
         return None
 
-    # A disk that is slow only under a leader's load would otherwise pass the leadership round for ever.
+    # Pause after a transfer. A disk that is slow only under a leader's load would otherwise make the leadership go from
+    # voter to voter for ever.
     leader = membership.find(local.leader)
     if leader is None or (moved_at is not None and s.observed.now - moved_at < TRANSFER_EVERY):
         return None
@@ -65,8 +72,9 @@ def _move_lead_from_slow_disk(s: Situation, local: MemberStatus, others: list[Me
     if not health.is_slow(local.member_id, KEPT_MEANS):
         return None
 
-    # Each mean is the sync time between two reads of a member's metrics. The others' metrics are read only once the
-    # leader's syncs are slow, so they have one mean less. Their worst mean is compared with the leader's best.
+    # Each mean is a member's average sync time between two reads of its metrics, and the last `KEPT_MEANS` are kept.
+    # The others' metrics are read only once the leader's syncs are slow, so they have one mean less. A voter is fast
+    # only if even its worst mean is `FASTER_BY` times as fast as the leader's best.
     own_best = min(health.syncs[local.member_id].means)
     means_of = {member: health.syncs[member.id].means for member in others if member.id in health.syncs}
     fast = [
@@ -85,10 +93,11 @@ def _move_lead_from_slow_disk(s: Situation, local: MemberStatus, others: list[Me
 
 def _move_lead_from_stalled_leader(s: Situation, leader: Member, others: list[Member]) -> Decision | None:
     """On a follower, transfer leadership if the leader has been stalled for long. Its own agent may hang too."""
-    since = s.memory.health.stalled_since(s.observed.now).get(leader.id)
+    since = s.memory.health.stalled_since(s.observed.now).get(leader.id)  # None: the leader is not stalled
     best = best_next_leader(s, others)
     if best is None or not may_stand_in(since, s.observed):
         return None
+    # etcd accepts a transfer only at the leader, so the action has the leader's URL.
     return do(MoveLeader(best.id, s.policy.client_url_of(leader)), f"the leader {leader} is stalled: {best} takes over")
 
 
@@ -99,19 +108,26 @@ def replace_stalled_voter(s: Situation) -> Decision | None:
     if not s.policy.replace_unhealthy or membership is None or fleet is None or not s.may_try(MarkUnhealthy):
         return None
 
+    # Wait while another instance arrives or leaves. That includes the termination of an instance that was marked
+    # before, and the launch of its replacement. So the stalled voters are replaced one at a time.
     changing = (instance for instance in fleet.up_with_agent if phase_of(instance.lifecycle) in CHANGING)
     if not all(_waits_as_working_voter(s, instance, membership) for instance in changing):
         return None
 
+    # An operator's hold tag on an instance protects its voter. `has_generation=True` leaves out the tag value `adopt`,
+    # which has lapsed in a running cluster.
     stalled = s.memory.health.stalled_since(s.observed.now)
     held = {str(instance.id) for instance in fleet.instances if in_force(instance.hold, has_generation=True)}
     in_service = (member for member in membership.voters if fleet.lifecycle_of(member.name) == "InService")
     candidates = (member for member in in_service if member.id in stalled and member.name not in held)
     for voter in candidates:
+        # Skip this agent's own voter, and a voter without which the others are no working quorum: the group would
+        # terminate a disk that the quorum may need.
         if voter.name == s.me.instance or why_needed(s, voter, STOP):
             continue
 
-        # A voter that receives the leader's snapshot looks stalled too, so it gets as much time as a learner.
+        # A voter that receives the leader's snapshot looks stalled too, so it gets as much time as a learner. After
+        # that time the leader's agent acts. Another agent does so only if the leader's has not.
         due = stalled[voter.id] + learner_timeout(s)
         if s.observed.now >= due and (s.observed.local_is_leader or may_stand_in(due, s.observed)):
             since = s.observed.timestamp(stalled[voter.id])
@@ -124,8 +140,9 @@ def replace_stalled_voter(s: Situation) -> Decision | None:
 def _waits_as_working_voter(s: Situation, instance: Instance, membership: Membership) -> bool:
     """Return whether the instance has a working voter, and waits at a lifecycle hook.
 
-    That voter may be waiting for the stalled voter. If `replace_stalled_voter` waited for it in turn, neither wait
-    would end.
+    Such an instance does not delay `replace_stalled_voter`. For example, a terminating voter stays in its hook until
+    the cluster can spare it, which the stalled voter prevents. If the replacement of the stalled voter waited for that
+    termination in turn, neither wait would end.
     """
     works = any(
         not member.is_learner and s.observed.answers.works(member.id) for member in membership.named(instance.id)

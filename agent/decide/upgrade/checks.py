@@ -1,6 +1,10 @@
 """Checks for a change of etcd's version, used by both the rules and `upgrade plan`. A "line" is a minor version.
 
-Each check is named after what it looks for. It yields a `Problem` for each finding, and nothing if it passes.
+Each check is named after what it looks for. It yields a `Problem` for each finding, and nothing if it passes. The
+callers choose which checks apply. `version` is always the full version that is about to be started, such as "3.6.11".
+A text that is no version number has no line, and passes the checks of versions.
+
+A line's *minimum patch* is the oldest release that etcd's upgrade guides allow to upgrade from or to.
 """
 
 from __future__ import annotations
@@ -50,8 +54,8 @@ class Problem:
     """A failed check. A `Reason` needs the operator; a `Blocker` may clear by itself."""
 
     kind: Reason | Blocker
-    fact: str
-    fix: str
+    fact: str  # what is wrong
+    fix: str  # what the operator can do about it
 
 
 def answering(members: Statuses) -> list[MemberStatus]:
@@ -74,6 +78,7 @@ def bad_version(version: str) -> Iterator[Problem]:
 
 def old_patch(version: str) -> Iterator[Problem]:
     """Require the target of an upgrade or downgrade to be at least the minimum patch of its line."""
+    # `bad_version` already reports a release with a fatal bug.
     if is_below_minimum(version) and not fatal_bug(version):
         yield Problem(
             Reason.UPGRADE_PATH, f"etcd {version} is below its line's minimum patch", what_to_install(version)
@@ -81,7 +86,7 @@ def old_patch(version: str) -> Iterator[Problem]:
 
 
 def old_members(version: str, old: Minor, members: Statuses) -> Iterator[Problem]:
-    """Require the minimum patch of the old line on every member before an upgrade."""
+    """Require the minimum patch of the `old` line before an upgrade. A member that does not answer is not judged."""
     if behind := below_minimum(old, members):
         fact = f"etcd {version} needs a newer patch on {', '.join(behind)}"
         yield Problem(
@@ -104,7 +109,10 @@ def refused_flags(line: Minor, policy: Policy) -> Iterator[Problem]:
 
 
 def lost_flags(old: Minor, new: Minor, policy: Policy) -> Iterator[Problem]:
-    """Report the flags that have an effect on the old line and none on the new one."""
+    """Report the flags that have an effect on the old line, and that the new one accepts but ignores.
+
+    Those that the new line refuses are left to `refused_flags`.
+    """
     extra = dict(policy.etcd_extra)
     already_unfit = {unfit.flag for unfit in unfit_flags(extra, old)}
     ignored = (unfit for unfit in unfit_flags(extra, new) if not unfit.refused)
@@ -116,10 +124,17 @@ def _problem(flag: UnfitFlag) -> Problem:
 
 
 # Data of the v2 API
+#
+# A *disk snapshot* is etcd's own checkpoint of its raft log, and not a backup in the bucket. At a start, etcd replays
+# the raft log from its last disk snapshot on, and so meets the v2 requests after it. Those come from v2 clients, and
+# from etcd 3.5 itself: each 3.5 member writes some to the raft log.
 
 
 def v2_data_in_the_files(version: str, whose: str, found: V2Data, policy: Policy) -> Iterator[Problem]:
-    """Check the step from 3.5 to 3.6. etcd can be told to ignore the keys, but not the requests."""
+    """Check the step from 3.5 to 3.6, which exits on v2 data. `whose` names the owner of the files for the message.
+
+    The flag `v2-deprecation` can make etcd ignore v2 keys, but no flag makes it ignore the requests of v2 clients.
+    """
     keys = found.keys and ("v2-deprecation", "write-only-skip-check") not in policy.etcd_extra
     if keys or found.requests:
         what = "v2 keys in its last disk snapshot" if keys else "requests of v2 clients in its raft log"
@@ -130,7 +145,7 @@ def v2_data_in_the_files(version: str, whose: str, found: V2Data, policy: Policy
 def v2_requests_in_the_log(version: str, count: int | Unknown, whose: str = "this instance") -> Iterator[Problem]:
     """Check a member that restarts on its data. `count` is the number of v2 requests after its last disk snapshot.
 
-    Early releases of etcd 3.7 panic on such requests, which etcd 3.5 has left in the raft log.
+    Early releases of etcd 3.7 panic on such requests. An unknown count fails the check, like any count but 0.
     """
     if panics_on_v2_requests(version) and count != 0:
         content = f"is unknown ({count.detail})" if isinstance(count, Unknown) else f"holds {count}"
@@ -140,7 +155,11 @@ def v2_requests_in_the_log(version: str, count: int | Unknown, whose: str = "thi
 
 
 def v2_requests_for_a_new_member(version: str, members: Statuses) -> Iterator[Problem]:
-    """Check a new member: it replays a short raft log from the start, and cannot inspect that log beforehand."""
+    """Check a new member, for the same panic as `v2_requests_in_the_log`.
+
+    While the cluster's raft log is short, a new member replays it from its start, with any requests of etcd 3.5. The
+    new member has no files to search yet, so a short log alone fails the check.
+    """
     if panics_on_v2_requests(version) and any(status.applied_index < COMPACTED_AFTER for status in answering(members)):
         fact = f"etcd {version} panics on requests of 3.5, and a new member would replay the whole raft log"
         fix = f"use etcd 3.7.4 or later, or wait until the cluster has applied {COMPACTED_AFTER} writes"
@@ -183,11 +202,13 @@ def snapshot_problems(
     fix = "the version changes only after a fresh snapshot: `etcd-asg-agent snapshot take` makes one"
     manifest = observed.manifest
     listed = observed.snapshots
+    # The newest snapshot counts as readable only if this round has read the manifest of that very snapshot.
     newest = None if record is None or isinstance(listed, Unknown) else newest_snapshot(record, listed)
     if newest is None or not isinstance(manifest, Manifest) or manifest.name != newest.name:
         yield Problem(Blocker.UPGRADE, "no snapshot of this generation can be read", fix)
         return
 
+    # An old snapshot will do for an idle cluster, if it still has exactly what each answering member has applied.
     age = timedelta(seconds=round(newest.age_seconds))
     lacks_writes = any(not is_current(manifest, status) for status in answering(members))
     if age > FRESH_INTERVALS * policy.snapshot_interval and lacks_writes:

@@ -9,9 +9,15 @@
     older                               alert, except in a downgrade    alert
     unknown                             joins: etcd checks it itself    starts, unless a newer line ran last
 
-The cluster's version is etcd's own: the lowest that the members run, or the target of a downgrade. A member with data
-reads it from its database, because it cannot change while that member is down. An older etcd is never started on newer
-data: 3.4 writes to the database before it exits.
+Three versions are involved. The observation has:
+
+- `etcd_version`: the installed binary, which would be started;
+- `last_run`: the binary that last ran on this data, if the agent has recorded it;
+- `data_version`: the *cluster's version* as this member's database has it. It is None without data.
+
+The cluster's version is etcd's own term: the lowest line that the members run, or the target of a downgrade. A member
+with data reads it from its database, because it cannot change while that member is down. An older etcd is never started
+on newer data: 3.4 writes to the database before it exits.
 
 A restart does not wait for other members that are down: two that are upgraded together would wait for each other.
 Without a quorum, only an etcd that cannot run on the data is refused, because the quorum may need this member.
@@ -41,9 +47,10 @@ from agent.model.policy import Policy
 
 
 def check_restart_version(s: Situation) -> Decision | None:
-    """Check another etcd version before it starts on this data: one minor version up at most, after a fresh snapshot.
+    """Wait or alert if the installed etcd should not start on this data. None lets the later rules restart it.
 
-    A terminating instance starts etcd anyway: if it fails, the member is removed.
+    A terminating instance is not checked, so that its hook does not wait for an operator. If its etcd then keeps
+    failing, its member is removed.
     """
     if s.running or not s.holds_data or s.terminating:
         return None
@@ -56,8 +63,9 @@ def check_join_version(s: Situation) -> Decision | None:
     if s.running or s.holds_data or isinstance(membership, Unknown):
         return None
 
-    # If this instance has lost its disk, `join` first removes its old entry. The checks wait for silent voters, so two
-    # such instances would otherwise wait for each other's entries.
+    # If this instance has lost its disk, its old entry is still in the member list, and silent. Skip the checks, so
+    # that `join` can remove that entry. The checks wait for silent voters, so two such instances would otherwise wait
+    # for each other's entries. The checks apply again once the entry is gone, before a new member is added.
     has_stale_entry = s.identity is None and s.entry_of(s.me.instance, membership) is not None
     return None if has_stale_entry else _first(_join_problems(s))
 
@@ -86,9 +94,11 @@ def _restart_problems(s: Situation) -> Iterator[Problem]:
     installed_minor = _installed(s.observed)
     cluster_minor = cluster_version(s.observed)
     if installed_minor is None or cluster_minor is None:
-        return
+        return  # nothing can be compared, and etcd is started
     yield from _cannot_run_on_data(s.observed, installed_minor, cluster_minor, s.policy)
 
+    # The remaining checks are precautions for a change of version. Without a quorum they are skipped, because the
+    # quorum may need this member. They are also skipped for a member that is still on its first start.
     quorum_answers = isinstance(s.observed.membership, Membership)
     is_new = s.identity is not None and s.identity.stage in (Stage.STARTING, Stage.JOINING)  # no etcd has served it yet
     if quorum_answers and not is_new and _is_another_etcd(s.observed, cluster_minor):
@@ -100,11 +110,14 @@ def _cannot_run_on_data(
 ) -> Iterator[Problem]:
     """Yield what would make the installed etcd fail on this data, or damage it."""
     version = str(observed.etcd_version)
-    # Only the data's own version counts here. If it names none, `cluster_minor` is merely what the other members run.
+    # Refuse an older etcd only if the data itself names a newer version. If the data names none, `cluster_minor` is
+    # what the other members run, which does not show that this data is too new.
     if installed_minor < cluster_minor and _data_version(observed) is not None:
         yield _too_old(version, cluster_minor, suffix="; this data stays as it is")
     yield from _too_new(version, installed_minor, cluster_minor)
 
+    # The loop reads `v2_data` and `v2_requests` only for a version that fails on them. If the read of `v2_data` has
+    # failed, etcd is started. Should it then exit on v2 data, `alert_on_crashes` names that cause.
     if isinstance(observed.v2_data, V2Data):
         yield from checks.v2_data_in_the_files(version, "this instance", observed.v2_data, policy)
 
@@ -121,6 +134,8 @@ def _version_change_problems(s: Situation, installed_minor: Minor, cluster_minor
     yield from checks.bad_version(version)
     yield from checks.refused_flags(installed_minor, s.policy)
 
+    # The cluster's version stays the older line until every member is upgraded. So a member that has already run the
+    # newer line is not upgrading again when it restarts.
     last_minor = minor_of(str(s.observed.last_run))
     first_start_on_newer_minor = installed_minor > cluster_minor and last_minor != installed_minor
     if first_start_on_newer_minor:
@@ -128,9 +143,10 @@ def _version_change_problems(s: Situation, installed_minor: Minor, cluster_minor
 
 
 def _unchecked_downgrade(observed: Observation) -> Iterator[Problem]:
-    """Block an older etcd while the data's version is unreadable.
+    """Block an etcd of an older line than the one that ran last, while the data's version cannot be read.
 
-    Data that is known to be damaged starts anyway: `crash_loop` replaces its member only after etcd has crashed on it.
+    The data may then be too new for it. A damaged database (`MALFORMED`) is the exception, and etcd starts on it:
+    `crash_loop` replaces its member only after etcd has crashed on it.
     """
     unread = isinstance(observed.data_version, Unknown) and observed.data_version.why is not UnknownReason.MALFORMED
     if unread and is_newer_minor(str(observed.last_run), str(observed.etcd_version)):
@@ -154,10 +170,12 @@ def _join_problems(s: Situation) -> Iterator[Problem]:
         return
 
     voters = _others(s, learners_too=False)
+    # During a downgrade, "one line newer" is measured from the downgrade's target.
     yield from _too_new(version, installed_minor, _effective_version(cluster_minor, voters))
     yield from checks.refused_flags(installed_minor, s.policy)
     if installed_minor < cluster_minor:
         yield from _older_member_problems(version, installed_minor, cluster_minor, voters)
+    # Unlike a restart, a join with a newer line waits until all voters work: no quorum depends on a new member.
     if installed_minor > cluster_minor:
         yield from checks.unhealthy_members(voters)
         yield from checks.v2_requests_for_a_new_member(version, voters)
@@ -186,11 +204,12 @@ def _upgrade_problems(s: Situation, version: str, cluster_minor: Minor) -> Itera
     yield from checks.old_members(version, cluster_minor, others)
     yield from checks.lost_flags(cluster_minor, next_minor(cluster_minor), s.policy)
 
-    # Only the first member on the newer line waits for a snapshot, which is the way back. It needs another member
-    # that answers, and so can take one.
+    # Only the first member on the newer line waits for a snapshot, which is the way back. This member is the first if
+    # all others that answer run the older line. If none answers, none could take a snapshot, and there is no wait.
     if checks.lines_of(others) == {cluster_minor}:
-        # An alarm delays only a new member, and not if the agents clear NOSPACE themselves. They do that only when
-        # every member works and no instance is joining, so they would wait for this one while it waits for them.
+        # An alarm delays only a new member, and not a restart. It does not delay even that if the agents are set to
+        # clear NOSPACE themselves (`nospace`). They do so only while no instance is joining, so they and this instance
+        # would wait for each other.
         if not s.holds_data and not s.policy.nospace:
             yield from checks.alarms(others)
         yield from checks.snapshot_problems(cluster_minor, others, s.record, s.observed, s.policy)
@@ -203,6 +222,7 @@ def _older_member_problems(
     # A silent voter may already run the older line. So wait for its answer instead of alerting on this version.
     yield from checks.unhealthy_members(voters)
     replies = checks.answering(voters)
+    # Either a downgrade has converted the voters' data, or it is converting that data, or there is no downgrade.
     if all(checks.is_ready_for(installed_minor, status) for status in replies):
         yield from checks.old_patch(version)
     elif any(minor_of(status.downgrade_to) == installed_minor for status in replies):
@@ -229,7 +249,11 @@ def _too_new(version: str, installed_minor: Minor, cluster_minor: Minor) -> Iter
 
 
 def cluster_version(observed: Observation) -> Minor | None:
-    """Return the cluster's version from this member's data, else the lowest that the members run. None: unknown."""
+    """Return the cluster's version from this member's data, else the lowest that the members run. None: unknown.
+
+    The members' versions stand in only if there is no data, or the data names no version, and a quorum answers. They
+    do not stand in for data that could not be read.
+    """
     if isinstance(observed.data_version, Unknown):
         return None
     replies = observed.answers.of.values() if isinstance(observed.membership, Membership) else ()
@@ -238,22 +262,28 @@ def cluster_version(observed: Observation) -> Minor | None:
 
 
 def _data_version(observed: Observation) -> Minor | None:
-    """Return the cluster's version as this disk's data has it, or None if the data names none."""
+    """Return the cluster's version as this disk's data has it, or None if the data names none or was not read.
+
+    `UNDETERMINED` is etcd's placeholder until the leader has heard from every member, and so is no version either.
+    """
     minor = minor_of(observed.data_version) if isinstance(observed.data_version, str) else None
     return None if minor == UNDETERMINED else minor
 
 
 def changes_version(observed: Observation) -> bool:
-    """Return whether the next start on this instance's data uses another etcd version than the last one."""
+    """Return whether the next start on this instance's data uses another etcd version than the last one.
+
+    The loop then looks for the quorum before it restarts etcd, so that the checks of a version change can apply.
+    """
     data = _data_version(observed)
     return data is not None and _is_another_etcd(observed, data)
 
 
 def meets_v2_data(observed: Observation) -> bool:
-    """Return whether the next start is the first on this data by the line of etcd that refuses v2 data.
+    """Return whether the next start is the first of etcd 3.6 (`REFUSED_FROM`) on data of an older line.
 
-    The loop then searches the files for such data. A new learner is exempt: it has its data from that line, and is
-    removed once it has kept crashing.
+    That line exits on data of the v2 API, so the loop then searches the files for such data. A learner that is still
+    joining is exempt. The installed etcd has written its files, and the learner is removed if it keeps crashing.
     """
     identity = observed.disk.identity if isinstance(observed.disk, Disk) else None
     if identity is not None and identity.stage is Stage.JOINING:
@@ -286,7 +316,11 @@ def _installed(observed: Observation) -> Minor | None:
 
 
 def _others(s: Situation, *, learners_too: bool) -> Statuses:
-    """Return the other members' statuses. An entry with this instance's name is left out: its disk may be lost."""
+    """Return the other members' statuses. A quorum must have answered, so that the member list is known.
+
+    Two entries are left out, because this instance's stopped etcd cannot answer for them: that of this disk's data, and
+    one with this instance's name, whose disk may be lost.
+    """
     assert isinstance(s.observed.membership, Membership)
     own = s.own_entry(s.observed.membership)
     members = s.observed.membership.members if learners_too else s.observed.membership.voters
