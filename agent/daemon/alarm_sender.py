@@ -25,7 +25,10 @@ WITHOUT_THE_METRIC = "the alarm needs-operator stays silent unless another agent
 
 
 def pause_after(now: datetime) -> timedelta:
-    """Return the time until the middle of the next minute. Near a minute's ends, a data point could miss its period."""
+    """Return the time until the middle of the next minute.
+
+    Each minute needs a data point. One that is sent near the start or end of a minute could count for another minute.
+    """
     return timedelta(seconds=90 - now.timestamp() % 60)  # 60 to the next minute, and 30 to its middle
 
 
@@ -37,7 +40,7 @@ class AlarmSender:
     send: Callable[[], None]  # raises `CallError` if CloudWatch has not confirmed the data point
     wall: Callable[[], datetime]
     _sent_for: frozenset[str] = frozenset()  # the labels of the problems, if the last minute's data point was sent
-    _has_warned: bool = False
+    _has_warned: bool = False  # a series of failed calls is logged only once
 
     def run(self, stop: threading.Event, on_exception: OnException) -> None:
         while not stop.wait(pause_after(self.wall()).total_seconds()):
@@ -45,16 +48,16 @@ class AlarmSender:
 
     def once(self) -> None:
         """Send the metric if that is due. A failed call is not repeated before the next minute."""
-        # Clear this first, so that every early return below ends the run of sent data points.
+        # `_sent_for` stays empty if this minute sends nothing. The next data point is then logged as a new beginning.
         sent_before, self._sent_for = self._sent_for, frozenset()
 
         summary = self.summariser.summary
         view = self.summariser.view()
         if summary is None or view is None:
-            return
+            return  # the agent has only just started, and knows no problems yet
 
-        # In a large fleet, most instances have no row in the summary, and no agent reads their views. They could not
-        # tell each other that the metric is sent, so hundreds of them would send it.
+        # In a large fleet, most instances are not listed: they have no row in the summary, and no agent reads their
+        # views. They could not tell each other that the metric is sent, so hundreds of them would send it.
         if not self.summariser.is_listed():
             return
         if not is_metric_due(summary, view.facts, self.wall()):
@@ -62,7 +65,7 @@ class AlarmSender:
         if not self._try_to_send():
             return
 
-        # Put the data point into this agent's view, so that the other agents leave the sending to this one.
+        # Note in this agent's view who has sent the metric and when, so that the other agents send none.
         self.summariser.learn(Facts(alarm_metric=SentMetric(self.wall(), summary.instance)), self.wall())
 
         # Log only when the sending begins, or the problems change.

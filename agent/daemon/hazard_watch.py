@@ -3,7 +3,8 @@
 Findings go to the log, the metrics and `/status`. The check runs on its own thread and affects no decision. Every agent
 runs it, so that the status of each instance shows the result. It costs five AWS calls.
 
-The same thread also runs the check of `healing_check.py`, which has calls and a schedule of its own.
+The same thread also calls the *healing check*, which reads whether the groups could still launch an instance: their
+image, subnets, hooks and so on. That check has AWS calls and a schedule of its own (`healing_check.py`).
 """
 
 from __future__ import annotations
@@ -30,9 +31,9 @@ INTERVAL = timedelta(hours=1)
 class HazardWatch:
     """The state of the thread that makes the hourly check."""
 
-    groups: Callable[[], Collection[Group] | None]  # those that the rounds have read; None while they are unknown
-    check: Callable[[Collection[Group]], AwsSettings]  # may raise Unavailable or Refused
-    report: Callable[[AwsSettings | Unknown], None]
+    groups: Callable[[], Collection[Group] | None]  # the Auto Scaling groups that the rounds have read; None: unknown
+    check: Callable[[Collection[Group]], AwsSettings]  # reads their settings; may raise Unavailable or Refused
+    report: Callable[[AwsSettings | Unknown], None]  # shows the hazards in those settings, or that the read failed
     clock: Clock
     check_healing: Callable[[], None]  # is called at each tick, and has a schedule of its own
 
@@ -51,14 +52,14 @@ class HazardWatch:
                     due_in = INTERVAL
                     due_in = self.once()
                 self.check_healing()
-            except Exception:
+            except Exception:  # a bug in a callback must not end the thread
                 log.exception("the check for hazards in AWS failed")
 
     def once(self) -> timedelta:
         """Check once, and return the time until the next check."""
         groups = self.groups()
         if groups is None:
-            return TICK
+            return TICK  # the rounds have not read the groups yet, so try again at the next tick
 
         try:
             self.report(self.check(groups))

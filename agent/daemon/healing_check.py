@@ -1,7 +1,9 @@
 """Reads from time to time whether the groups could still replace an instance: its image, subnets, hooks and so on.
 
 It takes about ten AWS calls. The hazard watch's thread makes them every hour, and the summary's thread while an
-operator is looking. The last result is kept for `status`.
+operator is looking (`watched`). The last result is kept for `status`.
+
+A result (`Prerequisites`) has what AWS has answered. A *finding* is something in it that would hinder a replacement.
 """
 
 from __future__ import annotations
@@ -25,7 +27,11 @@ end before it raises an alert. Such a read also ends an alert soon after a promp
 
 
 class HealingCheck:
-    """The last result, and its schedule. `groups` returns None while they are unknown. `now` is monotonic."""
+    """The last result, and its schedule.
+
+    `groups` returns the fleet's Auto Scaling groups, or None while they are unknown. `read` asks AWS about the groups
+    with the given names. `report` is called with each result. `now` is monotonic.
+    """
 
     def __init__(
         self,
@@ -40,12 +46,12 @@ class HealingCheck:
         self._now = now
 
         self._reading = threading.Lock()
-        self._read_at: datetime | None = None
+        self._read_at: datetime | None = None  # when the last read began; None: there was none
         self._changed_at: datetime | None = None  # the last read whose findings differed from those before
-        # The hooks and target groups that each group has had. AWS keeps no trace of a removed one, so only this memory
-        # shows the loss. It must therefore outlast a failed read.
+        # The hooks and target groups that each group has had, by group name. AWS keeps no trace of a removed one, so
+        # only this memory shows the loss. It is kept apart from `seen`, because it must outlast a failed read.
         self._attachments: Mapping[str, Attachments] = {}
-        self.seen = Prerequisites()
+        self.seen = Prerequisites()  # the last result; empty before the first read
 
     def read_if_due(self, *, watched: bool = False) -> None:
         """Read if that is due. Skip it while another thread reads: behind a slow AWS, threads would pile up."""
@@ -55,7 +61,7 @@ class HealingCheck:
 
         try:
             if self._is_due(watched):
-                self._read_at = self._now()
+                self._read_at = self._now()  # set first, so that a read that raises waits for its interval too
                 with_agent = [group.name for group in groups if not group.agentless]
                 present = self._read(with_agent)
                 self._take(present.after(self._attachments))  # `after` adds what each group has lost
@@ -66,8 +72,8 @@ class HealingCheck:
         if self._read_at is None:
             return True
 
-        # The interval doubles after a change: the next read waits as long as the findings have been unchanged. So the
-        # reads come 5, 10, 20 and 40 minutes after the change.
+        # The next read waits as long as the findings had been unchanged at the last read, within two limits. So the
+        # reads come 5, 10, 20, 40 and 80 minutes after a change, and then hourly.
         unchanged_for = INTERVAL if self._changed_at is None else self._read_at - self._changed_at
         interval = WATCHED_INTERVAL if watched else min(max(unchanged_for, AFTER_A_CHANGE), INTERVAL)
         return self._now() - self._read_at >= interval
@@ -76,11 +82,12 @@ class HealingCheck:
         """Keep and report the result of a read."""
         if _needs(seen) != _needs(self.seen):
             self._changed_at = self._read_at
+        # Merge, so that a group which this read says nothing about keeps its remembered attachments.
         self._attachments = {**self._attachments, **seen.attachments}
         self.seen = seen
         self._report(seen)
 
 
 def _needs(seen: Prerequisites) -> list[str]:
-    """Return the kind of each finding. Their texts cannot be compared, because they may quote a request's ID."""
+    """Return the kind of each finding (`need`), for a comparison. A finding's text may quote a request's ID."""
     return [finding.need for finding in findings(seen)]

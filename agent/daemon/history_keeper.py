@@ -1,7 +1,10 @@
 """Uploads the changes that this agent records to the bucket, so that `history` outlives the instance.
 
-It runs on a thread of its own, so no round or hook waits for it. The more often it has uploaded lately, the longer it
-pauses before the next upload. That is the *pace*, which `agent.summary.keeping` defines.
+A *change* is one event in the cluster's history, such as a new leader. The agent keeps its recent changes in memory and
+on the disk. Each upload is one new object, with the changes that the bucket lacks.
+
+The keeper runs on a thread of its own, so no round or hook waits for it. The more often it has uploaded lately, the
+longer it pauses before the next upload. It also pauses after a failure. These pauses are the *pace*.
 """
 
 from __future__ import annotations
@@ -42,14 +45,14 @@ class HistoryKeeper:
         self._clock = clock
 
         # The changes that an earlier run of the agent left on the disk. The bucket may have some of them already.
-        # It becomes None once `_resume` has found out which.
+        # `_resume` finds out which, before the first upload, and then sets this to None.
         self._inherited: tuple[Change, ...] | None = current()
         self._known: tuple[Change, ...] = ()  # the last answer of `current`
 
         # These changes have the form that the bucket stores: shortened, and without clients' data (`for_viewers`).
-        self._unsaved: tuple[Change, ...] = ()
-        self._saved = frozenset[Change]()
-        self._tried = frozenset[Change]()  # in the last upload that failed
+        self._unsaved: tuple[Change, ...] = ()  # what the next upload will have
+        self._saved = frozenset[Change]()  # what the bucket is known to have
+        self._tried = frozenset[Change]()  # what the last failed attempt should have uploaded
         self._pace = Pace()
 
     def run(self, stop: threading.Event, on_exception: OnException) -> None:
@@ -61,7 +64,7 @@ class HistoryKeeper:
         attempt(Where.TELEMETRY, partial(self.once, is_last=True), on_exception)
 
     def once(self, *, is_last: bool = False) -> None:
-        """Upload what the bucket lacks, if the pace allows that."""
+        """Upload what the bucket lacks, if the pace allows that. `is_last` says that the agent is stopping."""
         if (current := self._current()) != self._known:
             self._note(current)
         if not self._is_due(is_last=is_last):
@@ -74,7 +77,7 @@ class HistoryKeeper:
             if self._is_due(is_last=is_last):
                 self._upload()
         except CallError as trouble:
-            if not self._pace.failures:
+            if not self._pace.failures:  # log only the first failure of a series
                 log.info("the history is not in the bucket yet", extra=facts(because=str(trouble)))
             self._tried = frozenset(self._unsaved)
             self._pace = self._pace.after_failure(self._clock.now())
@@ -89,21 +92,23 @@ class HistoryKeeper:
         if not self._unsaved:
             return False
 
-        # An instance that asks to be replaced is about to be terminated, so that change skips the pause. It does so
-        # only once: otherwise a failing S3 would be called every second.
+        # An instance that asks to be replaced is about to be terminated, so that change is uploaded in a hurry. It gets
+        # only one such attempt: otherwise a failing S3 would be called every second.
         untried = (change for change in self._unsaved if change not in self._tried)
         is_leaving = any(asks_for_replacement(change) and change.instance == self._instance for change in untried)
+        # A hurry skips the pause, unless there have been very many uploads lately.
         return self._pace.allows(self._clock.now(), in_a_hurry=is_last or is_leaving)
 
     def _resume(self, inherited: tuple[Change, ...]) -> None:
         """Learn what earlier runs have uploaded, so that a restart repeats nothing and does not reset the pace."""
+        # This instance's objects in the bucket, each as its name and its age.
         written = self._store.written_by(self._instance)
         now = self._clock.now()
         uploaded_at = tuple(now - timedelta(seconds=age_seconds) for _, age_seconds in written)
         self._pace = Pace(uploads=uploaded_at)
 
         # An object's name has the time of its newest change. Changes are uploaded oldest first, so the bucket has all
-        # changes up to the latest of these times.
+        # inherited changes up to the latest of these times. This run has uploaded nothing yet.
         if written:
             until = max(name.newest_at for name, _ in written)
             self._saved = frozenset(for_viewers(change) for change in inherited if change.at <= until)

@@ -1,6 +1,9 @@
 """Keeps a notice in the bucket while this instance has no usable certificate, on a thread of its own.
 
 With `http.tls`, such an agent cannot answer on its port. The notice is then the only way for `status` to say why.
+
+A notice *lapses*: it is ignored from `LAPSES_AFTER` after its last write, so that a dead agent's notice does not stay.
+So the poster writes it again while the fault lasts. When the fault ends, it *withdraws* the notice at once.
 """
 
 from __future__ import annotations
@@ -21,7 +24,7 @@ from agent.telemetry.log import facts
 
 log = logging.getLogger("agent.daemon")
 
-RENEW_AFTER = LAPSES_AFTER / 4  # a notice lapses by itself, so one that still holds is written again in good time
+RENEW_AFTER = LAPSES_AFTER / 4  # early enough that a failed write can be repeated before the notice lapses
 CHECK_INTERVAL = timedelta(seconds=1)
 AFTER_FAILURE = timedelta(seconds=10)
 
@@ -40,8 +43,10 @@ class NoticePoster:
     notices: Notices
     clock: Clock
     _posted: _Posted | None = None  # the last write, if it succeeded
-    _may_be_in_force: bool | None = None  # None: not known yet, because an earlier run of the agent may have left one
-    _has_warned: bool = False
+    # Whether the bucket may have a notice of this instance that has not lapsed, and so needs a withdrawal.
+    # None: not known yet, because an earlier run of the agent may have left one.
+    _may_be_in_force: bool | None = None
+    _has_warned: bool = False  # a series of failed writes is logged only once
 
     def run(self, stop: threading.Event, on_exception: OnException) -> None:
         pause = CHECK_INTERVAL
@@ -69,6 +74,7 @@ class NoticePoster:
         return True
 
     def _post(self, notice: Notice) -> None:
+        """Write the notice, unless the same one was written within `RENEW_AFTER`."""
         now = self.clock.now()
         if self._posted is not None and self._posted.notice == notice and now - self._posted.at < RENEW_AFTER:
             return
@@ -80,6 +86,7 @@ class NoticePoster:
         self._posted = _Posted(notice, now)
 
     def _withdraw(self) -> None:
+        """Withdraw a notice that may be in force. Once none is, further calls make no request."""
         self._posted = None
         if self._may_be_in_force is None:
             self._may_be_in_force = self.notices.has_recent(self.instance)

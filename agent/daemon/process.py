@@ -66,15 +66,15 @@ class Process:
     # What the agent says about itself
     notifier: Notifier  # to systemd
     pulse: Pulse  # to `/livez`
-    log_fields: dict[str, object]  # added to every journal entry
+    log_fields: dict[str, object]  # added to every journal entry; the instance's ID is put in once IMDS has named it
     metrics: Metrics
     reporter: Reporter  # turns rounds into log lines, metrics and `/status`
 
     # What it says about etcd and the cluster
-    readiness: ReadinessWatch
-    summariser: Summariser
-    summary_watch: SummaryWatch
-    settings_check: SettingsCheck
+    readiness: ReadinessWatch  # answers `/readyz`
+    summariser: Summariser  # makes the summary, and has this agent's view and the history
+    summary_watch: SummaryWatch  # has the summariser refresh the summary, on a thread
+    settings_check: SettingsCheck  # compares the settings file with the settings that the agent runs with
 
     def progress(self, status: str) -> None:
         """Tell `/livez` and systemd's watchdog that the agent is not stuck. `systemctl status` shows the text."""
@@ -86,13 +86,16 @@ class Process:
         if not self.settings.http.tls:
             return None  # the port answers without a certificate, so `status` can ask the agent itself
 
-        # The notice comes from the last round. If the loop is stuck, that round may be long outdated.
+        # The notice comes from the last round. If the loop is stuck, that round may be long outdated, so post nothing.
         is_alive, _ = self.pulse.alive()
         return self.summariser.notice if is_alive else None
 
 
 def set_up_process(settings_path: Path, load_settings: Callable[[], Settings]) -> Process:
-    """Load the settings, take over the log and the stop signals, and build the shared parts. No thread starts yet."""
+    """Load the settings, take over the log and the stop signals, and build the shared parts. No thread starts yet.
+
+    `settings_path` names the file that `load_settings` reads. Both are kept, to notice later changes of that file.
+    """
     settings = load_settings()
     heap.limit_arenas()  # before any thread starts: glibc never removes an arena, and each keeps freed memory
     faulthandler.enable()  # on the watchdog's SIGABRT, write the stack traces of the stuck agent to the journal
@@ -116,6 +119,7 @@ def set_up_process(settings_path: Path, load_settings: Callable[[], Settings]) -
         return AgentState.RUNNING if is_alive else AgentState.STUCK
 
     data_root = settings.etcd.data_root
+    # The history that an earlier run has left. It affects no decision, so an unreadable file counts as empty.
     earlier_changes = known_or(history_file.read(data_root), ())
     summariser = Summariser(policy(settings), own_state, earlier_changes)
 
@@ -142,6 +146,8 @@ def status_server(process: Process) -> StatusServer:
     check_own_files = partial(_check_files, summariser, settings.etcd.data_root)
     files_checker = FilesChecker(check_own_files, process.clock.elapsed, log_exception)
 
+    # `auth` names the users as which this agent reaches etcd. `expect_restart` and `expect_record` let a command have
+    # the next round look in the bucket, for a request to restart etcd or for a newer generation.
     sources = Sources(
         metrics=process.metrics.exposition,
         alive=process.pulse.alive,
@@ -159,11 +165,12 @@ def status_server(process: Process) -> StatusServer:
     )
 
     listen = settings.http.listen
-    host = bind_address(listen.host, routes())
+    host = bind_address(listen.host, routes())  # 0.0.0.0 becomes `::` on a machine that has only IPv6
     return StatusServer(host, listen.port, sources, _https_files(settings))
 
 
 def _stop_on_signals() -> threading.Event:
+    """Return an event that SIGTERM and SIGINT set."""
     stop = threading.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, signals.setting(stop))
@@ -172,6 +179,7 @@ def _stop_on_signals() -> threading.Event:
 
 def _metrics(settings: Settings, clock: SystemClock) -> Metrics:
     """Return the metrics, with those added that no round sets."""
+    # Each rule and each blocker gets its series now, so that a scrape has it before it first applies.
     rules = [*(rule.name for rule in RULES), HOLD]  # `HOLD` is no rule, but a round reports it in place of one
     blockers = [blocker.value for blocker in Blocker]
     metrics = Metrics(version=__version__, rules=rules, blockers=blockers, on_exception=log_exception)
@@ -186,18 +194,19 @@ def _metrics(settings: Settings, clock: SystemClock) -> Metrics:
 
 
 def _readiness_request(settings: Settings) -> Callable[[str], Verdict | None]:
-    """Return a function that asks the etcd at an address for its own readiness."""
+    """Return a function that asks the etcd at an address whether it is ready. None means that etcd cannot tell."""
     local_policy = policy(settings)
     deadline = settings.timing.etcd_read_timeout
     return lambda address: own_readiness(local_policy.metrics_url(address), local_policy.client_url(address), deadline)
 
 
 def _check_files(summariser: Summariser, data_root: Path) -> FilesCheck | None:
-    """Check etcd's files. Return None before the first round, because the result must name this instance."""
+    """Check etcd's files for v2 data. Return None before the first round, because the result names this instance."""
     view = summariser.view()
     return None if view is None else check_files(view.instance, data_root / "data")
 
 
 def _https_files(settings: Settings) -> ServerFiles | None:
+    """Return the certificate and key for the agent's port, or None for plain HTTP. They are etcd's server files."""
     files = server_tls_files(settings) if settings.http.tls else None
     return None if files is None else ServerFiles(files.cert, files.key)

@@ -6,6 +6,9 @@ for that, nor stay on a hung one. The first row that applies decides:
     the last round found a reason to avoid this member   not ready
     etcd gave its own verdict                            that verdict
     etcd cannot tell, or its address is unknown          the last round's verdict, unless the loop is stuck
+
+A reason to avoid a member holds even if its etcd serves reads. For example, the member is a learner or is fenced, its
+instance is terminating, or new TLS connections to it fail.
 """
 
 from __future__ import annotations
@@ -26,11 +29,11 @@ class ReadinessWatch:
     """The source of `/readyz`. A `Verdict` is a pair: whether the check passes, and why."""
 
     ask_etcd: Callable[[str], Verdict | None]  # at an address, with a deadline; None if that etcd cannot tell
-    reporter: Reporter
+    reporter: Reporter  # has what the last round has found
     alive: Callable[[], Verdict]  # whether the loop makes progress
     on_exception: OnException
-    address: str | None = None  # of the local etcd
-    _answer: Verdict | None = field(default=None, init=False)  # to the last check
+    address: str | None = None  # of the local etcd; None: not known yet
+    _answer: Verdict | None = field(default=None, init=False)  # etcd's verdict at the last check; None: it gave none
 
     def run(self, stop: threading.Event, find_address: Callable[[], str | None]) -> None:
         """Ask etcd at each interval, until `stop` is set. `find_address` returns the address of a running etcd."""
@@ -57,9 +60,12 @@ class ReadinessWatch:
         """Return whether clients should use this member. It never waits."""
         if why := self.reporter.why_to_avoid():
             return False, why
-        return self._answer or self.ready_by_round()
+        return self._answer or self.ready_by_round()  # only None falls through: a failing verdict is a non-empty tuple
 
     def ready_by_round(self) -> Verdict:
-        """Return whether the member served the agent's last round. That fails if the loop is stuck or cannot log in."""
+        """Return whether the member served the agent's last round. `/readyz?agent` shows this verdict alone.
+
+        Unlike etcd's own verdict, it also fails if the loop is stuck, or if the agent cannot log in to etcd.
+        """
         is_alive, why = self.alive()
         return self.reporter.ready() if is_alive else (is_alive, why)

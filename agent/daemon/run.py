@@ -34,7 +34,10 @@ EXIT_REFUSED = 2  # systemd does not, because the setup must be fixed first
 
 
 def run(settings_path: Path, load_settings: Callable[[], Settings]) -> int:
-    """Manage this instance's member until a stop signal, and return the exit code."""
+    """Manage this instance's member until a stop signal, and return the exit code.
+
+    `load_settings` reads the settings from the file `settings_path`.
+    """
     process = set_up_process(settings_path, load_settings)
     settings = process.settings
     try:
@@ -49,14 +52,14 @@ def run(settings_path: Path, load_settings: Callable[[], Settings]) -> int:
     except CannotListen as error:
         log.error("cannot start", extra=facts(because=str(error)))  # noqa: TRY400 - a setup error needs no traceback
         return EXIT_FAILED if error.in_use else EXIT_REFUSED  # a port that is in use may become free
-    except rounds.TooManyFailedRounds as error:
+    except rounds.TooManyFailedRounds as error:  # `ENTRY` is the manual's section on the agent's exceptions
         log.error("agent exits; etcd is left as it is", extra=facts(because=str(error), runbook=ENTRY))  # noqa: TRY400
         return EXIT_FAILED
 
 
 def _run_loop(process: Process) -> int:
     """Build the clients, check the bucket and run rounds until the agent is stopped. Return the exit code."""
-    # 1. Learn from IMDS which instance this is.
+    # 1. Learn from IMDS which instance this is, and build the clients (`wiring`).
     wiring = startup.wire_when_possible(process)
     if wiring is None:
         return 0  # the agent was stopped while it waited
@@ -64,8 +67,9 @@ def _run_loop(process: Process) -> int:
     process.log_fields["instance"] = wiring.me.instance
     process.readiness.address = wiring.me.private_ip
 
-    # 2. A bucket that ignores conditional writes would let two agents each form a cluster. But an agent that has a
-    #    member must go on: without it, that member would not be restarted or fenced.
+    # 2. An unsound bucket ignores conditional writes, and would let two agents each form a cluster. But an agent that
+    #    has a member must go on: without it, that member would not be restarted or fenced. The rounds get the verdict
+    #    in their memory, and the safety check `check_bucket` then rejects each action that relies on the bucket.
     bucket = startup.examine_bucket(wiring)
     verdict = bucket.verdict
     if isinstance(verdict, BucketUnsound) and startup.has_no_member(wiring):
@@ -84,7 +88,7 @@ def _run_loop(process: Process) -> int:
             process.stop.is_set,
             Memory(bucket=bucket),
             on_exception=log_exception,
-            read_soon=process.summariser.outdated,  # the summary may notice a change before the loop polls for it
+            read_soon=process.summariser.outdated,  # the facts that the summary has found changed; the loop reads them
         )
 
     process.notifier.stopping()
@@ -99,6 +103,7 @@ def _after_round(process: Process, publisher: Publisher, outcome: Round | Except
         process.reporter.record_failed_round(outcome)
         return
 
+    # `attempt` logs an exception and returns it, so a bug in one of these steps does not skip the others.
     line = attempt(Where.TELEMETRY, lambda: status_line(outcome), log_exception)
     process.progress(line if isinstance(line, str) else "see the log")
 
@@ -110,7 +115,8 @@ def _after_round(process: Process, publisher: Publisher, outcome: Round | Except
 
     process.reporter.report_round(outcome)
 
-    # `summary_watch.note` copies `settings_file` into this agent's view, so that field is set first.
+    # `settings_file` says how the file compares with the settings in use. `summary_watch.note` copies it into this
+    # agent's view, so it is set first. `reporter.proof` is the state of the proof of loss, as of `report_round` above.
     settings_file = attempt(Where.TELEMETRY, process.settings_check.look, log_exception)
     if not isinstance(settings_file, Exception):
         process.summariser.settings_file = settings_file

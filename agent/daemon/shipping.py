@@ -1,4 +1,9 @@
-"""The work of the two threads that ship the raft log to the log archive. `agent.archive.shipper` makes each step."""
+"""The work of the two threads that ship the raft log to the log archive.
+
+The thread `shipper` executes `run`, which calls `Shipper.step` until the agent stops. The thread `last shipment`
+executes `ship_the_rest`, which sleeps until then, and ships the entries that were applied after the last step.
+It is a thread, so that it begins at the stop signal, and the agent can limit its wait for it.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +24,7 @@ STOP_WITHIN_SECONDS = 5.0
 
 def run(shipper: Shipper, stop: threading.Event, on_exception: OnException) -> None:
     """Ship until `stop` is set. Each step returns the pause before the next."""
-    log = ShippingLog()
+    log = ShippingLog()  # logs the changes of the shipper's state
     clock = SystemClock()
     while not stop.is_set():
         pause = attempt(Where.OTHER, shipper.step, on_exception)
@@ -36,8 +41,10 @@ def ship_the_rest(
 
 
 def _finish(shipper: Shipper, regular: threading.Thread) -> None:
-    # The assignment names the member whose log may be shipped, and each round sets it. Take it before the wait below.
-    # At a shutdown etcd has stopped already, and a round that is under way clears the assignment when it sees that.
+    """Make the last shipment, and log if the archive may still lack entries."""
+    # The assignment names the member whose log may be shipped, and each round sets it. None means: ship nothing.
+    # Take it before the wait below. When the instance shuts down, etcd has stopped already. A round that is under way
+    # clears the assignment when it sees that, and etcd's last writes would then not be shipped.
     assignment = shipper.assignment
 
     regular.join()  # only one thread at a time may use the shipper

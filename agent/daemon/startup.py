@@ -38,11 +38,13 @@ def move_keys_off_the_data_volume(settings: Settings) -> None:
     Older releases kept them beside etcd's data. On a kept volume they would outlive the instance.
     """
     if not settings.tls.uses("ca"):
-        return
+        return  # only with the cluster's own CA does the agent create and store keys
 
-    sets = certificate_sets(settings)
+    sets = certificate_sets(settings)  # the folders with this instance's certificates and keys
     because = ""
-    if sets.state is None and settings.volumes.kept:  # `state` is the folder on the root volume
+    # `state` is the agent's folder on the root volume. Without it, `move_off_the_volume` does nothing. That deserves a
+    # warning only if data volumes are kept.
+    if sets.state is None and settings.volumes.kept:
         because = f"the agent's unit lacks StateDirectory={STATE_DIRECTORY}"
     try:
         sets.move_off_the_volume()
@@ -73,6 +75,7 @@ def warn_if_watchdog_is_short(watchdog: timedelta | None, timing: Timing) -> Non
 def slowest_round(timing: Timing) -> timedelta:
     """Return the duration of a round in which every call reaches its deadline, not counting DNS lookups."""
     etcd_calls = 2 * (timing.etcd_status_timeout + timing.etcd_read_timeout + timing.etcd_membership_timeout)
+    # A call may be retried for `RETRY_WITHIN`, and its last attempt may then use up both timeouts.
     one_aws_call = RETRY_WITHIN + timing.aws_connect_timeout + timing.aws_read_timeout
     return MAX_AWS_CALLS * one_aws_call + etcd_calls + timing.etcd_stop_timeout
 
@@ -93,10 +96,12 @@ def wire_when_possible(process: Process) -> InstanceWiring | None:
                 process.notifier.ready(status)
             has_told_systemd = True
 
-            # It tries every second, so each kind of failure is logged only when it begins.
+            # The agent tries every second, so a kind of failure is logged again only after `LONG_GAP` without it.
             if repeats.is_first((awaited, outage_kind(trouble.unknown.why)), process.clock.now(), LONG_GAP):
                 _log_waiting(trouble)
 
+            # Show the reason on the agent's port and in `systemctl status`. The wait counts as progress, so that the
+            # watchdog does not kill the agent.
             process.reporter.waits_for = f"{awaited}: {trouble}"
             process.progress(status)
             process.clock.sleep(RETRY_INTERVAL)
@@ -112,7 +117,12 @@ def _log_waiting(trouble: CallError) -> None:
 
 
 def examine_bucket(wiring: InstanceWiring) -> BucketMemory:
-    """Test conditional writes, and read the lifecycle rules. If the bucket does not answer, the loop does so later."""
+    """Test conditional writes, and read the lifecycle rules. Return both as the loop's first memory of the bucket.
+
+    The `verdict` says whether the bucket honours conditional writes. If the bucket does not answer, the memory is
+    empty, and the loop makes the test later.
+    """
+    # `for_reading` turns a bug in a client into a CallError, so that it does not end the agent.
     bucket = for_reading(wiring.clients, log_exception).bucket
     try:
         verdict = bucket.verdict()
@@ -127,6 +137,9 @@ def examine_bucket(wiring: InstanceWiring) -> BucketMemory:
 
 
 def has_no_member(wiring: InstanceWiring) -> bool:
-    """Return whether the disk is known to have nothing that the agent could restart or would have to fence."""
+    """Return whether the disk is known to have nothing that the agent could restart or would have to fence.
+
+    True lets the agent exit over an unsound bucket. An unreadable disk may have a member, so it gives False.
+    """
     disk = try_read(for_reading(wiring.clients, log_exception).host.disk)
     return isinstance(disk, Disk) and disk.identity is None and disk.data is not Data.PRESENT

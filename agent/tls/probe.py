@@ -2,6 +2,13 @@
 
 Open connections keep working after a certificate has expired or a file has broken, which hides the fault. So the agent
 keeps testing new ones. No request is sent: a login would be a raft entry.
+
+The probe answers three questions for the rounds:
+
+- `files`: which certificates do this instance's files have, and can the files be used?
+- `refusal`: does a new connection to one of etcd's two ports succeed?
+- `bundles_changed`: does the running etcd still trust the CAs that the files have? A *bundle* is a file of trusted CAs.
+  etcd reads its bundles only at its start, but its own certificate and key for each new connection.
 """
 
 from __future__ import annotations
@@ -32,9 +39,14 @@ class HandshakeProbe:
     def __init__(
         self, etcd: ServerTls, agent: TlsFiles, within: timedelta, *, self_issued: bool, operators_bundles: bool
     ) -> None:
-        """`self_issued`: the agent issues the certificates. `operators_bundles`: the operator supplies files of CAs."""
+        """`etcd` names the files that etcd uses, and `agent` those that the agent uses as etcd's client.
+
+        `within` limits each wait for the server. `self_issued` says that the agent issues the certificates.
+        `operators_bundles` says that the operator supplies bundles.
+        """
         self._etcd = etcd
         self._within = within
+        # What the probe presents and trusts at each port. At the peer port it connects as the local member would.
         self._files = {Port.CLIENT: agent, Port.PEER: TlsFiles(etcd.peer_ca, etcd.peer_cert, etcd.peer_key)}
         self._self_issued = self_issued
         self._operators_bundles = operators_bundles
@@ -43,13 +55,13 @@ class HandshakeProbe:
         self._contents: tuple[object, TlsFileContents] | None = None
         self._contexts: dict[Port, tuple[object, ssl.SSLContext]] = {}
 
-        # The digest that `bundles_changed` has assumed for an etcd without one, by process ID. One entry at most.
+        # Only for an etcd that was started without a digest of its CAs: its process ID, and the digest assumed for it.
         self._assumed_digest: dict[int, str] = {}
 
     # ---- the files ---------------------------------------------------------------------------------------------------
 
     def files(self) -> TlsFileContents:
-        """Return the certificates in the files, and why a file or a key cannot be used, if one cannot."""
+        """Return the certificates in the files. The field `unusable` says why a file or a key cannot be used."""
         etcd = self._etcd
         agent_cert = self._files[Port.CLIENT].cert or etcd.cert
         stamp = _stamp(etcd.ca, etcd.cert, etcd.peer_ca, etcd.peer_cert, agent_cert)
@@ -59,10 +71,11 @@ class HandshakeProbe:
         if contents is None or cached_stamp != stamp or contents.unusable:
             contents = read_files(etcd, agent_cert, self_issued=self._self_issued)
             self._contents = (stamp, contents)
+        # The stamp does not cover the keys, so a problem with a key is added here, and is not part of the cached value.
         return contents if contents.unusable else replace(contents, unusable=self._unusable_key())
 
     def _unusable_key(self) -> str:
-        """Return why a key does not load, or "". The caller has read the certificates."""
+        """Return why a key does not load, or "". The certificates are known to be readable, so the key is blamed."""
         for port, files in self._files.items():
             try:
                 self._context(port)
@@ -73,8 +86,9 @@ class HandshakeProbe:
     # ---- a new connection --------------------------------------------------------------------------------------------
 
     def refusal(self, url: str, port: Port) -> Refusal | None:
-        """Return why a handshake with this instance's files for that port fails, or None if it succeeds.
+        """Return why a handshake with this instance's files for that port fails.
 
+        Return None if it succeeds, or if the URL does not use TLS.
         Raise Unavailable if the server is down or silent, which says nothing about the certificates.
         """
         if not is_tls(url):
@@ -84,7 +98,7 @@ class HandshakeProbe:
             context = self._context(port)
         except Unavailable as trouble:
             why = f"the certificate, its key and the CAs do not load ({trouble.unknown.detail})"
-            # `unsent`: only the agent's certificate is at fault. etcd's own still loads, so other clients may work.
+            # `unsent` says that only the agent's own client certificate is at fault, so other clients may still work.
             return Refusal(why, unsent=port is Port.CLIENT and self._server_files_load())
 
         host, port_number = host_and_port(ClientUrl(url))
@@ -108,7 +122,7 @@ class HandshakeProbe:
         return None
 
     def _after_alert(self, alert: str, port: Port) -> Refusal:
-        """Return what etcd's TLS alert means."""
+        """Return the refusal for etcd's TLS alert. `by_etcd` is set if etcd has rejected the probe's certificate."""
         if alert == "internal error":  # etcd sends this before it has seen the other side's certificate
             return Refusal(f"etcd cannot load its own certificate or key ({alert})")
         cert = self._files[port].cert
@@ -117,7 +131,8 @@ class HandshakeProbe:
 
     def _server_files_load(self) -> bool:
         """Return whether etcd's certificate and key load, as they must for each new connection."""
-        # etcd reads its CAs only at its start, so their file must not count. The certificate stands in for it here.
+        # etcd reads its CAs only at its start, so a broken CA file must not count. `TlsFiles` needs a file of trusted
+        # CAs as its first argument, so the certificate is passed in that place too.
         cert = self._etcd.cert
         key = self._etcd.key
         return isinstance(try_read(TlsFiles(cert, cert, key).context), ssl.SSLContext)
@@ -127,14 +142,16 @@ class HandshakeProbe:
     def bundles_changed(self, process: EtcdRunning, client_url: ClientUrl) -> bool | Unknown:
         """Return whether the files have other CAs than etcd loaded at its start, so that it must restart.
 
-        Return NOT_ASKED if the operator supplies no bundle.
+        Return NOT_ASKED if the operator supplies no bundle. Raise Unavailable if a bundle cannot be read, or if a
+        handshake is needed and etcd does not answer.
         """
         if not self._operators_bundles:
             return NOT_ASKED
 
-        # Compare the digest of the files' CAs with `process.authorities`, the digest at etcd's start.
-        # An etcd that an older agent started has no such digest, so one is assumed for it, once. If its handshakes name
-        # the files' CAs, that is the files' present digest. Otherwise it is "", which differs from every digest.
+        # `process.authorities` is the digest of the bundles at etcd's start, and is compared with their present digest.
+        # An etcd that an older agent started has no such digest, so one is assumed, once for each process:
+        # - If etcd's handshakes name the CAs in the files, the present digest is assumed. Later changes then show.
+        # - Otherwise "" is assumed. It differs from every digest, so the result is True until etcd has restarted.
         try:
             digest = digest_of(self._etcd)
             if not process.authorities and process.pid not in self._assumed_digest:
@@ -144,7 +161,10 @@ class HandshakeProbe:
         return digest != (process.authorities or self._assumed_digest[process.pid])
 
     def _shows_current_names(self, process: EtcdRunning, client_url: ClientUrl) -> bool:
-        """Return whether etcd's handshakes name the CAs in the files. Without TLS 1.2 that is assumed."""
+        """Return whether etcd lists, at each of its TLS URLs, exactly the names of the CAs in that port's bundle.
+
+        Only TLS 1.2 shows that list unencrypted. A port without TLS 1.2 gives no evidence of a change, and so passes.
+        """
         bundles = {client_url: self._etcd.ca, **dict.fromkeys(map(ClientUrl, process.peer_urls), self._etcd.peer_ca)}
         for url in filter(is_tls, bundles):
             names = {
@@ -179,7 +199,11 @@ def _await_verdict(secured: ssl.SSLSocket) -> None:
 
 
 def _stamp(*paths: Path) -> object:
-    """Return a value that changes with any of the files. None if one is missing, which its reader then reports."""
+    """Return a value that changes whenever one of the files does.
+
+    Return None if a file is missing. That differs from a stamp of existing files, so the caller reads them again, and
+    that read reports the error.
+    """
     try:
         return [(stat.st_ino, stat.st_size, stat.st_ctime_ns) for stat in map(Path.stat, paths)]
     except OSError:

@@ -48,7 +48,7 @@ class Pair:
 class CertificateSpec:
     """The contents of a certificate to issue. A client certificate has no addresses or names."""
 
-    name: str  # the subject
+    name: str  # the subject; as a client's common name, it is etcd's user name
     addresses: tuple[str, ...] = ()  # the IP addresses for which it is valid
     names: tuple[str, ...] = ()  # the DNS names for which it is valid
     server: bool = False  # a server may use it too; every certificate is valid for a client
@@ -59,7 +59,10 @@ class CertificateSpec:
 
 
 def new_authority(common_name: str, now: datetime) -> Pair:
-    """Create a self-signed root certificate and its key. It has no limit on the path length: see `cross_sign`."""
+    """Create a self-signed root certificate and its key.
+
+    It has no limit on the path length, so that it can cross-sign the next CA in a rotation.
+    """
     key = ec.generate_private_key(ec.SECP256R1())
     subject = _x509_name(common_name)
     builder = _as_authority(_builder(subject, subject, key.public_key(), now, now + AUTHORITY_LIFE), key.public_key())
@@ -80,8 +83,9 @@ def can_cross_sign(authority: Pair, now: datetime) -> bool:
 def cross_sign(new: Pair, old: Pair, now: datetime) -> str:
     """Return a certificate in PEM for the new CA's name and key. The old CA signs it, and it expires with that CA.
 
-    A server that presents it is accepted by a client that trusts only the old CA. It gives the old CA no
-    access to a server that trusts only the new one.
+    In a rotation, a server presents it together with its own certificate from the new CA. A client that still trusts
+    only the old CA then accepts that server. This works in one direction only: a server that trusts only the new CA
+    still rejects the certificates of the old CA.
     """
     (old_root, old_key), (new_root, new_key) = _loaded(old), _loaded(new)
     builder = _builder(new_root.subject, old_root.subject, new_key.public_key(), now, old_root.not_valid_after_utc)
@@ -168,7 +172,10 @@ def subject_of(certificate: str) -> bytes:
 
 
 def common_name_of(certificate: bytes) -> str:
-    """Return the common name of a PEM certificate as etcd reads it: the last one, or "" without one."""
+    """Return the common name of a PEM certificate as etcd reads it: the last one, or "" without one.
+
+    Raise ValueError if the certificate cannot be parsed.
+    """
     try:
         names = x509.load_pem_x509_certificate(certificate).subject.get_attributes_for_oid(NameOID.COMMON_NAME)
     except (TypeError, x509.InvalidVersion) as error:
@@ -187,7 +194,7 @@ def issuer_of(certificate: bytes) -> tuple[bytes, datetime]:
 
 def _loaded(authority: Pair) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:
     key = serialization.load_pem_private_key(authority.key.encode(), password=None)
-    assert isinstance(key, ec.EllipticCurvePrivateKey)
+    assert isinstance(key, ec.EllipticCurvePrivateKey)  # `new_authority` and `authority_from` allow no other kind
     return x509.load_pem_x509_certificate(authority.certificate.encode()), key
 
 

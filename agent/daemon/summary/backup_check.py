@@ -1,12 +1,19 @@
 """Notices when backups vanish from the bucket. It compares each new listing with what this agent has seen before.
 
-`agent.summary.problems.vanished` has the judgments. This file has their state, and makes their requests:
+A backup is a snapshot or a chunk. It has *vanished* if it is gone although the *retention*, the number of snapshots
+that the settings keep, allows no agent to expire it. `agent.summary.problems.vanished` has the judgments. This file has
+their state, and makes their requests:
 
 - The snapshots cost no request, because the rounds list them anyway.
 - The chunks are too many to list. So one request looks for the oldest chunk that this agent has seen and that retention
   must keep, at most every `CHECK_EVERY`. The newest chunks are listed only when the shipper finds that some are gone.
 
 The loop's thread calls `note`. The summary's thread calls the other methods, so no round waits for a request.
+Each refresh of the summary calls them in this order:
+
+1. `news` takes what was read since the last refresh. The refresh then asks the other agents for their views.
+2. `judge` looks for losses in the news, under the retention that those views state.
+3. `check_chunks` may begin a check of the chunks on another thread. Its result is in the news of a later refresh.
 """
 
 from __future__ import annotations
@@ -55,8 +62,8 @@ class ChunkCheck:
 class News:
     """What was read since the last refresh."""
 
-    listings: Sequence[Listing]
-    check: ChunkCheck | None
+    listings: Sequence[Listing]  # of the snapshots, by the rounds, oldest first
+    check: ChunkCheck | None  # None: no check of the chunks has ended, or it has failed
 
 
 Start = Callable[[Callable[[], ChunkCheck]], Future[ChunkCheck | None]]
@@ -68,12 +75,13 @@ class BackupCheck:
 
     def __init__(self, policy: Policy) -> None:
         self._policy = policy
-        self._generation = 0  # the highest that a round has seen
+        # The highest generation that a round has seen. It never falls, because the records may be deleted too.
+        self._generation = 0
 
         # Both threads change these, under the lock.
         self._lock = threading.Lock()
         self._pending: deque[Listing] = deque(maxlen=MOST_PENDING)
-        self._chunks = SeenChunks()
+        self._chunks = SeenChunks()  # the few chunks that this agent knows must exist
 
         # A missing backup counts only if no agent may have expired it, and the agents' retention can differ and change.
         # So two listings are compared under the least retention that any agent has had between them.
@@ -82,9 +90,9 @@ class BackupCheck:
         self._previous_retention = self._least_retention  # the fleet's least at the previous refresh
 
         self._check: Future[ChunkCheck | None] | None = None  # the check of the chunks that is under way
-        self._checked_at: datetime | None = None
+        self._checked_at: datetime | None = None  # monotonic; `CHECK_EVERY` counts from this listing's time
         self._is_listed = False  # whether the last attempt to list the snapshots succeeded
-        self._check_failed = False
+        self._check_failed = False  # whether the last check of the chunks that has ended failed
         self.found: Vanished | None = None  # the loss that this agent or another has noticed within a day
 
     @property
@@ -110,7 +118,7 @@ class BackupCheck:
                 )
                 self._pending.append(listing)
                 self._is_listed = True
-            elif observed.snapshots.why is not UnknownReason.NOT_ASKED:
+            elif observed.snapshots.why is not UnknownReason.NOT_ASKED:  # a round that did not list is no failure
                 self._is_listed = False
 
     def news(self) -> News:
@@ -151,6 +159,8 @@ class BackupCheck:
         for listing in listings:
             before, self._last_listing = self._last_listing, listing
             if before is not None and (lost := vanished.lost_snapshots(before, listing, policy)):
+                # The fields: an example, a time at which the bucket still had it (for `--as-of`), and when the loss was
+                # first and last noticed.
                 yield Vanished(str(lost[0]), vanished.whole_at(before, lost[0], policy), now, now)
 
     def _lost_chunk(self, check: ChunkCheck | None, policy: Policy, now: datetime) -> Vanished | None:
@@ -158,6 +168,8 @@ class BackupCheck:
         if check is None:
             return None
 
+        # `lost` returns None if retention may have expired the missing chunk. After a loss, the known chunks are
+        # forgotten, so that one deletion is found only once. Otherwise the check's time is noted for `--as-of`.
         found = None if check.missing is None else check.seen.lost(check.missing, check.listed, policy, now)
         with self._lock:
             self._chunks = self._chunks.after_loss() if found else self._chunks.after_check(check.seen, check.at)
@@ -166,8 +178,8 @@ class BackupCheck:
     def check_chunks(self, news: News, store: ChunkStore, bucket: Bucket, start: Start, now: datetime) -> None:
         """Begin a check of the chunks if one is due.
 
-        A check needs a new listing of the snapshots. An idle cluster's rounds list them once an hour, so it checks
-        only that often.
+        A check needs a new listing of the snapshots, because they determine which chunks retention must keep. An idle
+        cluster's rounds list them once an hour, so it checks only that often.
         """
         if not news.listings or self._check is not None:
             return
@@ -189,20 +201,24 @@ class BackupCheck:
 def _checked(store: ChunkStore, bucket: Bucket, seen: SeenChunks, needed: Sequence[Place], now: datetime) -> ChunkCheck:
     """Look for the newest chunks if the shipper has missed some, and for the oldest needed one.
 
-    `needed` has chunks that retention must keep, oldest first. A `Place` is a chunk's generation and number.
+    `needed` has chunks that retention must keep, oldest first, and is not empty. A `Place` is a chunk's generation and
+    number. `seen.newest` is the place of the newest chunk that the shipper knows.
     """
     missing = _last_missing(store, needed, *seen.newest) if seen.is_doubted else None
     if missing is None and store.header(*needed[0]) is None:
         missing = needed[0]
+    # List the snapshots only after the miss, so that the listing has any newer snapshot that let the chunk expire.
     return ChunkCheck(now, seen, missing, () if missing is None else bucket.snapshots())
 
 
 def _last_missing(store: ChunkStore, needed: Sequence[Place], generation: GenerationNumber, last: int) -> Place | None:
     """Return the newest chunk that is missing between `last` and the generation's oldest needed one, or None."""
+    # If no chunk of this generation is needed, the default makes `wanted` empty.
     first = min((number for its_generation, number in needed if its_generation == generation), default=last + 1)
     wanted = range(last, first - 1, -1)[:MOST_LISTED]
 
-    # The store lists the newest chunk first, so the listing must count down as `wanted` does.
+    # The store lists the newest chunk first, so a complete listing counts down as `wanted` does. The first number that
+    # differs is a missing chunk.
     listed = islice(store.listed(generation, last, min(len(wanted), PAGE)), len(wanted)) if wanted else ()
     pairs = zip_longest(wanted, (chunk.number for chunk in listed))
     return next(((generation, number) for number, listed_number in pairs if number != listed_number), None)

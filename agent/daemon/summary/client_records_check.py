@@ -21,7 +21,7 @@ Read = Future[ClientRecords | Unknown]
 EVERY = timedelta(hours=1)
 WATCHED_EVERY = timedelta(seconds=15)
 
-# While a certificate is about to expire or a record is unreadable, so that the warning ends soon after its cause.
+# While there is a reason to warn, so that the warning ends soon after its cause.
 WARNING_EVERY = timedelta(minutes=5)
 WARNING_WATCHED_EVERY = timedelta(seconds=1)
 
@@ -42,13 +42,16 @@ class ClientRecordsCheck:
 
     @property
     def reads(self) -> ClientReads:
-        """What the reads that have ended show."""
+        """The records of the last successful read, and why a later read failed. A read under way does not count."""
         if self._last is None or not self._last.read.done():
             return self._before
         return self._before.after(self._last.read.result(), self._last.at)
 
     def read(self, start: Callable[[], Read], now: datetime, *, watched: bool) -> list[Read]:
-        """Begin a read if one is due. Return the reads that the caller should wait for: that one, or none."""
+        """Begin a read with `start` if one is due. `watched` says that an operator is looking.
+
+        Return the new read, or nothing. It is a list, because the caller adds it to the reads that its refresh awaits.
+        """
         if self._last is not None:
             # `now` is the wall time. Without `abs`, a clock that is set back would delay the next read by as much.
             since_last = abs(now - self._last.at)
@@ -60,7 +63,10 @@ class ClientRecordsCheck:
         return [self._last.read]
 
     def _interval(self, now: datetime, *, watched: bool) -> timedelta:
+        """Return the interval between reads, which is shorter while `status` has a reason to warn."""
         certificates = self.reads.judged(now)
+        # `due` lists the certificates that need renewing. `are_known` is False if the last read has failed, or if a
+        # record is unreadable.
         if certificates.due or not certificates.are_known:
             return WARNING_WATCHED_EVERY if watched else WARNING_EVERY
         return WATCHED_EVERY if watched else EVERY

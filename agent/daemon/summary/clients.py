@@ -1,4 +1,8 @@
-"""The clients that a refresh of the summary asks: the members, the other agents and AWS."""
+"""The clients that a refresh of the summary asks: the members, the other agents and AWS.
+
+A refresh begins its slow reads on other threads, and waits only briefly for them. `SummaryClients` has the clients, and
+the `begin` methods that start such a read. The three methods differ only in what a failed read returns.
+"""
 
 from __future__ import annotations
 
@@ -51,11 +55,12 @@ class SummaryClients:
     bucket: Bucket
     cloud: Cloud  # not the loop's, whose caches are for one thread
     agent: Callable[[str], AgentAnswer]  # asks the agent at an address
-    wall: Callable[[], datetime]
+    wall: Callable[[], datetime]  # the wall clock
     on_exception: OnException = reraise
     timeout_seconds: float = 2.5  # for AWS and the agents; a later answer of AWS counts in the next refresh
     archive_statements: tuple[str, ...] = ()  # the IAM statements to show if the role may not write the log archive
-    largest_prefix: Callable[[], tuple[bytes, float] | None] = lambda: None  # in the local database, with its share
+    # Returns the key prefix that takes the most space in the local database, and its share from 0 to 1.
+    largest_prefix: Callable[[], tuple[bytes, float] | None] = lambda: None
     start: Starter = on_a_thread  # runs each call to AWS or to an agent
 
     # The optional checks
@@ -90,29 +95,34 @@ def _or_unknown(read: Callable[[], T], on_exception: OnException) -> T | Unknown
 
 
 def summary_clients(wiring: InstanceWiring, on_exception: OnException = reraise) -> SummaryClients:
-    """Return the real clients. Those of etcd and EC2 are not the loop's, so that a refresh cannot block a round."""
+    """Return the real clients. Those of etcd and EC2 are not the loop's, so that a refresh cannot block a round.
+
+    `healing` stays None here. The daemon sets it, because it shares that check with the hazard watch.
+    """
     settings = wiring.settings
     policy = wiring.policy
     only_ipv4 = ":" not in bind_address(settings.http.listen.host, routes())
 
     def ask_agent(address: str) -> AgentAnswer:
-        # On a dual-stack instance, etcd may use IPv6 while the agent listens only on IPv4.
+        # On a dual-stack instance, etcd may use IPv6 while the agent listens only on IPv4. All agents are assumed to
+        # listen as this one does. `agent_address` looks up the instance's IPv4 address.
         listens_at = wiring.agent_address(address) if only_ipv4 else address
         if only_ipv4 and ":" in listens_at:
-            return AgentAnswer(AgentState.UNKNOWN)  # its IPv4 address is unknown, and a refusal would prove nothing
+            # No IPv4 address is known. The IPv6 address would refuse the connection, and the agent would look down.
+            return AgentAnswer(AgentState.UNKNOWN)
         return ask_for_view(settings, listens_at)
 
-    # Only the path is needed, which does not depend on the boot.
+    # Only the path of etcd's database is needed. It does not depend on `boot_id`, so that is left empty.
     database = DataRoot(settings.etcd.data_root, wiring.clock, boot_id="").data / "member" / "snap" / "db"
 
     # The role need not have the right to read the replication rule. So use the background session, in which a denied
     # call raises no alert.
     replication = S3Replication(wiring.background_objects())
-    chunks = wiring.chunks if policy.archive_interval else None
+    chunks = wiring.chunks if policy.archive_interval else None  # an interval of 0 switches the log archive off
     copy_check = CopyCheck(replication, wiring.bucket, chunks, policy.archive_interval)
 
     return SummaryClients(
-        etcd=wiring.new_etcd(NullCounter()),
+        etcd=wiring.new_etcd(NullCounter()),  # its calls do not count in the metrics
         bucket=wiring.bucket,
         cloud=wiring.new_cloud(wiring.me),
         agent=ask_agent,

@@ -3,7 +3,15 @@
 The instance role has no rights on the copy. But S3 notes on each object of this bucket whether it has arrived there.
 
 A restore takes the newest snapshot whose data and manifest have arrived, and then the chunks after it, up to the first
-that has not. Objects arrive in any order, so S3 is asked about each of those chunks, until that chunk has arrived.
+chunk that has not arrived. Objects arrive in any order, so a later chunk says nothing about an earlier one. S3 must be
+asked about each chunk, but no longer once it has arrived.
+
+`measure` finds three things:
+
+- The *lag* is the age of the oldest write that such a restore would lack.
+- A *gap* is a needed object that will never arrive by itself, because its replication has failed or no rule took it.
+- The copy is *whole* if it has no lag, and every needed object has arrived. Besides the restore's chunks, the needed
+  objects are all valid snapshots, the newest record, and the newest published settings.
 """
 
 from __future__ import annotations
@@ -70,17 +78,20 @@ class CopyCheck:
         self._arrived = set[str]()  # the keys of all objects other than chunks
         self._arrived_chunks: _ArrivedChunks | None = None
 
-        # The present check
+        # The present check. `measure` resets both.
         self._seen: dict[str, SourceObject | None] = {}  # the answers by key; None: the object has left the bucket
         self._asked = 0  # the number of requests
 
         # Other answers that save requests
-        self._denied_at: datetime | None = None
+        self._denied_at: datetime | None = None  # when the read of the replication rule was last refused
         self._manifests: dict[SnapshotName, Manifest] = {}
         self._replay_start: _ReplayStart | None = None  # the result of the last search for one
 
     def is_replicated(self, newest: SnapshotName | None, now: datetime) -> bool:
-        """Return whether the bucket has a replication rule for this cluster. `newest` is the newest snapshot."""
+        """Return whether the bucket has a replication rule for this cluster.
+
+        `newest` is the newest snapshot. Raise Unavailable if neither the rule nor that snapshot can tell.
+        """
         if self._denied_at is None or abs(now - self._denied_at) >= DENIED_FOR:
             with suppress(Refused):
                 return bool(self._replication.destinations())
@@ -104,7 +115,8 @@ class CopyCheck:
         """Return how far the copy is behind the bucket, and a needed object that will not arrive by itself."""
         self._seen, self._asked = {}, 0
 
-        # 1. The lag, from the snapshot that a restore would take: the newest that has arrived.
+        # 1. The lag, from the snapshot that a restore would take (`base`): the newest that has arrived. An imported
+        #    snapshot, or one of a later generation than the newest record's, is not taken as the base.
         valid = newest_first(self._bucket.snapshots())
         restorable = [
             snapshot for snapshot in valid if IMPORTED_GENERATION < snapshot.name.generation <= head.generation
@@ -112,8 +124,8 @@ class CopyCheck:
         base = next((snapshot for snapshot in restorable if self._have_arrived(_keys(snapshot))), None)
         behind = None if base is None else self._behind(base.name, restorable[0].name, head, now)
 
-        # 2. Find the first object that is stuck, among those of step 1 and all others that the copy should have.
-        #    The generator is lazy, so S3 is not asked about the objects after that one.
+        # 2. Find the first gap, among the objects that step 1 has seen and all needed ones. `documents` are the record
+        #    and the settings. The generator is lazy, so S3 is not asked about the objects after the first gap.
         needed = [*self._replication.documents(head), *(key for snapshot in valid for key in _keys(snapshot))]
         gaps = (self._gap(key) for key in (*self._seen, *needed))
         gap = next(filter(None, gaps), None)
@@ -132,9 +144,9 @@ class CopyCheck:
     def _behind(self, name: SnapshotName, newest: SnapshotName, head: GenerationRecord, now: datetime) -> timedelta:
         """Return the age of the oldest write that a restore from snapshot `name` lacks, or 0 if it lacks none.
 
-        `newest` is the newest snapshot in this bucket.
+        `name` is the newest snapshot that has arrived, and `newest` the newest snapshot in this bucket.
         """
-        last = self._series_after(name)
+        last = self._series_after(name)  # the last chunk in this bucket that a replay on `name` reaches, if any
         until = name.taken_at  # the copy has every write up to this time
 
         # 1. The chunks after the snapshot. A restore ends at the first one that has not arrived.
@@ -144,22 +156,27 @@ class CopyCheck:
                 lacking = self._seen[lacking_key]
                 if lacking is None:
                     return _at_least_a_second(now - until)  # it has left the bucket, so its time is unknown
-                # Its oldest write had waited up to one interval for the upload.
+                # The chunk's oldest write had waited up to one interval for the upload, so it is that much older.
                 return _at_least_a_second(timedelta(seconds=lacking.age_seconds) + self._archive_interval)
             until = max(until, last.at)
 
-        # 2. No snapshot of the newest generation has arrived, so the copy lacks all of that generation. If a newer
-        #    snapshot exists, the copy may also lack what followed `until` in the older generation.
+        # 2. If no snapshot of the newest generation has arrived, the copy lacks all writes since that generation began.
+        #    If this bucket has a newer snapshot than `name`, the copy may also lack what followed `until` in the older
+        #    generation. The lag then counts from the earlier of the two times.
         if name.generation < head.generation:
             return _at_least_a_second(now - min(head.created_at, until if newest > name else head.created_at))
 
-        # 3. All chunks of the series have arrived. Only a newer snapshot beyond its end can have further writes.
+        # 3. The copy has the snapshot and all chunks that continue it. It lacks writes only if the bucket has a newer
+        #    snapshot that those chunks do not reach.
         has_all = newest == name or (last is not None and self._manifest(newest).raft_index <= last.end.index)
         return timedelta(0) if has_all else _at_least_a_second(now - until)
 
     def _first_lacking(self, numbers: range, last: ChunkHeader) -> str | None:
-        """Return the key of the first of these chunks that has not arrived, or None. `last` names their series."""
-        # Skip the chunks that an earlier check has found, if that was about the same series.
+        """Return the key of the first of these chunks that has not arrived, or None. `last` names their series.
+
+        That chunk's state is put into `_seen`. Chunks that have arrived are many, so they are kept only as a range.
+        """
+        # Skip the chunks that an earlier check has found arrived, if they are of this series and include the first one.
         start = numbers.start
         known = self._arrived_chunks
         if known is not None and (known.generation, known.series) == (last.generation, last.series):
@@ -174,7 +191,10 @@ class CopyCheck:
         return None
 
     def _series_after(self, name: SnapshotName) -> ChunkHeader | None:
-        """Return the last chunk of the series that continues the snapshot, or None if it adds no entries."""
+        """Return the last chunk of the series that continues the snapshot.
+
+        Return None if the log archive is off, or has no entries that continue the snapshot.
+        """
         end = None if self._chunks is None else archive_end(self._chunks, name.generation)
         if self._chunks is None or end is None:
             return None
@@ -187,7 +207,8 @@ class CopyCheck:
 
     def _numbers(self, name: SnapshotName, last: ChunkHeader) -> range:
         """Return the numbers of the chunks that a replay on this snapshot needs, up to `last`."""
-        assert self._chunks is not None
+        assert self._chunks is not None  # `last` was read from it
+        # The search for the first chunk takes requests, so its result is reused for the same snapshot and series.
         start = self._replay_start
         if start is None or (start.snapshot, start.series) != (name, last.series):
             next_index = self._manifest(name).raft_index + 1
@@ -201,6 +222,7 @@ class CopyCheck:
         return range(start.number, last.number + 1)
 
     def _manifest(self, name: SnapshotName) -> Manifest:
+        """Return the snapshot's manifest, from the cache if possible. Raise Unavailable if it has left the bucket."""
         found = self._manifests.get(name) or self._bucket.manifest(name)
         if found is None:
             raise Unavailable(UnknownReason.FAILED, f"{name} has expired")
@@ -227,7 +249,7 @@ class CopyCheck:
         return self._seen[key]
 
     def _ask(self, key: str) -> SourceObject | None:
-        """Ask S3 about one object, and count the request against `MOST_ASKED`."""
+        """Ask S3 about one object, and count the request against `MOST_ASKED`. None: the bucket lacks the object."""
         self._asked += 1
         if self._asked > MOST_ASKED:
             raise Unavailable(UnknownReason.FAILED, "more objects have arrived than one check asks about")
@@ -240,5 +262,5 @@ def _keys(snapshot: ListedSnapshot) -> Sequence[str]:
 
 
 def _at_least_a_second(length: timedelta) -> timedelta:
-    """Return a lag that is not 0. That would mean that the copy lacks nothing, so a wrong clock must not lead to it."""
+    """Return `length`, but at least 1 s. A lag of 0 means that nothing is lacking, and no wrong clock may cause it."""
     return max(length, timedelta(seconds=1))

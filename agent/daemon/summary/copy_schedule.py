@@ -1,8 +1,12 @@
 """Decides when this agent checks the bucket copy (`copy_check.py`). The other agents learn the result from its view.
 
-One agent is enough: the one with the lowest instance ID. It is not the leader's, because after each election another
-agent would have to ask S3 about every object again. If that agent's check fails, the next one takes over. Once all have
-failed, all keep trying.
+One agent is enough: of those that see a quorum, the one with the lowest instance ID. The leader's agent is not chosen,
+because after each election another agent would have to ask S3 about every object again. If the chosen agent's check
+fails, the agent with the next ID takes over. Once all have failed, all keep trying.
+
+A check has two steps: it finds out whether the bucket has a replication rule, and if so, measures the copy's lag.
+Its result is a `Copy`, in which `is_on` says that there is such a rule. `known` is the last `Copy` that any agent has
+found, or None. Times are wall times, so `abs` keeps a clock that is set back from delaying a check.
 """
 
 from __future__ import annotations
@@ -56,19 +60,22 @@ class CopySchedule:
 
     @property
     def facts(self) -> Facts:
-        """The result of the last check, once it has ended."""
+        """The result of the last check, in the field `copy`. It is empty while that check runs, or without one."""
         return self._read.result() if self._read is not None and self._read.done() else Facts()
 
     @property
     def has_failed(self) -> bool:
-        """Whether the last check that has ended left the lag unknown."""
+        """Whether the last check that had a result left the lag unknown. If so, this agent lets another take over."""
         found = self.facts.copy
         return self._had_failed if found is None else bool(found.why_unknown)
 
     def begin(
         self, summary: Summary, evidence: Evidence, head: GenerationRecord | None, start: Start, *, watched: bool
     ) -> None:
-        """Begin a check if one is due, and this agent is the one to make it."""
+        """Begin a check if one is due, and this agent is the one to make it.
+
+        `evidence` is what `summary` was made from, including the agents' views. `watched`: an operator is looking.
+        """
         known = evidence.facts.copy
         is_replicated = known is not None and known.is_on
         is_under_way = self._read is not None and not self._read.done()
@@ -81,7 +88,8 @@ class CopySchedule:
 
     def _is_due(self, known: Copy | None, now: datetime, *, is_replicated: bool, watched: bool) -> bool:
         """Return whether no agent has a fresh result, and this agent's last attempt was long enough ago."""
-        # While no copy is known, a check only looks for a replication rule, and so is needed less often.
+        # `fresh_for` is how long any agent's result is good enough. `pause` is the least time between two attempts of
+        # this agent. While no copy is known, a check only looks for a replication rule, and so is needed less often.
         fresh_for, pause = (CHECK_EVERY, CHECK_EVERY) if is_replicated else (RULE_EVERY, RETRY_AFTER)
         if watched:
             fresh_for = pause = WATCHED_EVERY if is_replicated else CHECK_EVERY
@@ -98,10 +106,11 @@ class CopySchedule:
         # Most clusters have no copy. A failed check must not make `status` speak of one.
         if self._rule_seen_at is None and not (known and known.is_on):
             return Facts()
+        # The lag is None. A known gap is kept, because a failed check does not show that it has closed.
         return Facts(copy=Copy(summary.at, None, gap=known.gap if known else None, why_unknown=found.cause))
 
     def _state_of_copy(self, summary: Summary, head: GenerationRecord, known: Copy | None) -> Copy:
-        """Return the state of the copy. `known` is the last state that any agent has found."""
+        """Return the state of the copy, and skip the requests that are not needed. Raise a CallError on a failure."""
         newest = summary.backups.snapshots.newest if summary.backups.snapshots else None
         name = None if newest is None else SnapshotName.parse(newest.name)
 
@@ -116,6 +125,7 @@ class CopySchedule:
             self._rule_seen_at = summary.at
 
         # If the copy had everything and nothing was stored since, it still has. So an idle cluster measures nothing.
+        # Idle means that the newest record, snapshot and chunk are the same, and that no write waits to be stored.
         backups = head.nonce, name, summary.backups.log_archive and summary.backups.log_archive.chunk
         if self._whole is not None and self._whole.backups == backups and summary.backups.unsaved_seconds == 0:
             return replace(self._whole.result, read_at=summary.at)
@@ -127,7 +137,8 @@ class CopySchedule:
 
 def _is_checker(evidence: Evidence, *, is_replicated: bool, watched: bool) -> bool:
     """Return whether this agent is the one to check the copy."""
-    # Only an agent that sees a quorum checks. `checks_copy` is False after an agent's check has failed.
+    # Only an agent that sees a quorum checks. `checks_copy` is False if an agent's last check has failed, or if its
+    # release has no such check. Only recent views count, so that an agent whose loop is stuck is passed over.
     is_able = {view.instance: view.checks_copy for view in evidence.recent_views if view.quorum}
     sees_a_quorum = evidence.instance in is_able
 

@@ -2,6 +2,12 @@
 
 Most facts come from the rounds, which read AWS rarely while all is well. An operator who is looking needs them fresh.
 So nearly all of these reads are made only while the summary is watched, and an unwatched cluster pays next to nothing.
+
+A *fact* is one field of `Facts`, and has the time at which it was read. Agents share their facts in their views. A read
+returns a `Facts` with only the fields that it has read, and an empty one if it fails.
+
+The `_wanted_…` functions say which facts matter now, and how old each may be. `FactReads.start` then reads those that
+are older. Times are wall times, so `abs` keeps a clock that is set back from delaying a read.
 """
 
 from __future__ import annotations
@@ -55,7 +61,7 @@ class Known:
     """What the agent knows when a refresh begins."""
 
     last_round: Round
-    facts: Facts
+    facts: Facts  # the newest of each, from the rounds, from earlier reads and from the other agents
     roster: Roster  # the last member list that this agent has read
     summary: Summary | None  # the previous one
 
@@ -65,14 +71,14 @@ class FactReads:
 
     def __init__(self, policy: Policy) -> None:
         self._policy = policy
-        self._last: dict[str, tuple[datetime, Future[Facts]]] = {}  # when each began, and that read
+        self._last: dict[str, tuple[datetime, Future[Facts]]] = {}  # by fact: when its last read began, and that read
 
     def results(self) -> list[Facts]:
         """Return what the reads that have ended have found, also those that were too late for their own refresh."""
         return [read.result() for _, read in self._last.values() if read.done()]
 
     def start(self, clients: SummaryClients, known: Known, *, watched: bool) -> Iterator[Future[Facts]]:
-        """Start the reads that are due, and yield each."""
+        """Start the reads that are due, and yield each. The caller must exhaust the iterator, or some do not start."""
         now = clients.wall()
         wanted = _wanted_from_aws(clients, known, now, watched=watched)
         wanted |= _wanted_notices(clients, known.summary, now, watched=watched)
@@ -80,7 +86,8 @@ class FactReads:
             wanted["largest_prefix"] = (partial(_largest_prefix, clients, now), SAMPLE_EVERY)
 
         for name, (read, every) in wanted.items():
-            # A round or another agent may have read the fact recently.
+            # A round or another agent may have read the fact recently. A failed read leaves the fact old, so
+            # `_may_read_again` also limits the attempts.
             fact = getattr(known.facts, name)
             is_fresh = fact is not None and abs(now - fact.read_at) < every
             if not is_fresh and self._may_read_again(name, every, now):
@@ -107,10 +114,11 @@ def _wanted_from_aws(clients: SummaryClients, known: Known, now: datetime, *, wa
     memory = known.last_round.memory
     bucket = clients.bucket
 
+    # One listing gives two facts, `machines` and `groups`. It is scheduled by the age of `groups`.
     def fleet() -> Facts:
         members = known.roster.instances
         with_volume = [used.instance for used in facts.volumes.used] if facts.volumes else []
-        # EC2 is asked for these by ID if the listing omits them.
+        # EC2 is asked by ID for the instances of members and of kept volumes, if the listing omits them.
         by_id = frozenset(map(InstanceId, (*members, *with_volume)))
         listing = clients.cloud.fleet(by_id, True)  # True: read the groups too
         groups = rounds.groups_fact(listing, memory.cluster.membership, now)
@@ -132,7 +140,8 @@ def _wanted_from_aws(clients: SummaryClients, known: Known, now: datetime, *, wa
         return Facts(handover=rounds.handover_fact(bucket.handover(), now))
 
     # Unwatched, only the fleet is read, and only if voters seem to be missing. After a scale-in, an outdated desired
-    # capacity would make the summary report a lack of voters that are not wanted any more.
+    # capacity would make the summary report a lack of voters that are not wanted any more. Only the leader's agent
+    # reads, and the other agents learn the result from its view.
     if not watched:
         misses_voters = observed.local_is_leader and known.summary is not None and lacks_voters(known.summary)
         return {"groups": (fleet, GROUPS_EVERY)} if misses_voters else {}
@@ -143,8 +152,10 @@ def _wanted_from_aws(clients: SummaryClients, known: Known, now: datetime, *, wa
         "groups": (fleet, URGENT_EVERY if _may_have_just_stopped(known.summary, now) else WATCHED_EVERY),
         "snapshots": (snapshots, WATCHED_EVERY),
         "restore_test": (restore_test, WATCHED_EVERY),
+        # A handover is open while `adopt` or `release` is under way, and the command then changes it step by step.
         "handover": (handover, URGENT_EVERY if open_handover(facts) else WATCHED_EVERY),
     }
+    # The ledger is read only if there is a sign that the cluster uses kept volumes.
     if knows_kept_volumes(observed, memory) or (facts.volumes and facts.volumes.used):
         wanted["volumes"] = (volumes, WATCHED_EVERY)
     return wanted
@@ -159,7 +170,7 @@ def _wanted_notices(clients: SummaryClients, summary: Summary | None, now: datet
 
 
 def _may_have_just_stopped(summary: Summary | None, now: datetime) -> bool:
-    """Return whether a member fell silent so recently that EC2's last answer may not show why."""
+    """Return whether a member has only just fallen silent, while EC2's last answer still shows it as running."""
     running = () if summary is None else (row for row in summary.members if row.ec2 == InstanceState.RUNNING)
     return any(row.silent_since and abs(now - row.silent_since) < WATCHED_EVERY for row in running)
 
@@ -167,13 +178,16 @@ def _may_have_just_stopped(summary: Summary | None, now: datetime) -> bool:
 def _later_generation(
     clients: SummaryClients, loops_head: GenerationRecord | None, facts: Facts, now: datetime
 ) -> Facts:
-    """Return the newest generation if it is later than the loop's, or if `facts` has none. Else return no fact."""
+    """Return the fact `generation` if the bucket has a later record than `loops_head`, or if `facts` lacks that fact.
+
+    Otherwise return no fact. `loops_head` is the newest record that the rounds have read. Without one, nothing is read.
+    """
     if loops_head is None:
         return Facts()
 
-    # `head(known)` asks only for a successor, which takes one request. It returns `known` itself even if that record
-    # has been deleted, so that answer must not renew the fact.
-    # `facts` loses its generation if the clock is set back. Then `head(None)` reads it from the start.
+    # `bucket.head(loops_head)` asks only for a successor, which takes one request. Without a successor it returns
+    # `loops_head`, even if that record has been deleted. So that answer must not renew the fact.
+    # `facts` loses its generation if the clock is set back. Then `bucket.head(None)` finds the newest record anew.
     has_generation = facts.generation is not None
     head = clients.bucket.head(loops_head if has_generation else None)
     if head is None or (head == loops_head and has_generation):
