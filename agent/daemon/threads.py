@@ -5,7 +5,7 @@ They exist so that a slow call never delays a round, and a slow round never dela
 - A thread's `run` function loops until the agent stops. After an exception, it logs that and goes on.
 - Only `last shipment` does not loop: it waits for the stop, and then works once.
 - All are daemon threads, so a call that hangs cannot keep the process alive.
-- Three have work to finish at the end, and the agent waits a few seconds for each of those.
+- `history`, `summary` and `last shipment` have work to finish at the end. The agent waits a few seconds for each.
 """
 
 from __future__ import annotations
@@ -51,14 +51,15 @@ def start_local_threads(process: Process) -> None:
 
 @contextmanager
 def running_cluster_threads(process: Process, wiring: InstanceWiring, publisher: Publisher) -> Iterator[None]:
-    """Run the threads that need the clients, until the end of the block."""
+    """Run the threads that need AWS or this instance's identity, until the end of the block, which sets `stop`."""
     stop = process.stop
     clock = process.clock
     reporter = process.reporter
     summariser = process.summariser
     instance = wiring.me.instance
 
-    # The hazard watch and the summary share one check of what a new instance needs.
+    # `hazards` looks for settings in AWS that endanger the quorum. `healing` checks that a replacement instance would
+    # find what it needs. The thread `lookout` runs both, and the summary uses the same `healing` and its results.
     read = partial(read_prerequisites, wiring.background_clients())
     healing = HealingCheck(reporter.groups, read, reporter.report_prerequisites, clock.now)
     assert wiring.clients.hazards is not None, "the wiring always creates it"
@@ -69,7 +70,7 @@ def running_cluster_threads(process: Process, wiring: InstanceWiring, publisher:
     alarm = AlarmSender(summariser, wiring.send_alarm_metric, clock.wall)
     history = HistoryKeeper(instance, summariser.changes_so_far, wiring.recorded, clock)
 
-    # These threads have nothing to finish.
+    # These threads have nothing to finish, so the agent does not wait for them at the end.
     _start("publisher", publisher.run, stop.is_set, log_exception)
     _start("lookout", hazards.run, stop.is_set)
     _start("new-clients", new_clients.run, stop, log_exception)
@@ -78,7 +79,8 @@ def running_cluster_threads(process: Process, wiring: InstanceWiring, publisher:
         notices = NoticePoster(instance, process.notice, wiring.notices, clock)
         _start("notices", notices.run, stop, log_exception)
 
-    # These are left in reverse order. So at the end, the agent first waits for the shipment of etcd's last writes.
+    # Python leaves these blocks in reverse order. So at the end, the agent first waits for the shipment of etcd's last
+    # writes, then for the summary, and last for the upload of the history.
     with (
         keeping_history(history, stop, log_exception),
         summarising(process.summary_watch, clients),
@@ -116,7 +118,8 @@ def shipping_the_log(shipper: Shipper | None, stop: threading.Event, on_exceptio
         yield
         return
 
-    # The last shipment has a thread of its own, so that it begins with the stop signal, and not only after the round.
+    # The last shipment has a thread of its own, so that it begins as soon as a signal sets `stop`. This thread leaves
+    # the block only after the round that is under way, which may be slow.
     regular = _start("shipper", shipping.run, shipper, stop, on_exception)
     last = _start("last shipment", shipping.ship_the_rest, shipper, regular, stop, on_exception)
     try:
@@ -135,6 +138,7 @@ def _start(name: str, run: Callable[[*Arguments], None], *arguments: *Arguments)
 
 
 def _new_client(wiring: InstanceWiring) -> NewClient:
+    """Return a client of the local etcd that opens a new connection for each request."""
     settings = wiring.settings
     endpoint = wiring.policy.client_url(wiring.me.private_ip)
     return NewClient(endpoint, client_tls_files(settings), settings.timing.etcd_read_timeout)

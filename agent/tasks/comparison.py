@@ -17,7 +17,11 @@ from agent.model.known import UnknownReason
 
 
 def compare_with(etcd: Etcd, members: Sequence[Member], endpoint: ClientUrl, own: MemberStatus) -> Comparison:
-    """Compare the revisions of the members that answer. `own` is an earlier answer of the member at this endpoint."""
+    """Compare the revisions of those `members` that answer. A silent member is left out.
+
+    `endpoint` is the URL of the member that the caller uses, normally the local one. `own` is an earlier status from
+    there. It only supplies the IDs of that member and its cluster: the member is asked again with the others.
+    """
     # Each other member is asked at one URL. If it has several, prefer one with the endpoint's scheme (http or https).
     scheme = urlsplit(endpoint).scheme
     urls = set[ClientUrl]()
@@ -25,8 +29,8 @@ def compare_with(etcd: Etcd, members: Sequence[Member], endpoint: ClientUrl, own
         if member.client_urls and member.id != own.member_id:
             urls.add(min(member.client_urls, key=lambda url: urlsplit(url).scheme != scheme))
 
-    # Ask twice. If a member applies a write while it answers, its revision may not fit its raft index. So one answer
-    # proves no difference (see `agent.model.etcd.comparison`).
+    # Ask twice. A status reads the revision before the raft indexes, so it may count a write that its revision lacks.
+    # Two answers are a proof: the second one's revision belongs to an index between the indexes of the two.
     first = _answers(etcd, sorted({endpoint, *urls}), own)
     second = _answers(etcd, list(first), own)
     return compare(members, first.values(), second.values())
@@ -43,7 +47,10 @@ def _answers(etcd: Etcd, urls: Sequence[ClientUrl], own: MemberStatus) -> dict[C
 
 
 def refuse_if_it_differs(comparison: Comparison, own: MemberStatus) -> None:
-    """Raise Refused if this member's data must not become a backup."""
+    """Raise Refused if a majority of the voters contradicts the revision of the member whose status is `own`.
+
+    Only a proven difference refuses. If too few voters have answered, the snapshot goes ahead.
+    """
     # The offset is the number of revisions by which the member is above or below the majority. It is never 0.
     if offset := comparison.differing().get(own.member_id):
         why = f"member {own.member_id} {difference_in_words(offset)}"

@@ -1,9 +1,12 @@
 """Dispatches each task to its implementation, and fetches and restores source snapshots.
 
+A rule chooses a task, and `runner.py` calls `Tasks.run` with it on a thread. An initial member that starts from a
+source snapshot needs two tasks in turn: `FetchSource` downloads the snapshot, and `RestoreSource` makes a data
+directory of it.
 - Tasks make no decisions, and never write the member's data directory or identity file.
 - Their output stays below `scratch/` until an action puts it in place.
 - Working copies are deleted once they are no longer needed. No task deletes a member's data.
-- An operator's command may run at the same time as the agent (see `agent.host.scratch`).
+- An operator's command may run at the same time as the agent, so each working folder in `scratch/` is locked.
 """
 
 from __future__ import annotations
@@ -91,8 +94,8 @@ class Tasks:
     def _save(self, task: tasks.TakeSnapshot | tasks.RescueLog, on_bytes: OnBytes) -> Manifest:
         """Store a snapshot of the local member, and return its manifest.
 
-        A task with `rescued` is a rescue, in one of two forms. `TakeSnapshot` streams from an etcd that serves its
-        whole raft log. `RescueLog` works on the files of a stopped etcd.
+        A task with `rescued` is a rescue, in one of two forms. `TakeSnapshot` streams from a running etcd that has
+        applied its whole raft log. `RescueLog` works on the files of a stopped etcd, and always has `rescued`.
         """
         if task.rescued is not None:
             # If this raft log was uploaded in advance, writing its manifest completes the rescue.
@@ -105,12 +108,15 @@ class Tasks:
             return self._snapshots.rescue(task.generation, task.rescued, on_bytes)
 
         taken = self.take(task.generation, task.origin, task.rescued, on_bytes)
-        if task.rescued is None:  # only an ordinary snapshot is followed by housekeeping
+        if task.rescued is None:  # a recovery waits for a rescue, so no housekeeping follows that
             self._clean_up(task.generation)
         return taken
 
     def _clean_up(self, generation: GenerationNumber) -> None:
-        """Delete what interrupted tasks and uploads left behind, and expired chunks. The next snapshot retries."""
+        """Delete what interrupted tasks and uploads left behind, and the log archive's expired chunks.
+
+        A failure is only logged: the snapshot is already stored, and the next snapshot cleans up again.
+        """
         try:
             self._root.clear_scratch()  # a running restore test has locked its folder, so that stays
             self._store.abort_stale_uploads(STALE_UPLOAD_AGE)
@@ -138,15 +144,18 @@ class Tasks:
     def fetch(self, manifest: Manifest, on_bytes: OnBytes) -> Path:
         """Download and verify the snapshot unless it is already there, and return its path in `scratch/`."""
         path = self._root.source_snapshot(manifest.sha256)
-        if not path.exists():
+        if not path.exists():  # a file gets this name only once it is complete
             self._root.drop_source_snapshots()  # make room: each is as large as the database
             path.parent.mkdir(parents=True, exist_ok=True)
             self._store.fetch(manifest, path, on_bytes)
         return path
 
     def _restore(self, task: tasks.RestoreSource) -> None:
-        """Restore the fetched snapshot into a directory that gets its final name only once it is complete."""
-        into = self._root.restored(task.nonce)
+        """Restore the fetched snapshot into a directory that gets its final name only once it is complete.
+
+        `task.seed` describes the source snapshot, which `fetch` must have put into `scratch/`.
+        """
+        into = self._root.restored(task.nonce)  # the nonce ties the directory to one identity file
         unfinished = into.with_name(f"{into.name}.partial")
         shutil.rmtree(unfinished, ignore_errors=True)
 
@@ -161,11 +170,12 @@ class Tasks:
             bump_revision=task.seed.bump_revision,
         )
 
-        # etcd counts the snapshot's free pages against its quota.
+        # Drop the snapshot's free pages, because etcd would count them against its quota.
         defragment_copy(self._context.binary, unfinished / "member" / "snap" / "db", self._context.quota_bytes)
 
         # A client's old login token names a raft index, and etcd waits for that index before it rejects the token. A
-        # restore begins near index 0, so that client would hang.
+        # restore begins near index 0, so that client would hang. To prevent this, the raft log is moved up to begin at
+        # `raft_index`. If that is 0, the log stays as it is.
         with translate_copy_errors("the restored data directory"):
             raise_index(unfinished, task.raft_index)
 

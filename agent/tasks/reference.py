@@ -25,10 +25,13 @@ TRIES = 3
 """How often a copy is tried. One failed call, as in an election, must not leave the keys uncompared until next time."""
 
 CHECK_BYTES = 32 << 20
-"""After each so many bytes of the stream, the member's metrics are read to see whether it defragments."""
+"""Each time the stream has delivered this many bytes, the member's metrics are read to see whether it defragments."""
 
 OTHER_HISTORY = Unknown(UnknownReason.NOT_ASKED, "it is not of the running cluster's history")
-"""Why a snapshot is compared with no member: it is a rescue, a replay, an import, undone, or another cluster's."""
+"""The reason for comparing no member if the snapshot's raft indexes need not be those of the running cluster.
+
+That applies to a rescue, a replay, an import, an undone snapshot, and a snapshot of another cluster.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,10 +52,13 @@ def copy_reference(
 ) -> Reference | Unknown:
     """Pass a member's database to `store`, and return that member, or else the reason why none was copied.
 
-    The copy has every write from before this call. `via` is the endpoint that is asked for the member list, normally
-    the local etcd. It is "" if no member may be compared, as in the test of a bucket copy. `differing` members are
-    known to have wrong data.
+    `manifest` is that of the snapshot under test. The copy has every write from before this call. `store` is called
+    once for each try, and must overwrite what an earlier try has written.
+
+    `via` is the endpoint that is asked for the member list, normally the local etcd. It is "" if no member may be
+    compared, as in the test of a bucket copy. `differing` members are known to have wrong data.
     """
+    # A rescue or a replay is not "of a running member": its database has the raft indexes of a temporary etcd.
     if not manifest.is_of_a_running_member or manifest.origin is Origin.IMPORT:
         return OTHER_HISTORY
     if not via:
@@ -63,13 +69,14 @@ def copy_reference(
         return members
 
     def copy(member: Reference) -> Reference:
-        etcd.membership(member.endpoint)  # linearizable: the member catches up here
+        # The result is not needed. The read is linearizable, so the member first applies all committed writes.
+        etcd.membership(member.endpoint)
         with closing(etcd.snapshot(member.endpoint)) as blobs:
             store(member, _unless_defragmenting(etcd, member, blobs))
         return member
 
     # Try the candidates in their order. If there are fewer than `TRIES`, begin again with the first.
-    copied: Reference | Unknown = Unknown(UnknownReason.UNREACHABLE, "no other voter answers")
+    copied: Reference | Unknown = Unknown(UnknownReason.UNREACHABLE, "no other voter answers")  # if there is none
     for member in islice(cycle(members), TRIES):
         copied = try_read(lambda: copy(member))  # noqa: B023 - called at once
         if isinstance(copied, Reference):
@@ -81,7 +88,10 @@ def copy_reference(
 def _candidates(
     etcd: EtcdClient, via: ClientUrl, manifest: Manifest, differing: Collection[MemberId]
 ) -> list[Reference] | Unknown:
-    """Return the voters that may be the reference and that answer: followers first, and among those `via` first."""
+    """Return the voters that may be the reference and that answer, or `OTHER_HISTORY` if `via` is of another cluster.
+
+    Followers come first, which spares the leader the stream. Among the followers, the one at `via` comes first.
+    """
     own = etcd.status(via)
     if own.cluster_id != manifest.cluster_id:
         return OTHER_HISTORY
@@ -112,7 +122,7 @@ def _unless_defragmenting(etcd: EtcdClient, member: Reference, blobs: Iterator[b
     """Yield the stream's pieces, but raise Unavailable if the member begins to defragment.
 
     A defragmentation blocks the member, and waits for the stream's open transaction. The member would serve nothing
-    until the stream ends.
+    until the stream ends, so the copy gives way. If the metrics cannot be read, the copy goes on.
     """
     unchecked_bytes = 0
     for blob in blobs:

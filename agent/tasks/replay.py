@@ -1,7 +1,11 @@
 """Makes snapshots out of the log archive: for a recovery, or of a point in time. Also expires the archive.
 
-`agent.archive.replay` does the replay itself, in *stages*. Each stage is one run of a temporary etcd. It works on a
-copy of the database, so that it can be undone, or else *in place*, which saves the space for that copy.
+A recovery calls `replay_to_end`. A command that wants a point in time takes the steps itself: `replayer`,
+`release_free_pages`, `measure` and `store_snapshot`.
+
+`agent.archive.replay` does the replay itself. It loads a stored snapshot, the *base*, and applies the archived entries
+in *stages*. Each stage is one run of a temporary etcd. A stage works on a copy of the database, so that it can be
+undone, or else *in place*, which saves the space for that copy.
 """
 
 from __future__ import annotations
@@ -44,20 +48,22 @@ class ArchiveTasks:
     chunks: ChunkStore
     manifest: Callable[[SnapshotName], Manifest | None]  # reads a snapshot's manifest; None: it has none
     records: Callable[[], Sequence[GenerationRecord | Unknown]]  # for commands, which find the generation of a time
-    etcd: ReplayEtcd
+    etcd: ReplayEtcd  # how to run the temporary etcd
     scratch: Path  # the working folders are made below it
 
     @contextmanager
     def replayer(self, on_bytes: OnBytes, root: DataRoot | None = None) -> Iterator[Replayer[ScratchDatabase]]:
         """Provide a replayer. Its databases are deleted at the end.
 
-        If `root` has the snapshot as a fetched source, the replayer moves that file away instead of downloading it.
+        `root` is this instance's data root, if the caller has one. If the base snapshot has already been fetched to
+        there, the replayer takes that file over instead of downloading it.
         """
         listed = self.store.listed()
-        extra_copies = 0 if self.etcd.in_place else 1
+        extra_copies = 0 if self.etcd.in_place else 1  # the room for a stage's copy of the database
         with working_folder(self.scratch, "replay") as folder:
 
             def load(base: Manifest) -> ScratchDatabase:
+                """Put the base snapshot into the folder, and open it. The replayer may try several bases."""
                 path = folder / "snapshot.db"
                 if root is not None and root.take_source(base.sha256, path):
                     require_room(folder, extra_copies * base.size_bytes)
@@ -71,22 +77,31 @@ class ArchiveTasks:
     def replay_to_end(
         self, end: ChunkHeader | UnreadEnd, on_bytes: OnBytes, root: DataRoot | None = None
     ) -> Manifest | None:
-        """Store the newest state that the archive reaches as a snapshot. Return None if a snapshot has it already."""
+        """Store the newest state that the archive reaches as a snapshot. Return None if a snapshot has it already.
+
+        `end` is the archive's newest chunk. It is an `UnreadEnd` if that chunk's header is not known, and the replayer
+        then searches for the last intact chunk.
+        """
         in_place = replace(self, etcd=replace(self.etcd, in_place=True))  # a replay to the end undoes no stage
         with in_place.replayer(on_bytes, root) as replayer:
             replay = replayer.to_end(end)
             if replay is None:
                 return None
-            if replay.header is None:  # it ended early, before it got beyond the stored snapshots
+
+            # `header` is that of the last replayed chunk. It is None if the replay has stopped before it got beyond
+            # the stored snapshots. `Unusable` lets the recovery go on with another source.
+            if replay.header is None:
                 raise Unusable(f"a replay on {replay.base.name} adds nothing: {replay.stopped}")
 
-            # An incomplete or doubtful result is still used, because it is the best that there is.
+            # A result that stopped early, or that may differ from the cluster's data, is still the best that there is.
+            # The manifest states both.
             if replay.stopped:
                 log.warning("the replay ends early, at revision %d: %s", replay.database.revision, replay.stopped)
             if replay.database.doubt:
                 log.warning("the replay may differ from the cluster: %s", replay.database.doubt)
 
             self.release_free_pages(replay)
+            # The origin RESCUE covers whatever is saved without a quorum: a member's raft log, or the log archive.
             manifest = self.store_snapshot(replay, end.generation, Origin.RESCUE, on_bytes)
             if root is not None:
                 root.keep_as_source(replay.database.path, manifest.sha256)  # saves the download before a restore
@@ -109,13 +124,18 @@ class ArchiveTasks:
     def store_snapshot(
         self, replay: Replay[ScratchDatabase], generation: GenerationNumber, origin: Origin, on_bytes: OnBytes
     ) -> Manifest:
-        """Upload the replayed database, then write and return its manifest. That lists the base snapshot's members."""
+        """Upload the replayed database, then write and return its manifest.
+
+        `generation` is the one in the snapshot's name. A command passes `IMPORTED_GENERATION` for a point in time,
+        which makes the result an import. The manifest's cluster ID and members are those of the base snapshot.
+        """
         base = replay.base
         name = SnapshotName(generation, replay.database.revision, self.clock.wall().replace(microsecond=0))
         try:
             with translate_copy_errors("the replayed database"):
-                # A cluster that starts from an import should take puts at once. A generation's own snapshot keeps its
-                # NOSPACE alarms: without them, a later replay on it would apply puts that the cluster refused.
+                # A new cluster starts from an import, and should accept puts at once, so its NOSPACE alarms go.
+                # A generation's own snapshot keeps them: without the alarms, a later replay on that snapshot would
+                # apply puts that the cluster refused.
                 if generation == IMPORTED_GENERATION:
                     space_alarms.drop(replay.database.path)
                 uploaded = self.store.upload_database(name, replay.database.path, on_bytes)
@@ -138,7 +158,8 @@ class ArchiveTasks:
             )
             self.store.commit(manifest)
         except Refused as refused:
-            # Even a damaged result proves nothing against the archive. Unavailable lets the rules try again.
+            # A refusal may be `Unusable`, which would make a recovery skip the archive. But even a damaged result
+            # proves nothing against the archive. After Unavailable, the rules try again.
             raise Unavailable(refused.unknown.why, str(refused)) from refused
 
         return manifest

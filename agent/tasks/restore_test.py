@@ -5,14 +5,21 @@
 3. Replay the log archive on this very snapshot, up to the last entry of the member's database, and compare again.
 4. Restore the result, and start a temporary etcd on it that refuses every client.
 
-Only step 1 writes whole databases: the later steps change the downloaded file in place. No member hashes or counts
-anything. The files stay in a private folder, which is deleted at the end.
+Only step 1 writes whole databases: the later steps change the downloaded file in place. The comparisons read the files,
+so they put no load on a member. The files stay in a private folder, which is deleted at the end.
 
 A command can also test a bucket copy (`is_copy`). No member is compared then. S3 replicates objects in any order, so
 a replay that ends at a missing object does not fail such a test.
 
-The result is stored in the bucket for all agents. It never marks the snapshot as bad, because a difference may be the
-member's fault. A local problem (permissions, disk, tools) is raised to the caller, and the test is tried again later.
+A test ends in one of four ways:
+
+- PASSED: no step has found a fault. That includes a test that could compare no member, and its findings say so.
+- FAILED: the snapshot or its replay is unusable, or differs. The snapshot is not marked as bad, because a difference
+  may be the member's fault.
+- SKIPPED: this machine lacks the room or a new enough etcd, or needs a repair before it can replay.
+- An exception: a call has failed, or there is a local problem (permissions, disk, tools). The test is tried again.
+
+The first three are stored in the bucket, for all agents.
 """
 
 from __future__ import annotations
@@ -120,6 +127,7 @@ class RestoreTests:
         restore_tool(context.binary)  # fail before any work if there is no tool
         earlier = self._bucket.restore_tests_of(manifest.name)
 
+        # `heap.trimming` returns the memory that the test frees to the system.
         with scratch.working_folder(self._root.scratch, NAME) as folder, heap.trimming():
             test = _Test(self._tools, manifest, folder, differing)
             result = test.run(on_bytes)
@@ -132,7 +140,7 @@ class RestoreTests:
             result=result,
             detail=detail,
             duration_seconds=took,
-            age_seconds=0.0,
+            age_seconds=0.0,  # it is not stored: a reader takes the age from S3
             compared_keys=test.compared_keys,
         )
         # An earlier failure of this snapshot stays in force until a test has compared all its keys.
@@ -152,7 +160,7 @@ class _Tools:
 
     @property
     def is_beside_member(self) -> bool:
-        """Whether the test has to share this machine's disk and memory with a member (see `paced_by`)."""
+        """Whether this machine also runs a member, whose disk and memory the test must spare."""
         return self.paced_by is not None
 
 
@@ -176,12 +184,14 @@ class _Test:
         # The two databases that are compared.
         self._backup = folder / "snapshot.db"  # the snapshot; after a replay, the replay's result
         self._copy = folder / "member.db"  # the copy of a member's database
-        self._member: Reference | Unknown = OTHER_HISTORY  # that member, or why none is compared
+        # `_copy_member` sets this to the member that it has copied, or to the reason why no member is compared.
+        self._member: Reference | Unknown = OTHER_HISTORY
 
         # The outcome so far.
         self.findings: list[str] = []  # phrases for the operator
         self.compared_keys = False  # some keys were compared, with a member or with the fingerprint
-        # All keys were compared with a member. A fingerprint does not count: it is from the snapshot's own member.
+        # Whether all keys were compared with a member, in the snapshot and in its replay. Only such a test can clear an
+        # earlier failure. A fingerprint does not count, because it comes from the snapshot's own member.
         self.is_complete = False
 
     def run(self, on_bytes: OnBytes) -> RestoreTestResult:
@@ -193,6 +203,7 @@ class _Test:
                 self._download(on_bytes)
                 self._check_snapshot()
 
+            # The snapshot has been compared by now. So a local problem in the replay gives a result, and no exception.
             with _judging(fails="the log archive cannot be replayed: ", skips="the log archive was not replayed: "):
                 self._check_replay()
 
@@ -210,7 +221,8 @@ class _Test:
     def _require_room(self, member_bytes: int = 0) -> None:
         """Skip the test unless this machine has the disk space and memory for the largest of the test's databases.
 
-        `member_bytes` is the size of a copy that is about to be written. The test's own files count as free space.
+        `member_bytes` is the size of a copy that is about to be written. Each step calls this again, because a replay
+        may grow the database. The need is that of the whole test, so the test's own files count as free space.
         """
         with durable_files.refusing(f"reading {self._folder}"):
             sizes = [path.stat().st_size for path in (self._backup, self._copy) if path.exists()]
@@ -241,6 +253,7 @@ class _Test:
                 self._copy.unlink(missing_ok=True)
 
     def _download(self, on_bytes: OnBytes) -> None:
+        """Download the snapshot to `_backup`."""
         self._require_room()
         with durable_files.refusing(f"writing {self._backup}"), self._writing(self._backup) as (file, pause):
 
@@ -275,6 +288,9 @@ class _Test:
             raise _Ended(RestoreTestResult.FAILED, why)
 
         has_fingerprint = self._check_fingerprint()
+
+        # An undone snapshot has writes that the cluster has abandoned, so it would differ from a healthy member.
+        # `consistent_index` is the last raft entry that a database has applied.
         if isinstance(self._member, Reference) and self._is_undone(contents.consistent_index):
             self._member = OTHER_HISTORY
 
@@ -300,6 +316,7 @@ class _Test:
         if wanted is None:
             return False
 
+        # HashKV depends on what has been compacted, so it is computed for the fingerprint's own compact revision.
         computed = fingerprint_of(self._backup, self._manifest.name.revision, wanted.compact_revision)
         self.compared_keys = True
         if computed.key_count != wanted.key_count:
@@ -324,8 +341,8 @@ class _Test:
         except Damage as damage:
             raise _Ended(RestoreTestResult.FAILED, f"{headline}: one of the two has a damaged {damage}") from damage
 
-        # The member's database is the later one, so the backup must not have a higher revision. A lower revision is
-        # normal, unless the backup has applied all the member's entries.
+        # `ours` is the backup, and `theirs` the member's database, which is the later of the two. So the backup must
+        # not have a higher revision. A lower one is normal, unless the backup has applied all the member's entries.
         difference = comparison.difference
         is_behind = ours.revision < theirs.revision and index >= theirs.consistent_index
         if is_behind or ours.revision > theirs.revision:
@@ -359,11 +376,12 @@ class _Test:
 
         replay = None if last is None else Replayer(archive.chunks, tested, archive.manifest, load).to_end(last)
         if replay is None:
-            if self._tools.is_copy:
+            if self._tools.is_copy:  # the test of a copy always says how far its log archive leads
                 self.findings.append("the log archive adds nothing to it")
             return
 
-        # A replay that ends early fails the test, unless it only lacks an object for a harmless reason.
+        # From here on, the replay's result is the backup. A replay that ends early fails the test, unless it has only
+        # met a missing object that may still be in transit, or may have expired.
         self._backup = replay.database.path
         reach = _describe_reach(replay, archive.clock.wall())
         if replay.stopped:
@@ -383,8 +401,8 @@ class _Test:
     def _last_chunk(self, archive: ArchiveTasks, *, is_newest: bool) -> ChunkHeader | None:
         """Return the header at which the replay ends, or None if there is nothing to replay.
 
-        The header's `end` may be moved to an earlier entry, which stops the replay there. If the archive's end cannot
-        be read, that is noted as a finding.
+        The header's `end` may be moved to an earlier index, which stops the replay there. If the archive's end cannot
+        be read, that is noted as a finding, and the test counts as incomplete.
         """
         manifest = self._manifest
         end = archive_end(archive.chunks, manifest.name.generation)
@@ -397,9 +415,10 @@ class _Test:
             self.findings.append("the log archive was not replayed: its newest chunks are damaged or archived")
             return None
 
-        # If the newest series does not continue this snapshot, it normally has a later snapshot of its own, and there
-        # is nothing to replay here. But in a bucket copy that later snapshot may not have arrived. So a copy is
-        # replayed if an earlier series continues this snapshot. The replayer finds that series from `last`.
+        # Only the newest series is tested. If that series does not continue this snapshot, it normally has a later
+        # snapshot of its own, which a recovery would use. So there is nothing to replay here.
+        # In a bucket copy, that later snapshot may not have arrived. So a copy is replayed if `reach_finder` finds an
+        # earlier series that continues this snapshot. The replayer finds the same series from `last`.
         if not last.series.continues(manifest):
             return last if self._tools.is_copy and reach_finder(archive.chunks, last)(manifest) else None
 
@@ -429,21 +448,24 @@ class _Test:
         binary = self._tools.context.binary
         data = self._folder / "data"
         url = PeerUrl("http://127.0.0.1:2380")  # unused: a single member never dials itself
+        # Any local user could otherwise read the keys from the temporary etcd.
         _require_logins(self._backup)
 
         tool = restore_tool(binary)
         token = self._folder.name
         restore_in_place(tool, self._backup, data, name=NAME, peer_url=url, token=token, initial_cluster=[(NAME, url)])
         with scratch_etcd(binary, data, NAME):
-            pass
+            pass  # entering the block has waited for etcd's start, which is all that is tested
 
 
 @contextmanager
 def _judging(*, fails: str = "", skips: str = "") -> Iterator[None]:
-    """Turn a refusal in the block into the test's result. `fails` and `skips` begin the message.
+    """Turn a `Refused` from the block into the test's result. `fails` and `skips` are the beginnings of the message.
 
     - If the backup itself is refused, the test fails.
-    - If this instance or its permissions are at fault, the error is raised. With `skips`, the test is skipped instead.
+    - If this instance or its permissions are at fault (`NEEDS_REPAIR`), the error is raised. With `skips`, the test is
+      skipped instead.
+    - `Unavailable`, such as a timeout, passes through, so that the test is tried again.
     """
     try:
         with scratch.translate_copy_errors("the snapshot"):

@@ -1,7 +1,7 @@
 """Runs tasks on threads and tracks their progress and outcome (see `agent.model.decision.tasks`).
 
-One task runs at a time, except that a restore test may continue beside another task. Threads are daemons, so an exiting
-agent does not wait for them. The next agent reuses or redoes their work.
+One task runs at a time, with one exception: a restore test is long and never urgent, so another task may begin while
+it runs. Threads are daemons, so an exiting agent does not wait for them. The next agent reuses or redoes their work.
 """
 
 from __future__ import annotations
@@ -39,9 +39,13 @@ BACKGROUND_NICE = 19
 class ThreadTaskRunner:
     """`agent.interfaces.TaskRunner` on threads.
 
-    The rounds see only one state. If another task begins while a restore test runs, that task takes the state over,
-    and the test goes on unseen. The next request for a restore test then shows the unseen one instead of starting:
-    as running, or as failed. Each test downloads the whole database, so the rules must see a failure and back off.
+    The rounds see the state of only one task. If another task begins while a restore test runs, the state shows the
+    new task, and the test goes on *unseen*. When the rules next ask for a restore test:
+
+    - If the unseen test still runs, the state shows it again, and no second test starts.
+    - If it has ended with an error, the state shows that error, and no test starts. The rules must see the error in
+      order to back off, because each test downloads the whole database.
+    - If it has stored a result in the bucket, even FAILED, the new test starts as usual.
     """
 
     def __init__(self, run_task: TaskFunction, clock: Clock) -> None:
@@ -53,6 +57,7 @@ class ThreadTaskRunner:
         self._unseen_failure: TaskEnded | None = None  # a restore test that failed unseen, until `_state` shows it
 
     def state(self) -> TaskState:
+        """Return the state of the task that is shown: running or ended. It is `NoTask` before the first one."""
         with self._lock:
             return self._state
 
@@ -97,7 +102,8 @@ class ThreadTaskRunner:
             if self._is_current(task):
                 self._state = ended
             elif ended.trouble is not None:
-                # Only a restore test can be unseen. If it got a result, that is in the bucket and needs no report.
+                # The state shows another task, so this is an unseen restore test. Keep its error for `begin` to show.
+                # A test without an error needs nothing, because its result is in the bucket.
                 self._unseen_failure = ended
 
     def _outcome(self, task: Task, since: datetime) -> TaskEnded:
@@ -117,6 +123,7 @@ class ThreadTaskRunner:
         return TaskEnded(task, since, self._clock.now(), manifest=manifest)
 
     def _record_progress(self, task: Task, bytes_done: int) -> None:
+        """Update the progress that the rounds see. That of an unseen restore test is dropped."""
         with self._lock:
             if isinstance(self._state, TaskRunning) and self._is_current(task):
                 self._state = replace(self._state, bytes_done=bytes_done)

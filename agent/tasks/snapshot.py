@@ -1,6 +1,9 @@
 """Uploads snapshots to the bucket: of the running local etcd, or rescued from the whole raft log of a stopped one.
 
-The member's data directory is only read. A rescue replays the log on a copy of the database.
+`take` streams a snapshot from etcd, and `rescue` makes one from the member's files. `take` can serve as a rescue too,
+if the running etcd has applied its whole raft log.
+
+The member's data directory is only read. `rescue` replays the log on a copy of the database.
 """
 
 from __future__ import annotations
@@ -67,23 +70,26 @@ class SnapshotTasks:
     ) -> Manifest:
         """Store a snapshot of the running local etcd, then mark the snapshots that a rollback has undone.
 
-        `rescued` is set if the snapshot is a rescue, for which no quorum answers. `commit` is as for `rescue`.
+        `rescued` is set if the snapshot is a rescue, for which no quorum answers. With `commit` false, the data is
+        uploaded, but the manifest is only returned: `prepared_rescue` writes it later.
         """
         endpoint = self._context.endpoint
 
-        # 1. Look for a rollback, and for wrong data. Both need a quorum, so a rescue skips them. The order is the
-        # proof of a rollback: list the snapshots, make a linearizable read, then ask the voters (see `rollback`).
+        # 1. Look for a rollback, and for wrong data. Both need a quorum, so a rescue skips them.
+        # The order matters: list the snapshots, make a linearizable read, then ask the voters for their revisions. The
+        # cluster must then have every write of a listed snapshot, so only a rollback explains one that is ahead of it.
         listed: Sequence[ListedSnapshot] = ()
         undone: list[SnapshotName] = []
         if rescued is None:
             listed = self._store.listed()
-            has_valid_snapshots = bool(rollback.above_revision(listed, generation, 0))
+            has_valid_snapshots = bool(rollback.above_revision(listed, generation, 0))  # above revision 0: all of them
             if has_valid_snapshots:
                 self._etcd.membership(endpoint)  # linearizable: a member that only lags catches up here, or fails
             undone = self._ask_the_majority(listed, generation)
 
         # 2. Read what the manifest says of the member. The member list is read after the status, because a proof of
-        # loss needs the list to have every change up to the status's raft index.
+        # loss needs the list to have every change up to the status's raft index. Writes may go on until the stream
+        # opens, so the snapshot has at least the revision and the index that its manifest states.
         status = self._etcd.status(endpoint)
         members = self._etcd.local_member_list(endpoint)
         name = self._new_name(generation, status.revision)
@@ -91,7 +97,8 @@ class SnapshotTasks:
             self._clock.sleep(timedelta(seconds=1))
             name = self._new_name(generation, status.revision)
 
-        # 3. Upload. Only an operator's snapshot gets a fingerprint, because etcd applies nothing while it computes one.
+        # 3. Upload. Only an operator's snapshot (DEMAND) gets a fingerprint, because etcd applies no writes while it
+        # computes one.
         version_before = self._version_needed(status)
         fingerprint = self._fingerprint(endpoint, status.revision) if origin is Origin.DEMAND else None
         with self._stream(endpoint) as (blobs, compact_revision):
@@ -105,7 +112,8 @@ class SnapshotTasks:
             else:
                 uploaded = self._upload_and_keep(status.db_size_bytes, name, blobs, on_bytes)
 
-        # 4. Write the manifest. The fingerprint's hash is void if etcd has compacted since it was computed.
+        # 4. Write the manifest. The fingerprint is left out unless the compact revision is known to be unchanged: after
+        # a compaction, the snapshot's hash would not match, and its restore test would fail.
         manifest = Manifest(
             **self._common_fields(name, origin, uploaded),
             etcd_version=etcd_version,
@@ -121,8 +129,8 @@ class SnapshotTasks:
         if commit:
             self._store.commit(manifest)
 
-        # 5. Mark the undone snapshots only now, when the current state is stored. One whose revision the new snapshot
-        # has reached is not marked: the new snapshot already counts as the newer of the two.
+        # 5. Mark the undone snapshots only now, when the current state is stored. Snapshots rank by revision, so the
+        # mark is needed only on those that would outrank the new snapshot.
         self._mark_undone([earlier for earlier in undone if earlier.revision > name.revision], name)
         return manifest
 
@@ -148,7 +156,10 @@ class SnapshotTasks:
         return uploaded
 
     def _version_needed(self, status: MemberStatus) -> str:
-        """Return the oldest etcd version that is known to read this member's data, at worst the member's own."""
+        """Return the oldest etcd version that is known to read this member's data, at worst the member's own.
+
+        On an instance, the local database states its format. An operator's machine has only the member's status.
+        """
         if self._root is None:
             return version_needed(status.version, status.storage_version)
         try:
@@ -161,6 +172,7 @@ class SnapshotTasks:
         return version_needed(status.version, local.format_version if same_cluster else None)
 
     def _mark_undone(self, names: list[SnapshotName], by: SnapshotName) -> None:
+        """Mark these snapshots as undone in the bucket. `by` is the new snapshot, which has the current history."""
         for name in names:
             self._store.mark_undone(name, by)
         if names:
@@ -183,7 +195,7 @@ class SnapshotTasks:
         }
 
     def _fingerprint(self, endpoint: ClientUrl, revision: int) -> Fingerprint | None:
-        """Return the member's fingerprint, which holds until the next compaction.
+        """Return the member's fingerprint, which is valid until the next compaction.
 
         Return None if computing it would block the member for long, or fails.
         """
@@ -191,7 +203,7 @@ class SnapshotTasks:
         if isinstance(keyspace, Unknown) or not is_brief_to_scan(keyspace, self._context.memory_bytes):
             return None
         if self._root is not None:
-            read_into_cache(self._root.data)
+            read_into_cache(self._root.data)  # HashKV would read the file page by page, and block etcd far longer
         return known_or(fingerprint_at(self._etcd, endpoint, revision), None)
 
     @contextmanager
@@ -213,7 +225,8 @@ class SnapshotTasks:
 
         The snapshot has no fingerprint, because its temporary etcd never serves.
 
-        The member must be stopped, unless `commit` is false: then no manifest is written (see `prepared_rescue`).
+        `rescued` names the member, and the end of its raft log as it was reported. The member must be stopped, unless
+        `commit` is false. Then the manifest is only returned, and `prepared_rescue` writes it if the log is unchanged.
         """
         assert self._root is not None
         what = f"the data of {rescued.instance}"
@@ -225,12 +238,13 @@ class SnapshotTasks:
             if not commit and not rescued.is_in(inspection):
                 raise Unavailable(UnknownReason.FAILED, f"the raft log has changed since {what} was reported")
 
+            # A temporary etcd applies the raft log to a copy of the database.
             copy = rescued_database(files, folder, etcd)
             database = copy.path
             contents = bolt.read(database)
             name = self._new_name(generation, contents.revision)
             uploaded = self._store.upload_database(name, database, on_bytes)
-            self._root.keep_as_source(database, uploaded.sha256)
+            self._root.keep_as_source(database, uploaded.sha256)  # saves the download before a restore
 
         # The temporary etcd had IDs and raft indexes of its own. The manifest has those of the member's files,
         # because a recovery compares them with the other sources.
@@ -259,6 +273,7 @@ def _usable_files(data: Path, instance: InstanceId) -> tuple[rescuable.Rescuable
     if not inspection.position.last_index:
         raise Unusable(f"{instance} was never sent any data: its log is empty")
 
+    # The inspection supplies the manifest's position, and `files` the entries to replay. Both must be of the same log.
     files = rescuable.read(data, segments)
     if files.end != inspection.position.end:
         raise Unavailable(UnknownReason.FAILED, f"the raft log in {data} changed while it was read")

@@ -20,6 +20,7 @@ from agent.model.known import known_or
 
 INTERVAL_SECONDS = 5
 AFTER_FAILURE_SECONDS = 1
+"""The interval while requests fail. The summary shows a fault only once every request has failed for some seconds."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,14 +32,16 @@ class NewClientWatch:
     now: Callable[[], datetime]
 
     def run(self, stop: threading.Event, on_exception: OnException) -> None:
+        """Make requests until `stop` is set."""
         has_failed = False
         while not stop.wait(AFTER_FAILURE_SECONDS if has_failed else INTERVAL_SECONDS):
-            # `attempt` returns an exception if `once` raises. That is no failure of etcd.
+            # If `once` raises, `attempt` returns the exception. That is no failure of etcd, so only False counts.
             has_failed = attempt(Where.TELEMETRY, self.once, on_exception) is False
 
     def once(self) -> bool:
-        """Make one request, and tell the summary. Return False if it has failed."""
-        # The rounds say which etcd process to try. They name none while a request is bound to fail, as on a learner.
+        """Make one request, and tell the summary. Return False if etcd has failed it, and True in all other cases."""
+        # This is the ID of the etcd process that the last round has seen. It is None if etcd does not run, or if a
+        # request is bound to fail, as on a learner.
         pid = self.watch.summariser.new_clients.pid
         if pid is None:
             return True

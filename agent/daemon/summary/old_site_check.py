@@ -1,7 +1,10 @@
 """After `recover --from-copy`, finds out whether the old site has been settled: fenced, or excluded by an operator.
 
-Until then both sites may accept writes, so `status` warns. Each agent reads the bucket itself, and does not rely on
-another agent's view. The warning has a command that an operator will run, and a view could be forged.
+Until then both sites may accept writes, so `status` warns. The *settlement* is the object in the new site's bucket
+that ends this warning.
+
+Each agent reads the settlement itself, and does not take it from another agent's view. A view could be forged, and the
+warning has a command that an operator will run.
 """
 
 from __future__ import annotations
@@ -15,14 +18,14 @@ from agent.model.bucket.sites import OldSite, Settlement
 from agent.model.known import NOT_ASKED, Unknown
 
 Answer = Settlement | Unknown | None
-"""The settlement; None if the bucket has none yet; or Unknown if it has not been read."""
+"""The settlement; None if the bucket has none yet; or Unknown if the read has failed or no read has ended yet."""
 
 
 class OldSiteCheck:
     """The last answer, and the read that is under way. Only the summary's thread calls it."""
 
     def __init__(self) -> None:
-        self.site: OldSite | None = None
+        self.site: OldSite | None = None  # None: the newest record names no old site
         self._read: Future[Answer] | None = None
         self._before: Answer = NOT_ASKED  # the answer before `_read`, which counts until `_read` has ended
 
@@ -34,12 +37,17 @@ class OldSiteCheck:
     def read(
         self, site: OldSite | None, bucket: Bucket, start: Callable[[Callable[[], Answer]], Future[Answer]]
     ) -> list[Future[Answer]]:
-        """Begin a read if one is needed. Return the reads that the caller should wait for: that one, or none.
+        """Begin to read the settlement if that is needed. Return a list with the new read, or an empty list.
 
-        `site` is the old site that the newest record names, if any. `start` turns a failure into Unknown.
+        The caller waits for that read for a limited time, and then takes the answer from `settlement`. `site` is the
+        old site that the newest record names, if any. `start` runs a read on a thread, and turns a failure into
+        Unknown.
         """
+        # An answer about another site says nothing about this one.
         if site != self.site:
             self.site, self._read, self._before = site, None, NOT_ASKED
+
+        # Only one read runs at a time, so that reads do not pile up while S3 is slow.
         if site is None or (self._read is not None and not self._read.done()):
             return []
 

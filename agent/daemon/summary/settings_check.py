@@ -23,8 +23,8 @@ class SettingsCheck:
     path: Path
     load: Callable[[], Settings]
     """Loads the settings as at the start, with the same environment and flags."""
-    _stamps: object = field(default=None, init=False)
-    _found: SettingsFile = field(default=SettingsFile(), init=False)
+    _stamps: object = field(default=None, init=False)  # the files' `_stamp`s at the last comparison
+    _found: SettingsFile = field(default=SettingsFile(), init=False)  # the result of that comparison
 
     def look(self) -> SettingsFile:
         """Return how the files differ from the loaded settings. While they are unchanged, this reads no file."""
@@ -36,8 +36,9 @@ class SettingsCheck:
         return self._found
 
     def _compare(self) -> SettingsFile:
+        """Load the settings, and return the keys that have changed, or else the first mistake that fails the load."""
         if _is_stream(self.path):
-            return SettingsFile()
+            return SettingsFile()  # it cannot be read again, so no difference is reported
         try:
             on_disk = self.load()
         except SettingsError as error:
@@ -46,7 +47,7 @@ class SettingsCheck:
 
 
 def _stamp(path: Path) -> object:
-    """Return a value that changes with the file's content, owner and mode."""
+    """Return a value that changes with the file's content, owner and mode, and when the file appears or vanishes."""
     try:
         found = path.stat()
     except OSError as error:
@@ -63,8 +64,9 @@ def _is_stream(path: Path) -> bool:
 
 
 def _without_value(problem: Problem) -> str:
-    """Describe a mistake without the setting's value, which may be a secret: the agent's port needs no login.
+    """Describe a mistake without the setting's value. That may be a secret, and the agent's port needs no login.
 
-    A problem without a key is about a whole source, such as a file that cannot be read.
+    A problem without a key is about a whole source, such as a file that cannot be read. Its `got` says what is wrong
+    with that source, and is no setting's value.
     """
     return f"{problem.key}: expected {problem.expected}" if problem.key else f"{problem.source}: {problem.got}"

@@ -1,10 +1,16 @@
 """Gathers the evidence for the summary, and keeps what earlier rounds and summaries have shown.
 
-A refresh asks each member for its status and each other agent for its view, adds what the rounds have seen, and passes
-all of it to `agent.summary`. It calls AWS only as `fact_reads.py` and the checks in this folder decide.
+One *refresh* makes one summary. It asks each member for its status and each other agent for its view, adds what the
+rounds have seen, and passes all of it to `agent.summary`. A refresh is *watched* if an operator waits for it, and then
+reads more. It calls AWS only as `fact_reads.py` and the checks in this folder decide.
 
-Two values are kept between refreshes. The *roster* is the last member list that this agent has read itself. The
-*facts* are what is known of AWS and the bucket, each with its time: agents share them, and keep the newest of each.
+Three values outlast a refresh:
+
+- The *roster* is the last member list that this agent's rounds have read. A refresh may read a newer list, but uses it
+  only for its own summary.
+- The *facts* are what is known of AWS and the bucket, each with the time of its read. Agents share them in their
+  views, and keep the newest version of each.
+- The *history* lists the cluster's changes for operators. Agents share those in their views too.
 
 Several threads meet here:
 
@@ -78,13 +84,13 @@ from agent.summary.views import (
 class _Answers:
     """The answers that one refresh has got before its timeout."""
 
-    at: datetime
-    s3_time: datetime | None
+    at: datetime  # this instance's wall time after the wait for the answers
+    s3_time: datetime | None  # S3's clock, from its earlier answers; None: it is not known
     roster: Roster  # the members that were asked
     statuses: Statuses
     agents: dict[str, AgentAnswer]  # by instance, without this one
-    excluded: frozenset[str]
-    lost_leaderships: tuple[Change, ...]
+    excluded: frozenset[str]  # the IDs whose exclusion is in force; empty if the exclusions were not read
+    lost_leaderships: tuple[Change, ...]  # the local member's, if no requested transfer explains them
 
     @property
     def views(self) -> list[AgentView]:
@@ -115,24 +121,26 @@ class Summariser:
         self._answered_at: dict[str, datetime] = {}  # when each member last answered, by its ID
         self._made: list[Change] = []  # the changes that the rounds have made or seen, and that `history` lacks so far
         self._outdated = frozenset[Reads]()  # the facts that the next round should read
-        self.new_clients = NewClients()
+        self.new_clients = NewClients()  # whether the local etcd accepts new connections
         self.history = tuple(history)
 
         # Only the loop's thread changes these.
-        self._failures = Failures()
-        self._causes = Causes()
-        self._issuing = Issuing()
-        self._exits = Exits()
-        self.settings_file = SettingsFile()  # it is set before `note`
+        self._failures = Failures()  # the actions and tasks that keep failing
+        self._causes = Causes()  # the faults that the rounds have met, such as a denied call
+        self._issuing = Issuing()  # what keeps this agent from issuing certificates
+        self._exits = Exits()  # whether the last round has shown an exit of the local etcd
+        self.settings_file = SettingsFile()  # how the settings on the disk differ; the caller sets it before `note`
         self.notice: Notice | None = None  # why this instance has no usable certificate
 
         # Only the summary's thread changes these.
         self._reads = FactReads(policy)
         self._old_site = OldSiteCheck()
         self._client_records = ClientRecordsCheck()
-        self._checks_copy = True  # False after this agent's check of the bucket copy has failed
-        self._fenced = frozenset[tuple[int, str]]()  # (generation, ID) of each excluded instance that can serve no more
-        self.summary: Summary | None = None
+        self._checks_copy = True  # tells the other agents, by False, that this agent's check of the bucket copy failed
+        # The excluded instances that are known to have fenced their old data, as (newest generation, instance ID).
+        # Each refresh passes the set to the next, so that a finding stays although its instance falls silent again.
+        self._fenced = frozenset[tuple[int, str]]()
+        self.summary: Summary | None = None  # the last one
 
         # The loop's thread feeds these, and the summary's thread asks them.
         self._backups = BackupCheck(policy)
@@ -143,8 +151,8 @@ class Summariser:
     def note(self, round_: Round, proof: Lost | NotProven | None, *, carried_out: bool = True) -> bool:
         """Take in a round. Return whether it shows something that the summary should show without delay.
 
-        `proof` is the state of the proof of loss, if there is no quorum. `carried_out` is False for a round that was
-        only planned, whose action does not belong in the history.
+        `proof` is the state of the proof of loss, if there is no quorum. `carried_out` is False if `status` has only
+        planned the round, because the local agent does not answer. That round's action does not belong in the history.
         """
         self._failures = self._failures.after(round_)
         self._causes = self._causes.after(round_)
@@ -167,6 +175,7 @@ class Summariser:
         if before is not None and isinstance(round_.decision.action, FileReport | HeartbeatHook):
             view = replace(view, activity=before.activity)
 
+        # Collect the round's changes for the history. An event is None if the round has none of that kind.
         events = (self._exits.found, changes.made_by(round_), *changes.reasons_in(round_))
         made = [*filter(None, events)] if carried_out else []
 
@@ -211,7 +220,7 @@ class Summariser:
             view.quorum,
             view.silent_since,
             view.recovery,
-            view.activity.entry,
+            view.activity.entry,  # names the agent's wait or alert
             facts.hold and facts.hold.hold,
             view.stalled_since,
             view.differing,
@@ -238,12 +247,12 @@ class Summariser:
         if view is None:
             return None
 
-        # The members that this agent's summary shows as silent, with the time since when.
+        # Collect the members that this agent's summary shows as silent, each with the time at which it fell silent.
         rows = () if summary is None else summary.members
         silent = tuple((row.member, row.silent_since) for row in rows if row.member and row.silent_since)
 
-        # They are shared only beside a quorum. Without one, this instance may be the one that is cut off, and every
-        # member then looks silent from here.
+        # Share those members only while this agent sees a quorum. Without a quorum, this instance may be the one that
+        # is cut off, and every member then looks silent from here.
         sees_a_quorum = summary is not None and summary.no_quorum_since is None
         shared_silent = silent if sees_a_quorum else ()
 
@@ -251,6 +260,7 @@ class Summariser:
         # silence from the first. The time of the last answer lets that agent correct it.
         last_answers = tuple((member, at) for member, at in self._answered_at.items() if member in dict(silent))
 
+        # The summary's waits are shared only if the summary is about as recent as the last round.
         is_recent = summary is not None and abs(view.at - summary.at) <= LONGEST_GAP
         return replace(
             view,
@@ -273,13 +283,16 @@ class Summariser:
             return (*self.history, *self._made)
 
     def is_listed(self) -> bool:
-        """Return whether the other agents' summaries have a row for this instance, or no instance is known yet."""
+        """Return whether the other agents' summaries have a row for this instance. In doubt, return True.
+
+        A summary's table has a limited number of rows, so in a large fleet it omits instances without a member.
+        """
         view = self._view
         listed = targets(self._roster, self._facts)
         return view is None or not listed or any(target.instance == view.instance for target in listed)
 
     def outdated(self) -> frozenset[Reads]:
-        """Return the facts that the next round should read, and forget them.
+        """Return the polled facts that the next round should read ahead of their interval, and forget them.
 
         The loop of an idle cluster reads rarely, so the summary often learns of a change first.
         """
@@ -288,7 +301,10 @@ class Summariser:
         return outdated
 
     def expect_restart(self) -> None:
-        """Have the next round read the bucket's request for a restart. This call alone restarts nothing."""
+        """Have the next round read the bucket's request for a restart.
+
+        This and `expect_record` serve hints that arrive by HTTP. A hint only causes a read: the bucket decides.
+        """
         with self._lock:
             self._outdated |= {Reads.RESTART}
 
@@ -305,7 +321,8 @@ class Summariser:
         if last is None:
             return None
 
-        # 1. Ask. Take the listings of the backups before the agents state their retention: see `BackupCheck.news`.
+        # 1. Ask. The listings of the backups must be older than the agents' statements of their retention. Otherwise an
+        # agent could lower its retention and expire a snapshot in between, and that snapshot would look lost.
         backup_news = self._backups.news()
         answers = self._ask_everyone(clients, last, watched=watched)
         self._learn_facts(clients, answers)
@@ -326,7 +343,11 @@ class Summariser:
         return self.summary
 
     def _ask_everyone(self, clients: SummaryClients, last: Round, *, watched: bool) -> _Answers:
-        """Ask AWS, the other agents and the members at once, and wait until the timeout at most."""
+        """Ask AWS, the other agents and the members at once, and wait until the timeout at most.
+
+        A late answer of an agent is dropped. `self._reads` and the checks keep their reads, so a late result of theirs
+        counts in the next refresh.
+        """
         me = last.observation.me
         roster = self._unless_handed_over(self._roster)
 
@@ -345,7 +366,8 @@ class Summariser:
         pending: list[Future[Any]] = [*reads, *exclusions, *asked.values()]
         wait(pending, max(0.0, deadline - perf_counter()))
 
-        # If a round has seen the next generation form in that time, the answers are those of the replaced members.
+        # Meanwhile a round may have seen the next generation form. The answers are then those of the replaced members,
+        # so ask the new ones. A round has just read their list, so `watched=False` spares another read of it.
         newest_roster = self._unless_handed_over(self._roster)
         if newest_roster.cluster_id != roster.cluster_id:
             roster, statuses = self._ask_members(clients, newest_roster, last, watched=False)
@@ -377,10 +399,11 @@ class Summariser:
             yield clients.begin(partial(clients.healing.read_if_due, watched=True))
 
     def _read_exclusions(self, clients: SummaryClients, last: Round) -> list[Future[frozenset[InstanceId] | Unknown]]:
-        """Begin to read the exclusions, if the last round has read them too.
+        """Begin to read the exclusions that are in force. Return a list with that read, or an empty list.
 
-        The round that first acts on a new exclusion may take many seconds. Until it ends, `status` would go on
-        advising the exclusion that the operator has just given.
+        The round that first acts on a new exclusion may take many seconds. Without this read, `status` would advise
+        the exclusion that the operator has just given, until that round ends. Nothing is read unless the last round
+        has read the exclusions too.
         """
         observed = last.observation
         head = last.memory.bucket.head
@@ -391,7 +414,7 @@ class Summariser:
     def _ask_members(
         self, clients: SummaryClients, roster: Roster, last: Round, *, watched: bool
     ) -> tuple[Roster, Statuses]:
-        """Return the members and their answers. If it matters, ask the leader whether the member list has changed."""
+        """Return the roster and its members' answers. The roster is a newer one if the leader was asked for it."""
         statuses = _statuses(clients, roster)
         answered = {url: status for url, status in statuses.items() if isinstance(status, MemberStatus)}
         leaders = (url for url, status in answered.items() if status.leads and status.cluster_id == roster.cluster_id)
@@ -410,12 +433,13 @@ class Summariser:
         if isinstance(membership, Unknown):
             return roster, statuses
 
+        # If the newer list has a member that was not asked, ask all members again.
         newer = roster.confirmed(membership, clients.wall(), last, self._policy)
         all_were_asked = set(newer.members) <= set(roster.members)
         return newer, statuses if all_were_asked else _statuses(clients, newer)
 
     def _ask_agent(self, clients: SummaryClients, target: Target) -> AgentAnswer:
-        """Ask one agent for its view, and compare its clock with this instance's."""
+        """Ask one agent for its view, and compare its clock with this instance's. UNKNOWN means no usable answer."""
         asked_at = clients.wall()
         answer = clients.agent(target.address) if target.address else AgentAnswer(AgentState.UNKNOWN)
         if answer.view is None:
@@ -425,10 +449,12 @@ class Summariser:
         if (answer.view.cluster, answer.view.instance) != (self._policy.cluster, target.instance):
             return AgentAnswer(AgentState.UNKNOWN)
 
-        view = with_known_commands(answer.view)  # a view may be forged, and an operator would run its commands
+        # A view may be forged, and an operator would run the commands in its advice. So only known commands are kept.
+        view = with_known_commands(answer.view)
+
         now = clients.wall()
-        ahead = clock_ahead(view, now)
-        offset = clock_offset(view, asked_at, now)
+        ahead = clock_ahead(view, now)  # corrects the view's times; 0 unless the clocks are far apart
+        offset = clock_offset(view, asked_at, now)  # the exact difference, for the warning about a drifting clock
         return replace(answer, view=view, clock_ahead=ahead, clock_offset=offset)
 
     def _learn_facts(self, clients: SummaryClients, answers: _Answers) -> None:
@@ -443,13 +469,13 @@ class Summariser:
         with self._lock:
             before = self._facts
 
-            # `updated` lets its argument win a tie, so of two equally new versions this agent's own stays. An agent of
-            # an older release passes a fact on without the fields that it does not know.
+            # Of two equally new versions, the one that this agent already has must stay: an agent of an older release
+            # passes a fact on without the fields that it does not know. `updated` lets its argument win such a tie.
             for facts in news:
                 self._facts = facts.updated(self._facts, now)
 
-            # An older agent's version of the generation does win if that agent has read it later. That version lacks
-            # the excluded instances, so take those from this agent's own record.
+            # An older release also omits `excluded` from the generation that it reads itself, and that version wins if
+            # it was read later. So restore the excluded instances from the record that this agent has read.
             head = self._facts.generation
             record = self._round and self._round.memory.bucket.head
             if head is not None and record and record.generation == head.number:
@@ -460,6 +486,9 @@ class Summariser:
     def _evidence(self, clients: SummaryClients, last: Round, answers: _Answers) -> Evidence:
         """Return the input of the summary: the answers, and all that this agent remembers."""
         me = last.observation.me.instance
+
+        # If the local agent does not answer, `status` runs this code in its place, and that agent then has no view.
+        # The state of its certificates may explain its silence, so `own_tls` passes that on separately.
         state = self._local_state()
         own = AgentAnswer(state, self.view() if state in (AgentState.RUNNING, AgentState.STUCK) else None)
         all_changes = (*self.history, *answers.changes, *self._made)
@@ -487,7 +516,9 @@ class Summariser:
         )
 
     def _with_vanished_backups(self, evidence: Evidence, news: News, clients: SummaryClients) -> Evidence:
-        """Add the backups that have vanished, and begin the next check of the chunks if one is due."""
+        """Return the evidence with the backups that have vanished. Also begin the next check of the chunks if due."""
+        # A backup that retention may have expired does not count as vanished. The agents' settings may differ, so this
+        # is the least retention that any of them may apply.
         retention = retention_in_fleet(targets(evidence.roster, evidence.facts), evidence.agents)
         self._backups.judge(news, retention, [view.vanished for view in evidence.views], evidence.now)
         if clients.chunks is not None:
@@ -495,7 +526,10 @@ class Summariser:
         return replace(evidence, vanished=self._backups.found, vanished_unknown=self._backups.is_blind)
 
     def _record(self, summary: Summary, heard: Sequence[Change]) -> None:
-        """Add to the history what differs from the previous summary, what the bucket records, and what was `heard`."""
+        """Add to the history what differs from the previous summary, what the bucket records, and the rounds' changes.
+
+        `heard` has the changes that this refresh has learnt of. `changes.merged` drops the duplicates.
+        """
         seen = () if self.summary is None else changes.between(self.summary, summary)
         in_the_bucket = (*changes.of_generation(self._facts.generation), *changes.of_handover(self._facts.handover))
         known = (*self.history, *heard, *seen, *in_the_bucket)
@@ -511,6 +545,7 @@ class Summariser:
 
 def _reads_for_changes(before: Facts, after: Facts) -> Iterator[Reads]:
     """Yield the facts that the loop should read again, because the summary has seen them change."""
+    # A fact is None while it has never been read. Its first version counts as no change.
     if before.generation and after.generation and before.generation.number < after.generation.number:
         yield Reads.HEAD
 

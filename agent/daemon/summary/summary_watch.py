@@ -1,4 +1,8 @@
-"""The thread that refreshes the summary: periodically, after a round that shows news, and when an operator looks."""
+"""The thread that refreshes the summary: periodically, after a round that shows news, and when an operator looks.
+
+`Summariser` makes each summary, and this file decides when. Other threads call `request`, `note` and `note_request`,
+which wake the thread and never wait for a refresh.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +32,10 @@ INTERVAL_SECONDS = 10.0
 HEALTHY_INTERVAL_SECONDS = 30.0
 """For a healthy cluster. A refresh costs as much CPU as several rounds, and a round notices most trouble sooner."""
 UNLISTED_INTERVAL_SECONDS = 60.0
-"""For an instance that the summary's table omits. A large fleet has hundreds, which would keep the members busy."""
+"""For an *unlisted* instance: one that has no row in the other agents' summaries, because their table is full.
+
+A large fleet has hundreds of such instances, and their refreshes would keep the members busy.
+"""
 
 PAUSE_SECONDS = 0.5
 """The shortest time between refreshes, however many operators ask for one."""
@@ -55,7 +62,7 @@ class SummaryWatch:
         self._stopped = threading.Event()
         self._lock = threading.Lock()  # for `_requested`
         self._requested: Future[None] | None = None  # all operators who wait for the next refresh share it
-        self._stored = summariser.history  # as the file has it
+        self._stored = summariser.history  # the history that the file has
 
     def request(self) -> Future[None] | None:
         """Ask for a refresh on behalf of an operator, and return a future that is done after it.
@@ -77,7 +84,10 @@ class SummaryWatch:
             return self._requested
 
     def note(self, round_: Round, proof: Lost | NotProven | None) -> None:
-        """Take in a round, and refresh at once if it shows news. An unlisted instance waits for its interval."""
+        """Take in a round, and refresh at once if it shows news. An unlisted instance waits for its interval.
+
+        `proof` is the state of the proof of loss, if there is no quorum.
+        """
         if self.summariser.note(round_, proof) and self.summariser.is_listed():
             self._due.set()
 
@@ -101,6 +111,7 @@ class SummaryWatch:
                 self._due.clear()
                 requested, self._requested = self._requested, None
 
+            # `attempt` passes an exception to `on_exception`, so a failed refresh does not end this thread.
             if not self._stopped.is_set():
                 attempt(
                     Where.TELEMETRY, partial(self._refresh, clients, watched=requested is not None), self._on_exception
@@ -108,6 +119,7 @@ class SummaryWatch:
             if requested is not None:
                 _finish(requested)
 
+            # The operators were released first, so that they do not wait for the disk.
             attempt(Where.TELEMETRY, self._store_history, self._on_exception)
             self._stopped.wait(PAUSE_SECONDS)
 
@@ -126,6 +138,7 @@ class SummaryWatch:
             self._publish(summary)
 
     def _store_history(self) -> None:
+        """Write the history file if the history has changed. After a failure, the next call tries again."""
         history = self.summariser.history
         if history == self._stored:
             return
