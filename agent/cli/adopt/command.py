@@ -1,7 +1,11 @@
 """`etcd-asg-agent adopt`: moves a running cluster into the group, while its clients are served.
 
-A new adoption examines the old cluster (`preflight.py`), and writes the record of generation 1. From there on the
-bucket has all state, and `handover.py` runs the steps that `adopt` shares with `release`.
+The *old* members are those of the running cluster, and have no agent. A new adoption examines them (`preflight.py`),
+and writes the record of generation 1. From there on the bucket has all state, and `handover.py` runs the steps that
+`adopt` shares with `release`.
+
+That state is a series of *entries*, of which the last has the handover's phase. In the phase `HANDING_OVER` the group's
+members are being removed, by `adopt --back` or `release --finish`. In `HANDED_OVER` none of them is left.
 """
 
 from __future__ import annotations
@@ -72,8 +76,8 @@ def _adopt(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     settings = load_settings(args)
     wiring = Wiring(settings).require_discovery()
 
-    # Fail early if this machine reaches no member. If URLs are given, the check comes later and includes them, because
-    # a URL may name the only member that runs.
+    # Fail early if this machine is no instance and reaches no member. If URLs are given, `require_members` below makes
+    # that check and tries them too, because a URL may name the only member that runs. `_begin` has its own checks.
     if args.targets in ([], [handover.STATUS]):
         handover.require_route(wiring, "`adopt`")
 
@@ -83,12 +87,12 @@ def _adopt(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
         return handover_status.show(read_facts(clients), Direction.ADOPT, tls, args.via, as_json=args.json)
 
     endpoints = [ClientUrl(target) for target in args.targets]
-    record = clients.bucket.head(None)
+    record = clients.bucket.head(None)  # the newest record; None if the bucket has none
     if record is not None and endpoints:
         _refuse_another_cluster(clients, record, endpoints)
 
-    # A group without a cluster begins an adoption. So does one that has given its cluster away.
-    entry = applying_to(record, clients.bucket.handover())  # this generation's last handover, with its phase
+    # A group without a cluster begins an adoption. So does a group whose members have all left its cluster.
+    entry = applying_to(record, clients.bucket.handover())  # the last entry; None if this generation has none
     none_under_way = record is None or (entry is not None and entry.phase is Phase.HANDED_OVER)
     if none_under_way and endpoints:
         return _begin(settings, wiring, record, endpoints, args)
@@ -98,7 +102,7 @@ def _adopt(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     if only_resumes and none_under_way:
         raise Refused("no adoption is under way: name the old cluster, as in `adopt https://10.0.1.5:2379 --dry-run`")
 
-    # In an adoption, handing the cluster over means giving it back to the old members.
+    # `adopt --back` has written this phase, and has not removed all of the group's members yet.
     goes_back = entry is not None and (entry.direction, entry.phase) == (Direction.ADOPT, Phase.HANDING_OVER)
     if only_resumes and goes_back:
         raise Refused("the adoption is rolling back: go on with `adopt --back`, or undo that with `adopt URL`")
@@ -112,7 +116,8 @@ def _adopt(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
 def _refuse_another_cluster(clients: HandoverClients, record: GenerationRecord, urls: Sequence[ClientUrl]) -> None:
     """Raise Refused unless the group's record is for the cluster at these URLs.
 
-    A group adopts one cluster only: the one that its record names, or that it has released.
+    A group adopts one cluster only: the one that its record names, or that it has released. A URL that does not answer
+    passes. That is safe, because the steps ignore every answer that has another cluster's ID.
     """
     formed = clients.bucket.formed(record.generation)
     entry = applying_to(record, clients.bucket.handover())
@@ -134,11 +139,15 @@ def _begin(
     endpoints: Sequence[ClientUrl],
     args: argparse.Namespace,
 ) -> int:
-    """Examine the old cluster, ask, write the record unless there is one, and run the steps. Return the exit code."""
-    # The checks examine this machine, so refuse `--cluster`. The message goes on with "must run on an instance".
+    """Examine the old cluster, ask, write the record unless there is one, and run the steps. Return the exit code.
+
+    `record` is None for a first adoption. Otherwise the group takes back the cluster that it has handed over.
+    """
+    # `--cluster` is refused, because the checks examine this machine. The text is the start of the refusal's sentence.
     refuse_by_name(settings, "an adoption begins with checks of the network and the disk, so it")
 
-    # 1. Examine. The probe changes the member list, so it needs consent: --probe in a dry run, and otherwise --yes.
+    # 1. Examine. The "probe" adds and removes a learner, to see that the old members can connect to this instance.
+    # That changes the member list, so it needs consent: --probe in a dry run, and otherwise --yes.
     examine = partial(examine_old_cluster, settings, wiring, endpoints, tls_files(args))
     old = examine(probe=args.probe if args.dry_run else args.yes)
     _print(old, as_json=args.json)
@@ -147,7 +156,7 @@ def _begin(
 
     _refuse_failures(old)
 
-    # 2. Without --yes, ask, and only then examine again with the probe.
+    # 2. Without --yes, ask, and only then examine again with the probe. Only the findings that are new are printed.
     def probe(shown: OldCluster) -> OldCluster:
         fresh = examine(probe=True)
         console.say(*finding.lines(result for result in fresh.findings if result not in shown.findings))
@@ -158,7 +167,8 @@ def _begin(
     if not args.yes:
         old = confirmed(old, ask=partial(require_word, "yes", yes=False), plan_again=probe, concerns=_concerns)
 
-    # 3. Write the record. A group that takes its cluster back has one already.
+    # 3. Write the record, unless the group takes its cluster back. The record notes the present revision, so that a
+    # later recovery begins above it.
     assert old.membership is not None, "without a member list a check fails"
     clients = handover.handover_clients(wiring)
     urls = list(old.client_urls.values())
@@ -166,6 +176,7 @@ def _begin(
         revision = max((status.revision for status in old.statuses.values()), default=0)
         write_record(clients, wiring.me, old.membership, old.client_urls, revision)
 
+    # 4. Run the remaining steps, without a second prompt.
     steps_done = [] if record else [f"write the record of generation 1 for cluster {old.membership.cluster_id}"]
     request = handover.request_of(args, Direction.ADOPT)
     return handover.follow(clients, request, read_facts(clients, urls), args, urls, done=steps_done)
@@ -178,6 +189,7 @@ def _concerns(old: OldCluster) -> Iterator[Concern]:
 
 
 def _refuse_failures(old: OldCluster) -> None:
+    """Raise Refused, with the names of the failed checks, if there are any. Warnings pass."""
     failed = [result.check for result in old.findings if result.level is finding.Level.FAILURE]
     if failed:
         raise Refused(f"nothing was changed: fix the failures above ({', '.join(dict.fromkeys(failed))})")
@@ -215,12 +227,12 @@ def _members(old: OldCluster) -> Iterator[dict[str, Any]]:
 
 
 def _steps(old: OldCluster) -> Iterator[str]:
-    """Yield the steps of the whole adoption for the operator. Nothing if the members or the fleet are unknown."""
+    """Yield the steps of the whole adoption, for display only. Yield nothing if the members or the fleet are unread."""
     if old.membership is None or old.fleet is None:
         return
 
-    # `later` counts the voters that do not fit yet. With 5 old voters and 3 wanted, only 2 fit within the limit of 7.
-    # The third gets its vote when an old one has left.
+    # `later` counts the group's members that can vote only after old members have left. With 5 old voters and 3 wanted,
+    # only 2 fit within the limit of 7 voters, so `later` is 1.
     wanted = voter_target(old.fleet.desired_capacity)
     later = max(0, wanted + len(old.membership.voters) - MOST_VOTERS)
 

@@ -1,7 +1,11 @@
 """What `adopt` and `release` share: their options, the confirmation, and running the steps.
 
-`plan/steps.py` chooses each step, and `runner.py` carries it out. This module shows the steps to the operator, warns of
-what they risk, and prints their progress.
+A handover has two sides: the fleet's members and the unmanaged ones. A command's *goal* is that both sides share the
+cluster (`SHARE`), that only the fleet's members stay (`TAKE_OVER`), or that only the unmanaged ones do (`HAND_OVER`).
+The bucket has the handover's *phase*, which says how far it has come, so a command can resume an earlier one.
+
+`plan/steps.py` chooses each step, and `runner.py` carries it out. In this module, `go_on` shows an outline of the
+steps, warns of what they risk, and asks. `follow` then prints their progress.
 """
 
 from __future__ import annotations
@@ -42,7 +46,7 @@ from agent.wiring.clients import Wiring
 from agent.wiring.place import may_be_an_instance
 from agent.wiring.status_client import ask_for_view
 
-STATUS = "status"
+STATUS = "status"  # the argument of `adopt status` and `release status`
 STOPPED = "stopped: nothing is undone, and the agents keep working; run the command again to go on"
 
 HowToStart = Callable[[Member, Facts], Iterable[str]]
@@ -105,7 +109,11 @@ def request_of(args: argparse.Namespace, direction: Direction, newcomers: Iterab
 
 
 def require_route(clients: Wiring, what: str) -> None:
-    """Raise Refused if this machine is no instance and reaches no member. `what` names the command in the message."""
+    """Raise Refused if this machine is no instance and reaches no member. `what` names the command in the message.
+
+    Without a route, healthy members would look silent. The unmanaged members that the bucket names are tried too.
+    Without a record there is no cluster to reach.
+    """
     if not may_be_an_instance(clients.settings):
         record = clients.bucket.head(None)
         if record is not None:
@@ -119,14 +127,14 @@ def handover_clients(clients: Wiring) -> HandoverClients:
     def store_snapshot(generation: GenerationNumber, endpoint: ClientUrl) -> None:
         tasks = snapshot_tasks(clients, clients.me.instance, endpoint)
         with progress("snapshot", clients.etcd.status(endpoint).db_size_bytes) as on_bytes:
-            tasks.take(generation, Origin.DEMAND, None, on_bytes)  # None: it is no rescue
+            tasks.take(generation, Origin.DEMAND, None, on_bytes)  # `rescued` is None: the source is a running member
 
     def alert_of(instance: Instance) -> Alert | None:
-        """Return the alert in the view of the instance's agent. None if it does not answer, or does not alert."""
+        """Return the alert of the instance's agent. None if it has none, is silent, or another instance answers."""
         view = ask_for_view(settings, instance.private_ip).view if instance.private_ip else None
         if view is None or view.instance != instance.id or view.activity.hint is None:  # only an alert has a hint
             return None
-        # An alert's entry in the runbook is named after its reason.
+        # `activity.entry` names a section of the runbook. For an alert, that name is also the alert's reason.
         return Alert(view.activity.entry or "", one_line(view.activity.because), one_line(view.activity.hint))
 
     return HandoverClients(
@@ -145,7 +153,11 @@ def go_on(
     endpoints: Collection[ClientUrl] = (),
     how_to_start: HowToStart = lambda *_: (),
 ) -> int:
-    """Show the remaining steps and, unless this is a dry run, ask and carry them out. Return the exit code."""
+    """Show the remaining steps and, unless this is a dry run, ask and carry them out. Return the exit code.
+
+    `endpoints` are the URLs that were given to `adopt`, which are asked besides those of the known members.
+    Only `release` passes `how_to_start`, because only its learners are started by the operator.
+    """
     facts = read_facts(clients, endpoints)
     steps = outline(facts, request)
     if args.json:
@@ -160,8 +172,9 @@ def go_on(
     if args.dry_run:
         return 0
 
-    # The fresh facts that `confirmed` returns are not needed, because each step reads its own. The runner gets those
-    # that were shown, to notice if the generation or the phase has changed since.
+    # `confirmed` reads the facts again, only to refuse if they have a new concern. `follow` gets the facts that were
+    # shown, so that it notices if the generation or the phase has changed since.
+    # If there are no steps, the goal is reached. Nothing is asked then, and `follow` prints the outcome.
     if steps:
         name_subject(wiring.settings)
         confirmed(
@@ -175,15 +188,19 @@ def go_on(
 
 
 def outline(facts: Facts, request: Request) -> list[str]:
-    """Return what the command will do from here. Raise Refused if it cannot begin."""
+    """Return one line for each thing that the command will do from here, or [] if the goal is reached.
+
+    Only the first step is planned, and the lines are a forecast. Raise Refused or Unavailable if it cannot begin.
+    """
     first = next_step(facts, request)
     if isinstance(first, Refusal):
         raise Refused(f"nothing was changed: {first.text}")
     if isinstance(first, Done):
         return []
     if isinstance(first, Await):
-        # The steps are unknown, for example because no quorum answers. A command that has written a phase of its goal
-        # resumes, and may wait. Any other command must not begin with steps that the operator has not seen.
+        # The first step is a wait, for example because no quorum answers. If the bucket is in a phase of this goal, an
+        # operator has agreed to the goal before, so the command may wait. Otherwise it must not wait and then begin
+        # with steps that nobody has seen.
         if not request.goal.has_begun(facts.phase):
             raise Unavailable(UnknownReason.UNREACHABLE, f"nothing was changed: {first.text}")
         return [f"go on, once this has changed: {first.text}"]
@@ -214,7 +231,8 @@ def _members_to_remove(facts: Facts, request: Request) -> list[Member]:
 def concerns(facts: Facts, request: Request) -> Iterator[Concern]:
     """Yield the losses and risks that the operator accepts with the outline.
 
-    The group's own members come and go, so a change among them needs no new confirmation.
+    Only the removal of an unmanaged member is a concern. The fleet's members come and go with their instances, so a
+    change among them needs no new confirmation.
     """
     for member in _members_to_remove(facts, request):
         if member.is_unmanaged:
@@ -224,7 +242,10 @@ def concerns(facts: Facts, request: Request) -> Iterator[Concern]:
 
 
 def too_few_stay(facts: Facts, request: Request) -> Iterator[str]:
-    """Yield a warning if the unmanaged voters are to take the cluster, and could not lose another of their number."""
+    """Yield a warning if only the unmanaged voters are to stay, and one more failure would cost them their quorum.
+
+    For example, 2 of 3 answer. This only warns: `plan/steps.py` removes no member while they lack a quorum.
+    """
     staying = [member for member in facts.members if member.is_unmanaged and not member.is_learner]
     answering = sum(member.id in facts.statuses for member in staying)
     if request.goal is Goal.HAND_OVER and staying and answering <= quorum_of(len(staying)):
@@ -233,7 +254,7 @@ def too_few_stay(facts: Facts, request: Request) -> Iterator[str]:
 
 
 def still_in_use(clients: Mapping[Member, MemberClients]) -> Iterator[str]:
-    """Yield a warning for each member that clients write to or watch, and for each of which that is unknown."""
+    """Yield a warning for each member that has writes, watches or lease renewals, or whose traffic is unreadable."""
     for member, member_clients in clients.items():
         traffic = member_clients.traffic
         if isinstance(traffic, Unknown):
@@ -261,7 +282,8 @@ def follow(
 ) -> int:
     """Run the steps and print each. Return 0 at the goal, or after `--steps`. Raise a CallError if they stop short.
 
-    `done` describes steps that the caller has taken already. They are printed first, and count for `--steps`.
+    `facts` are those that the operator has agreed to. `done` describes steps that the caller has taken already. They
+    are printed first, and count for `--steps`.
     """
     for text in done:
         console.say(f"step: {text}")
@@ -286,6 +308,7 @@ def follow(
                 if chosen.to_start is not None:
                     console.say(*how_to_start(chosen.to_start, latest_facts))
             case Step():
+                # Note the step for the command `history`.
                 changed("handover step", f"`{request.direction.value}` took a step: {chosen.text}")
                 console.say(f"step: {chosen.text}")
                 steps_taken += 1
@@ -297,12 +320,15 @@ def follow(
 def _without_repeated_waits(
     clients: HandoverClients, results: Iterable[tuple[Next, Facts]], timeout: timedelta
 ) -> Iterator[tuple[Next, Facts]]:
-    """Yield the results, but each wait only once between two steps. Raise Unavailable after `timeout` of repeats."""
+    """Yield the runner's results, but each wait only once between two steps. The runner repeats a wait every second.
+
+    Raise Unavailable if nothing new was yielded for `timeout`.
+    """
     waits_shown: set[tuple[int, str]] = set()
     last_news_at = clients.clock.now()
     for chosen, facts in results:
-        # A wait is the same if only its figures differ, such as a lag. A new voter is progress, though, and the text
-        # shows that only in a figure. So the number of voters is compared too.
+        # Digits are ignored, so that a wait is not shown again whenever a figure such as a lag changes. That would also
+        # hide the progress from "2 healthy voters" to "3 healthy voters", so the number of voters is compared too.
         voters = sum(not member.is_learner for member in facts.members)
         gist = voters, re.sub(r"\d+", "", chosen.text)
         if not isinstance(chosen, Await) or gist not in waits_shown:

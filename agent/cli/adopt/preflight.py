@@ -1,6 +1,10 @@
 """Examines a running cluster, and the group that is to adopt it. Any failure refuses the adoption.
 
-`adopt URL…` runs this first, and `--dry-run` ends after it. The single checks are in `checks/`.
+`adopt URL…` runs this first, and `--dry-run` ends after it. The single checks are in `checks/`. Each returns findings,
+as those of `doctor` do: a failed read becomes a finding, and the other checks go on.
+
+The *probe* here is no raft entry. It adds a learner at this instance's peer URL, sees which old members connect to that
+URL, and removes the learner again.
 """
 
 from __future__ import annotations
@@ -32,7 +36,7 @@ from agent.wiring.tls_files import client_tls_files
 class OldCluster:
     """The result of the examination: the findings, and those facts that the adoption itself needs.
 
-    A fact is None if it is unreadable, and a finding then says why. The checks' own input is `ClusterFacts`.
+    `membership` and `fleet` are None if they are unreadable, and a finding then says why.
     """
 
     findings: tuple[Finding, ...]
@@ -41,6 +45,7 @@ class OldCluster:
     client_urls: Mapping[MemberId, ClientUrl]
     """Where each member answered to the agents' credentials."""
     statuses: Mapping[MemberId, MemberStatus]
+    """Of the members that answer."""
     fleet: Fleet | None
 
 
@@ -49,13 +54,15 @@ def examine_old_cluster(
 ) -> OldCluster:
     """Run all checks that are possible from this machine. Only with `probe` does one of them write to etcd.
 
-    `tls` has the operator's own certificates. They are used for each read that fails with those of the settings.
+    `endpoints` are the old members' URLs from the command line. `tls` has the operator's own certificates, if any were
+    given. They are used for each read that fails with the agents' credentials, which come from the settings.
     """
     assert endpoints, "without an endpoint there is nothing to examine"
     facts = _read(settings, clients, endpoints, tls)
     me = clients.me
-    fleet = known(lambda: clients.cloud.fleet(frozenset(), desired_capacity_too=True))
-    misplaced = group.misplaced(None if me is OPERATOR else me.instance, fleet)  # OPERATOR: this is no instance
+    fleet = known(lambda: clients.cloud.fleet(frozenset(), desired_capacity_too=True))  # Unknown if the read fails
+    # `misplaced` is a failure, or None if this machine is an instance of the fleet. Off an instance `me` is OPERATOR.
+    misplaced = group.misplaced(None if me is OPERATOR else me.instance, fleet)
     membership = None if isinstance(facts.membership, Unknown) else facts.membership
     urls = {member.entry.id: member.url for member in facts.members if not isinstance(member.url, Unknown)}
 
@@ -69,7 +76,7 @@ def examine_old_cluster(
     if misplaced is not None:
         findings.append(misplaced)
     else:
-        assert isinstance(fleet, Fleet)
+        assert isinstance(fleet, Fleet)  # an unread fleet makes `misplaced` a failure
         group_facts = group.read(clients, fleet)
         findings += group.check(group_facts)
         if membership is not None:
@@ -93,7 +100,10 @@ def examine_old_cluster(
 
 
 def _read(settings: Settings, clients: Wiring, endpoints: Sequence[ClientUrl], tls: TlsFiles | None) -> ClusterFacts:
-    """Read the old cluster, with a second client for the operator's certificates."""
+    """Read the old cluster as the agents would, and with the operator's certificates where that fails.
+
+    The other checks can so go on although the agents' credentials are rejected.
+    """
     agents = old_cluster.Reader(clients.etcd, client_tls_files(settings))
     with closing(EtcdClient(tls, login=login(settings))) as etcd:
         operator = None if tls is None else old_cluster.Reader(etcd, tls)

@@ -1,4 +1,8 @@
-"""Reads the facts for one step of a handover: from the bucket, from EC2, and from the members of both sides."""
+"""Reads the facts for one step of a handover: from the bucket, from EC2, and from the members of both sides.
+
+The two sides are the fleet's members and the unmanaged ones. The *entry* is the handover's last state in the bucket:
+its phase, and the unmanaged members with their URLs. `runner.py` calls `read_facts` before every step.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +40,7 @@ class HandoverClients:
     cloud: Cloud
     etcd: Etcd
     policy: Policy
-    store_snapshot: Callable[[GenerationNumber, ClientUrl], object]  # of the member at that URL
+    store_snapshot: Callable[[GenerationNumber, ClientUrl], object]  # streams it from the member at that URL to S3
     alert_of: Callable[[Instance], Alert | None] = lambda _: None  # asks the agent on that instance
 
 
@@ -45,11 +49,12 @@ def read_facts(
 ) -> Facts:
     """Return the facts. A failure of EC2 or etcd becomes an Unknown, and one of the bucket is raised.
 
-    `endpoints` are asked besides the members that are known. `ending` are the URLs of members that were just removed.
-    They are not asked, because a status request in the last second before a removed etcd exits can make it panic.
+    Raise Refused if the bucket has no record. `endpoints` are URLs from the command line, which are asked besides those
+    of the known members. `ending` are the URLs of members that this run has removed. They are not asked, because a
+    status request in the last second before a removed etcd exits can make it panic.
     """
-    # 1. The bucket and the fleet. The entry is read before the member list. So a member of the entry that the list
-    # lacks has been removed, and is not one that was added in between.
+    # 1. The bucket and the fleet. The entry must be read before the member list. Otherwise it could name a member that
+    # was added between the two reads, and the steps would record that member as removed.
     bucket = clients.bucket
     record = bucket.head(None)
     if record is None:
@@ -67,11 +72,14 @@ def read_facts(
         () if isinstance(fleet, Unknown) else (instance.private_ip for instance in fleet.up if instance.private_ip)
     )
     asked = {*endpoints, *unmanaged_urls(record, entry), *map(clients.policy.client_url, addresses)} - {*ending}
+    # Until an adoption has written `formed.json`, its record has the cluster's ID. Any other cluster that has not
+    # formed has no ID, and then no answer counts.
     cluster_id = record.adopted_cluster if formed is None else formed.cluster_id
     answers = clients.etcd.statuses(sorted(asked))
     membership = _membership(clients.etcd, _of_cluster(cluster_id, answers), answers)
 
-    # 3. The list may name members at other URLs, such as those that another tool has added. Ask them too.
+    # 3. The list may name members at other URLs, such as those that another tool has added. Ask them too. A quorum's
+    # list has no removed member, so `ending` does not matter here.
     if isinstance(membership, Membership):
         answered = {status.member_id for status in _of_cluster(cluster_id, answers).values()}
         silent = (member for member in membership.members if member.id not in answered)
@@ -82,12 +90,13 @@ def read_facts(
     statuses = {status.member_id: status for status in status_by_url.values()}
     urls = {status.member_id: url for url, status in status_by_url.items()}
 
-    # 4. A group that runs no agent must not count for the wanted voters. The agents' own function marks such groups
-    # in the fleet. It takes an observation and a memory, so it gets the facts that a command has, and an empty memory.
+    # 4. Mark the agentless groups in the fleet, so that their capacity does not count for the wanted voters. The
+    # agents' own function does that. A command has no nonce, instance or memory to give it, so those are placeholders.
     now = clients.clock.wall()
     observed = Observation(now, Nonce(""), OPERATOR, head=record, fleet=fleet, membership=membership)
     fleet = with_agentless_groups(observed, Memory(), clients.policy).fleet
 
+    # 5. While `adopt` waits for the agents to join, their alerts may show why one does not.
     agents_join = entry is not None and (entry.direction, entry.phase) == (Direction.ADOPT, Phase.SHARED)
     alerts = _alerts(clients, fleet, membership) if agents_join else {}
     return Facts(
@@ -107,7 +116,7 @@ def read_facts(
 
 
 def _alerts(clients: HandoverClients, fleet: Fleet | Unknown, membership: Membership | Unknown) -> dict[str, Alert]:
-    """Return the alerts of the first few instances that have no member."""
+    """Return the alerts of the first few instances that have no member yet, by instance ID."""
     if isinstance(fleet, Unknown) or isinstance(membership, Unknown):
         return {}
     # Each instance costs a request in each step, and no more than `MOST_VOTERS` of them are to become voters.
@@ -116,7 +125,10 @@ def _alerts(clients: HandoverClients, fleet: Fleet | Unknown, membership: Member
 
 
 def probed(clients: HandoverClients, facts: Facts, via: ClientUrl) -> Facts:
-    """Return the facts with each member's status after a probe through `via`: an idle cluster shows no hung disk."""
+    """Return the facts with the statuses after a probe through the leader at `via`.
+
+    In an idle cluster, a member with a hung disk looks healthy. The probe commits an entry that it fails to apply.
+    """
     answers_by_url = clients.etcd.probe(via, sorted(facts.urls.values()))
 
     # A member that has fallen silent is left out, and so is one at whose URL another member answers now.
@@ -148,6 +160,6 @@ def _membership(etcd: Etcd, members: Mapping[ClientUrl, MemberStatus], answers: 
     if membership is not None:
         return membership
 
-    # If no member has answered at all, the first URL's failure is the reason. Otherwise the members lack a leader.
+    # No voter sees a leader. If no member has answered at all, the first URL's failure is the better reason.
     failures = (status for status in answers.values() if isinstance(status, Unknown) and not members)
     return next(failures, Unknown(UnknownReason.FAILED, "no member of this cluster that answers has a leader"))

@@ -2,6 +2,8 @@
 
 It is the reverse of `adopt`, and shares its steps (`handover.py`). This module checks the new members that the operator
 names, and prints the flags to start each with.
+
+The command has three goals: `SHARE` adds the new members, `HAND_OVER` is `--finish`, and `TAKE_OVER` is `--back`.
 """
 
 from __future__ import annotations
@@ -51,7 +53,7 @@ Moves the cluster to members without an agent, while its clients are served. See
 Every command can be stopped, and run again on any machine that reaches the bucket and the members' client ports.
 With --cluster, only an instance can add the new members."""
 
-ANY_ADDRESS = "0.0.0.0"  # noqa: S104 - for a member that is known only by a host name
+ANY_ADDRESS = "0.0.0.0"  # noqa: S104 - where a new member listens if its peer URL has a host name
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -93,7 +95,7 @@ def _release(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     clients = handover.handover_clients(wiring)
     request = handover.request_of(args, Direction.RELEASE, newcomers)
     if request.goal is Goal.SHARE and args.targets != [handover.STATUS]:
-        # Refuse `--cluster`. The message goes on with "must run on an instance".
+        # `--cluster` is refused. The text is the start of the refusal's sentence.
         refuse_by_name(settings, "`release` prints etcd's flags with the paths of an instance, so it")
 
     handover.require_route(wiring, "`release`")
@@ -106,7 +108,8 @@ def _release(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
         conflict := clash({Feature.RELEASE}, of_tls(settings.tls.mode, settings.tls.also))
     ):
         raise Refused(f"nothing was changed: {conflict}")
-    # An older agent knows no handover. `--back` is exempt from this check, because it ends the handover.
+    # An agent of release 0.1.0 takes unmanaged members for lost instances, and joins again after its removal. `--back`
+    # is allowed even so, because it only removes the unmanaged members.
     if request.goal is not Goal.TAKE_OVER:
         _refuse_older_agents(settings, wiring.cloud.fleet(frozenset(), desired_capacity_too=False))
 
@@ -114,7 +117,7 @@ def _release(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
 
 
 def _refuse_older_agents(settings: Settings, fleet: Fleet) -> None:
-    """Raise Refused if an agent is too old for a handover, and warn of agents that do not answer."""
+    """Raise Refused if an agent is too old for a handover. A silent agent's version is unknown, and gets a warning."""
     states = agent_states(settings, fleet)
 
     # Each is a text such as "i-0abc, i-0def", or "" if no agent is in that state.
@@ -130,6 +133,7 @@ def _refuse_older_agents(settings: Settings, fleet: Fleet) -> None:
 
 
 def _refuse_unfit_urls(newcomers: Sequence[UnmanagedMember], settings: Settings) -> None:
+    """Raise Refused if a new member's peer URL has another scheme than the cluster's, or etcd's client port."""
     for url in (newcomer.peer_urls[0] for newcomer in newcomers):
         if urlsplit(url).scheme != settings.peer_scheme:
             raise Refused(f"nothing was changed: the cluster's peers use {settings.peer_scheme}, and {url} does not")
@@ -139,10 +143,12 @@ def _refuse_unfit_urls(newcomers: Sequence[UnmanagedMember], settings: Settings)
 
 def _how_to_start(settings: Settings, learner: Member, facts: Facts) -> Iterator[str]:
     """Yield the lines that tell the operator how to start this learner."""
+    # The steps ask for a learner's start only after they have written the handover's state (`entry`) to the bucket, and
+    # have read a quorum's member list.
     assert facts.entry is not None
     assert not isinstance(facts.membership, Unknown)
     name = facts.entry.name_of(learner)
-    version = max(facts.statuses.values(), key=lambda answer: answer.leads).version  # the leader's
+    version = max(facts.statuses.values(), key=lambda answer: answer.leads).version  # the leader's: True > False
     yield f"Start {name} with these flags and an empty --data-dir. The leader runs etcd {version}."
     if settings.tls.mode != "off":
         yield "The certificates must be for its own address, from the cluster's CAs."
@@ -154,20 +160,24 @@ def etcd_flags(settings: Settings, name: str, learner: Member, membership: Membe
     peer_url = learner.peer_urls[0]
     others = (member for member in membership.members if member != learner)
     host = urlsplit(peer_url).hostname or ""
+    # The member list has no name for a member that has not started, so its ID stands in.
     initial_cluster = (
         (name, peer_url),
         *((member.name or str(member.id), url) for member in others for url in member.peer_urls),
     )
 
-    # Let the agent's own code make the configuration. The data directory is a dummy, and is dropped below. A member
-    # that joins needs no token. The operator's version of etcd is unknown, so no flag of a particular one is added.
+    # Let the agent's own code make the configuration, with the member's name in the place of an instance ID. The data
+    # directory is a dummy, and is dropped below. A member that joins needs no token. The operator's version of etcd is
+    # unknown, so `version=""` leaves out the flags that only some versions have.
     etcd = replace(etcd_settings(settings, host, Path()), peer_port=urlsplit(peer_url).port or 0)
     launch = Launch(InstanceId(name), peer_url, state="existing", token="", initial_cluster=initial_cluster)
     variables = etcd_environment(launch, etcd, version="")
+    # That code returns environment variables: ETCD_DATA_DIR becomes the flag data-dir.
     flags = {key.removeprefix("ETCD_").lower().replace("_", "-"): value for key, value in variables.items()}
     del flags["data-dir"], flags["listen-metrics-urls"]
 
-    # etcd listens only on addresses, so replace a host name. `urlsplit` has put that name in lower case.
+    # etcd listens only on IP addresses, so replace a host name. `urlsplit` has put `host` in lower case, so the URLs
+    # are put in lower case too before it is looked for.
     try:
         ip_address(host)
     except ValueError:

@@ -2,6 +2,9 @@
 
 Each step follows from a fresh read. The little that a run remembers only makes it more careful: how long each learner
 has answered, the index of the last probe, and which members it has removed.
+
+The handover's state is the last *entry* in the bucket, which has its *phase*. Each goal, such as that of `--finish`,
+has its own phases (`goal.value`). Several operators may run commands at once, but each entry can be written only once.
 """
 
 from __future__ import annotations
@@ -36,7 +39,11 @@ PAUSE = timedelta(seconds=1)
 def write_record(
     clients: HandoverClients, me: Me, membership: Membership, urls: Mapping[MemberId, ClientUrl], revision: int
 ) -> None:
-    """Write the record that makes this running cluster generation 1. Raise Refused if there is a record."""
+    """Write the record that makes this running cluster generation 1. Raise Refused if there is a record.
+
+    `urls` says where the members answer. `revision` is the cluster's present one: a later recovery begins above it.
+    """
+    # `record_of` is the agents' own function, so the time, the nonce and the writer reach it as an observation.
     observed = Observation(now=clients.clock.wall(), nonce=clients.clock.nonce(), me=me)
     cause = adoption(membership, urls).noting(Provenance(revision=revision))
     # The cluster runs already, so it has neither initial members nor a source snapshot.
@@ -51,7 +58,8 @@ def run(
     """Yield each step once it is done, each wait, and at last a Done or a Refusal. Each comes with its facts.
 
     `facts` are those that the operator has agreed to. The run ends if another command changes the generation or the
-    phase meanwhile. A failed call counts as a wait, even a denial: the caller shows it, and has the timeout.
+    phase meanwhile. A failed call is yielded as a wait and tried again, even if it was denied. The run has no time
+    limit of its own: the caller shows each wait, and gives up after `--timeout`.
     """
     generation = facts.record.generation
     allowed_phases = {facts.phase, *request.goal.value}
@@ -60,14 +68,14 @@ def run(
     probed_index = 0  # the raft index of the last probe
     while True:
         try:
-            # 1. Read. A member counts as working only once it has applied the last probe. Otherwise a hung member
-            # would look healthy again in each read, and be probed again.
+            # 1. Read. `with_due` makes a member count as working only once it has applied the last probe. Otherwise a
+            # hung member would look healthy again in each read, and be probed again.
             facts = _with_tracks(read_facts(clients, endpoints, ending), facts.tracks, clients.clock.now())
             statuses = {member: status.with_due(probed_index) for member, status in facts.statuses.items()}
             facts = replace(facts, statuses=statuses)
 
-            # 2. Choose. At first, the phase that the operator saw is allowed too. Once this command's own phase is
-            # written, only another command can have brought the earlier one back.
+            # 2. Choose. Until the goal's own phase is written, the phase that the operator saw is allowed too. If that
+            # earlier phase returns afterwards, another command has reversed this one, and the run must end.
             if request.goal.has_begun(facts.phase):
                 allowed_phases = set(request.goal.value)
             chosen = (
@@ -76,7 +84,8 @@ def run(
                 or next_step(facts, request)
             )
 
-            # 3. An idle cluster shows no hung disk. So probe before a step that relies on the voters, and choose again.
+            # 3. In an idle cluster, a member with a hung disk looks healthy. So probe through the leader (`via`) before
+            # a step that relies on the voters, and choose again.
             if isinstance(chosen, Step) and chosen.via and chosen.relies_on_voters:
                 facts = probed(clients, facts, chosen.via)
                 probed_index = max((probed_index, *(status.due_index for status in facts.statuses.values())))
@@ -101,17 +110,21 @@ def run(
 
 
 def _wake_learner(clients: HandoverClients, facts: Facts) -> None:
-    """Commit a raft entry if an unmanaged learner may wait for one. A failure is ignored.
+    """Commit a raft entry if an unmanaged learner may wait for one. A failure is ignored: the next wait tries again.
 
-    A learner that has just installed the leader's snapshot looks stalled until the next entry, which an idle cluster
-    never commits. A learner of the fleet gets that entry from its agent.
+    A learner that has just installed the leader's snapshot looks stalled until the next raft entry, which an idle
+    cluster never commits. For a learner of the fleet, the agents commit that raft entry.
     """
     if isinstance(facts.membership, Membership) and unmanaged_learner_may_await_an_entry(facts.members, facts.statuses):
         try_read(partial(clients.etcd.probe, facts.membership.via, ()))  # (): no member is asked for its status
 
 
 def _with_tracks(facts: Facts, before: Tracks, now: datetime) -> Facts:
-    """Return the facts with the learners' tracks, continued from those `before`. A promotion depends on them."""
+    """Return the facts with `tracks`: each learner's health over this run's reads, continued from `before`.
+
+    A learner that has crashed or been silent is promoted only after it has served for a while, which one read cannot
+    show.
+    """
     if isinstance(facts.membership, Unknown):
         return replace(facts, tracks=before)
     silent = Unknown(UnknownReason.UNREACHABLE, "did not answer Status")

@@ -1,7 +1,8 @@
 """`adopt status` and `release status`: the phase, the members, and the clients of those that are to leave.
 
 In this module, "clients" are the applications that use etcd. `via` is the value of `--via`: a command such as ssh,
-with which their addresses are listed on a member's machine.
+with which their addresses are listed on a member's machine. `facts.entry` is the handover's state in the bucket. It is
+None if no handover has begun, and also in an adoption that has written only its record.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from agent.model.units import timestamp
 from agent.system.layout import table
 
 GOALS = {phase: goal for goal in Goal for phase in goal.value}
-"""The goal that each phase belongs to."""
+"""The goal that each phase belongs to. For example, TAKING_OVER and TAKEN_OVER belong to TAKE_OVER."""
 
 HEADINGS = ("NAME", "ID", "AGENT", "ROLE", "ETCD", "URL")
 
@@ -28,7 +29,8 @@ HEADINGS = ("NAME", "ID", "AGENT", "ROLE", "ETCD", "URL")
 def show(facts: Facts, asked: Direction, tls: TlsFiles | None, via: str | None, *, as_json: bool) -> int:
     """Print the status, and return the exit code: 1 if no quorum answers.
 
-    `asked` is the direction of the command that was run. It counts only while no handover has begun.
+    `asked` says whether `adopt status` or `release status` was run. If no handover has begun, it chooses the side whose
+    clients are shown. Otherwise the handover's own direction does.
     """
     clients = clients_of(_leaving_at_finish(facts, facts.direction or asked), facts, tls, via)
     if as_json:
@@ -48,7 +50,7 @@ def _leaving_at_finish(facts: Facts, direction: Direction) -> list[Member]:
 def clients_of(
     members: Iterable[Member], facts: Facts, tls: TlsFiles | None, via: str | None
 ) -> dict[Member, MemberClients]:
-    """Return the clients of each of these members that answers."""
+    """Return the clients of each of these members that answers. `tls` has the certificates with which to ask."""
     urls = {member: facts.urls[member.id] for member in members if member.id in facts.urls}
     clients_by_url = member_clients.read_clients(list(urls.values()), tls, via)
     return {member: clients_by_url[url] for member, url in urls.items()}
@@ -58,6 +60,7 @@ def clients_of(
 
 
 def _document(facts: Facts, clients: Mapping[Member, MemberClients]) -> dict[str, object]:
+    """Return the JSON document. `clients` has only the members that are to leave, and the others get null."""
     entry = facts.entry
     return {
         "direction": facts.direction,
@@ -142,13 +145,15 @@ def role_of(member: Member, status: MemberStatus | None) -> str:
 
 
 def _next(facts: Facts) -> Iterator[tuple[str, str]]:
-    """Yield each command that makes sense now, with what it would do first."""
+    """Yield each command that makes sense now, with what it would do first. Nothing is carried out."""
     if facts.direction is None:
         return
 
     # While both sides share the cluster, all three goals are open. In any other phase, only its own goal is shown.
+    # An adoption without an entry has no phase yet, and shows the goal of a plain `adopt`.
     current_goal = GOALS[facts.phase or Phase.SHARED]
     for goal in list(Goal) if facts.phase is Phase.SHARED else [current_goal]:
+        # `by` is the operator's name for a new entry. It can be empty, because no entry is written.
         first = next_step(facts, Request(facts.direction, goal, by=""))
         state = "can go on" if isinstance(first, Step) else "done" if isinstance(first, Done) else "not now"
         yield COMMANDS[facts.direction, goal], f"{state}: {first.text}"

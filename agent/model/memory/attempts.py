@@ -1,6 +1,10 @@
 """The actions that this agent has tried, and how they ended. Rules read from this when to try again.
 
-Every round adds its action, even a wait.
+Every round adds its action, even a wait. Attempts are kept by *kind*, which is usually the action's class. An action
+that is `tracked_by_value` is a kind of its own for each value of its fields, so that each target group, for example,
+has its own pause.
+
+An attempt has *failed* if its outcome is anything but DONE. That includes MAYBE, after which it may have taken effect.
 """
 
 from __future__ import annotations
@@ -23,7 +27,7 @@ from agent.model.decision.actions import (
 )
 
 Wanted = Action | type[Action] | UnionType
-"""Selects attempts: those of one action, of a class of actions, or of a union of classes."""
+"""Selects attempts: those of an equal action, of a class of actions, or of a union of classes such as `A | B`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,14 +44,20 @@ class Attempt:
 
     @property
     def may_have_changed_member(self) -> bool:
-        """Whether a member may now be in another state. A compaction that has succeeded leaves them as they were."""
+        """Whether a member may now be in another state, so that the next round must read the facts again.
+
+        A refused action has had no effect. A compaction that has succeeded leaves the members as they were.
+        """
         compacted = isinstance(self.action, Compact) and self.done
         return self.action.changes_member and self.outcome is not Outcome.REFUSED and not compacted
 
 
 @dataclass(frozen=True, slots=True)
 class Attempts:
-    """The last attempt for each kind of action and each outcome, oldest first."""
+    """The last attempt for each kind of action and each outcome, oldest first.
+
+    Each outcome is kept separately, so that a failure does not erase the last success, which `filed_report` needs.
+    """
 
     entries: tuple[Attempt, ...] = ()
 
@@ -74,12 +84,16 @@ class Attempts:
         return None if attempt is None else attempt.at
 
     def failed_at(self, wanted: Wanted) -> datetime | None:
-        """Return the time of the last attempt if it failed."""
+        """Return the time of the last attempt if it failed. None if it succeeded, or if there was none."""
         attempt = self.last(wanted)
         return None if attempt is None or attempt.done else attempt.at
 
     def is_paused(self, action: Action | type[Action], now: datetime) -> bool:
-        """Return whether this action's pause after its last attempt is still running."""
+        """Return whether it is too early to try this action again.
+
+        An action's `pause` has a `duration`, and in `after` the outcomes that begin it. Pass the action itself if it is
+        `tracked_by_value`. With its class, an attempt with any fields counts.
+        """
         if action.pause is None:
             return False
 
@@ -89,12 +103,19 @@ class Attempts:
         return last is not None and last.outcome in action.pause.after and now - last.at < action.pause.duration
 
     def just_failed(self, kind: type[Action]) -> bool:
-        """Return whether the previous round tried such an action, and failed."""
+        """Return whether the previous round tried such an action, and failed.
+
+        A rule that then does not apply leaves one round to the later rules, so that a failing action cannot block them.
+        """
         return bool(self.entries) and isinstance(self.entries[-1].action, kind) and not self.entries[-1].done
 
     @property
     def disk_failed_at(self) -> datetime | None:
-        """When the last action that writes to the local disk ended, if it failed."""
+        """When the newest of the actions that write to the local disk ended, if it failed.
+
+        A later success of any of these actions makes this None. After a failure, the round inspects a stopped member's
+        data and host for the cause.
+        """
         return self.failed_at(StampIdentity | Quarantine | PutInPlace | StartEtcd | IssueCertificates)
 
     @property

@@ -1,4 +1,8 @@
-"""What an agent remembers of the bucket: the newest generation, the hold, and the result of the bucket check."""
+"""What an agent remembers of the bucket: the newest generation, the hold, and the result of the bucket check.
+
+A round reads only some of the bucket's documents, and a read can fail. Either way the observation has an Unknown, and
+the memory keeps the last *answer*: the result of the last read that succeeded.
+"""
 
 from __future__ import annotations
 
@@ -21,28 +25,42 @@ from agent.model.observation import BucketVerdict, Observation
 class BucketMemory:
     """The bucket's documents as last read."""
 
-    verdict: BucketVerdict | None = None  # the result of the bucket check, which runs once
-    rules: BucketRules | Unknown = NOT_ASKED  # the last read, even a failed one, while there is no generation
-    head: GenerationRecord | None = None  # the newest generation
+    # The bucket itself.
+    verdict: BucketVerdict | None = None  # the result of the one-time test of conditional writes; None: not tested yet
+    # The lifecycle rules as last read, even if that failed. They are kept only while the bucket has no record: no first
+    # cluster may form if a rule could have expired an earlier cluster's records.
+    rules: BucketRules | Unknown = NOT_ASKED
+
+    # The newest generation.
+    head: GenerationRecord | None = None  # None: the bucket has no record, or has never answered
     formed: Formed | None = None  # of `head`; written once, so it never goes stale
-    location: Location | None = None  # of `head`; also written once
-    head_unread: Unknown | None = None  # why the last read of the newest generation, or of its location, failed
+    location: Location | None = None  # the account and region of `head`; also written once
+    head_unread: Unknown | None = None  # why the last read of `head` or of its location failed; None: it did not fail
     no_generation_since: datetime | None = None  # since when the bucket has had no record; a failed read keeps it
-    foreign_reports: tuple[FiledReport, ...] = ()  # only the leader's agent reads and keeps them
+
+    # Reports.
+    foreign_reports: tuple[FiledReport, ...] = ()  # from other accounts or regions; only the leader's agent keeps them
     reports_without_record: tuple[FiledReport, ...] = ()  # the last answer, while the bucket lacks the disk's record
-    hold: Hold | Unknown | None = NOT_ASKED  # the last answer, however old; None: not held; Unknown: no answer yet
-    handover: Handover | None = None  # the last answer, however old; it is read with the hold
-    volumes: Ledger = ()  # the last answer, however old
+
+    # Each of the next three is the last answer, however old.
+    hold: Hold | Unknown | None = NOT_ASKED  # None: not held; Unknown: no answer yet
+    handover: Handover | None = None  # it is read with the hold; None: there is none, or no answer yet
+    volumes: Ledger = ()  # the kept volumes' entries
     stopped: GenerationNumber | None = None
-    """The generation whose etcd a hold of `recover` keeps stopped. It outlasts the hold until a later round has read
-    the newest generation. A round reads the hold after the records. So it could see the release, miss the new record
-    that `recover` wrote just before, and restart a replaced member."""
+    """The generation whose etcd must stay stopped, because `recover` has set a hold that says so.
+
+    `recover` writes the next record, and then releases its hold. A round reads the records before the hold, so it could
+    miss the new record, see the release, and restart a replaced member. This field therefore outlasts the hold, until a
+    later round has read the newest generation.
+    """
 
     def after(self, observed: Observation) -> BucketMemory:
         """Return the memory after this round. A document that was not read keeps its last value.
 
-        `location` needs no such care: the loop copies it into each observation of the same generation.
+        `location` is taken from the observation alone, because the loop copies the remembered location into each
+        observation of the same generation.
         """
+        # Only a round that has read the newest generation changes these two. A new generation drops the old `formed`.
         formed = self.formed
         no_generation_since = self.no_generation_since
         if not isinstance(observed.head, Unknown):
@@ -53,14 +71,14 @@ class BucketMemory:
         failures = (read for read in (observed.head, observed.location) if isinstance(read, Unknown))
         foreign_reports = known_or(observed.foreign_reports, self.foreign_reports)
 
-        # While the bucket lacks the disk's generation, a report may be the only sign that this data was replaced.
-        # A failed read must not hide that sign.
+        # If the bucket has lost the record of this disk's generation, another agent's report of a newer generation may
+        # be the only sign that this data was replaced. The reports are kept then, so that a failed read cannot hide it.
         head = known_or(observed.head, self.head)
         lacks_own_record = no_generation_since is not None or _may_be_behind_disk(head, observed.disk)
         reports = known_or(observed.reports, self.reports_without_record)
 
-        # The stop lasts while this round's hold or the previous answer, `self.hold`, has it.
-        # After that, the first round that reads the newest generation ends it.
+        # `self.hold` keeps the stop through the round that first sees the release, whose `head` may be too old.
+        # In the rounds after that, `unsettled_stop` keeps it until one of them reads the newest generation.
         unsettled_stop = self.stopped if isinstance(observed.head, Unknown) else None
         stopped = stopped_by(observed.hold) or stopped_by(self.hold) or unsettled_stop
 
@@ -81,10 +99,14 @@ class BucketMemory:
         )
 
     def rules_after(self, observed: Observation) -> BucketRules | Unknown:
+        """Return this round's read of the lifecycle rules, even a failed one, or else the remembered read."""
         return self.rules if observed.bucket_rules == NOT_ASKED else observed.bucket_rules
 
     def with_hold_from(self, observed: Observation) -> BucketMemory:
-        """Return the memory after a read of only the hold and the handover."""
+        """Return the memory after the extra read of the hold and the handover that precedes an action.
+
+        This read can begin a stop but never end one, because it does not include the newest generation.
+        """
         handover = known_or(observed.handover, self.handover)
         stopped = stopped_by(observed.hold) or self.stopped
         return replace(self, hold=self.hold_after(observed), handover=handover, stopped=stopped)
@@ -100,7 +122,10 @@ class BucketMemory:
 
 
 def _may_be_behind_disk(head: GenerationRecord | None, disk: Disk | Unknown) -> bool:
-    """Return whether the disk has a later generation than the bucket's newest record, or could not be read."""
+    """Return whether the disk has a later generation than the bucket's newest record.
+
+    An unreadable disk counts as later. That only keeps the remembered reports for longer.
+    """
     if isinstance(disk, Unknown):
         return True
     return head is not None and disk.identity is not None and head.generation < disk.identity.generation

@@ -1,7 +1,8 @@
 """Judges whether the side that stays after a handover can carry the cluster, and whether a new member fits in.
 
-The two sides are the fleet's members and the unmanaged ones. `steps.py` asks before it writes a phase or removes a
-member. A `why_…` function returns what stands in the way, or None if nothing does.
+The two sides are the fleet's members, also called "managed", and the unmanaged ones, also called "the others".
+`steps.py` asks before it writes a phase to the bucket or removes a member. A `why_…` function returns what stands in
+the way, or None if nothing does.
 """
 
 from __future__ import annotations
@@ -24,14 +25,14 @@ from agent.model.units import counted
 
 @dataclass(frozen=True, slots=True)
 class Cluster:
-    """The facts, once a quorum, the leader and EC2 have answered.
+    """The facts, once a quorum, the leader and EC2 have answered. Unlike in `facts`, no field here can be Unknown.
 
-    A member's health has three grades. It `answers`; it `works` if it also applies what is committed; and it is `fit`
-    if it is also a voter against which `decide/shared/fitness.py` has nothing, such as a lag or a termination.
+    A member's health has three levels. It `answers`; it `works` if it also applies what is committed; and it is `fit`
+    if it is also a voter without any other fault, such as a lag or an instance that is terminating.
     """
 
     facts: values.Facts
-    membership: Membership  # with the unmanaged members marked
+    membership: Membership  # unlike `facts.membership`, with `is_unmanaged` set for every unmanaged member
     fleet: Fleet
     leader: Member
 
@@ -53,7 +54,7 @@ class Cluster:
         return [member for member in members if not self.fitness.why_unfit(member)]
 
     def step(self, change: values.Change, text: str) -> values.Step:
-        """Return a step that goes through the leader. See `Step.via` for what follows from that."""
+        """Return a step that is sent to the leader. A hold pauses such a step."""
         return values.Step(change, text, self.facts.urls[self.leader.id])
 
 
@@ -63,7 +64,7 @@ def cluster_of(facts: values.Facts) -> Cluster | values.Await:
         return values.Await(f"no quorum answers: {facts.membership.detail}")
     if isinstance(facts.fleet, Unknown):
         return values.Await(f"EC2 did not list the group: {facts.fleet.detail}")
-    leader = Fitness(facts.membership, facts.statuses, fleet=None).leader
+    leader = Fitness(facts.membership, facts.statuses, fleet=None).leader  # the statuses alone show the leader
     if leader is None:
         return values.Await("the leader does not answer, or an election is under way")
     return Cluster(facts, replace(facts.membership, members=facts.members), facts.fleet, leader)
@@ -75,7 +76,7 @@ def names_of(members: Iterable[object]) -> str:
 
 def why_clashing(cluster: Cluster, newcomer: UnmanagedMember) -> str | None:
     """Return why `release` cannot add this member: its name or its URL is taken."""
-    (url,) = newcomer.peer_urls
+    (url,) = newcomer.peer_urls  # the command line takes one URL for each member
     has_fleet_address = any(
         urlsplit(url).hostname in (instance.private_ip, instance.ipv6) for instance in cluster.fleet.up
     )
@@ -83,7 +84,8 @@ def why_clashing(cluster: Cluster, newcomer: UnmanagedMember) -> str | None:
         return f"{newcomer} has the name or address of an instance of the group: give it a machine without an agent"
 
     # A member clashes if it has just one of the two, the URL or the name. With both, it is this newcomer, which an
-    # earlier run has added. Until its first start that member has no name, so it is no clash then either.
+    # earlier run has added. etcd lists no name for a member before its first start. So an unmanaged member that has
+    # not started can match only by its URL, and is taken for this newcomer too.
     for member in cluster.membership.members:
         same_url = url in member.peer_urls
         same_name = member.name == newcomer.name
@@ -94,7 +96,7 @@ def why_clashing(cluster: Cluster, newcomer: UnmanagedMember) -> str | None:
 
 
 def why_voters_are_missing(cluster: Cluster) -> str | None:
-    """Return why the fleet has fewer fit voters than it should have by now."""
+    """Return why the fleet has fewer fit voters than its size calls for, and than the cluster has room for."""
     voters = cluster.membership.managed_voters
     wanted = voters_wanted(cluster.membership, cluster.fleet)
     fit = cluster.fit(voters)
@@ -103,12 +105,15 @@ def why_voters_are_missing(cluster: Cluster) -> str | None:
 
     # A cluster has at most 7 voters. With 5 unmanaged ones, only 2 of the fleet's 3 can vote before one of those
     # leaves. Fewer voters are then enough, if all are fit and a learner of the fleet is ready to be the next.
-    # In a release's phase `shared` the fleet has no standby learner: etcd's only learner slot is for the new members.
+    # No such learner is demanded while `release` adds members: etcd allows only one learner, and the agents leave that
+    # slot to the new members.
     has_next_voter = any(cluster.works(learner) and not learner.is_unmanaged for learner in cluster.membership.learners)
     slot_is_reserved = cluster.facts.entry is not None and cluster.facts.entry.needs_learner_slot
     if has_no_room(cluster.membership) and (has_next_voter or slot_is_reserved) and len(fit) == len(voters):
         return None
 
+    # Explain the shortage. An unmanaged learner takes the only learner slot, and etcd may refuse every join while a
+    # voter is down. No agent removes an unmanaged member, so the operator has to.
     unfit = "".join(f"; {voter} {cluster.fitness.why_unfit(voter)}" for voter in voters if voter not in fit)
     blocking = (
         member
@@ -127,7 +132,8 @@ def why_fleet_is_not_ready(cluster: Cluster, one_zone: bool) -> str | None:
     if missing is not None or one_zone:
         return missing
 
-    # If further instances get their votes as the unmanaged members leave, the zones of all instances count.
+    # The fleet's voters must be in two zones or more. If voters are still missing here, that is only for lack of room.
+    # Any instance may then get a vote when an unmanaged member leaves, so the zones of all instances count.
     voters = {member.name for member in cluster.fit(cluster.membership.managed_voters)}
     more_join = len(voters) < voters_wanted(cluster.membership, cluster.fleet)
     zones = {instance.zone for instance in cluster.fleet.up_with_agent if more_join or instance.id in voters}
@@ -138,7 +144,7 @@ def why_fleet_is_not_ready(cluster: Cluster, one_zone: bool) -> str | None:
 
 def why_release_is_incomplete(cluster: Cluster, request: values.Request) -> str | None:
     """Return why `release --finish` must wait: a member that `release` was to add has no vote yet."""
-    entry = cluster.facts.entry
+    entry = cluster.facts.entry  # the handover's state in the bucket; it also names the members that are still to come
     if request.direction is Direction.ADOPT or entry is None:
         return None
     missing = names_of(member for member in entry.members if not any(map(member.matches, cluster.membership.voters)))

@@ -1,8 +1,12 @@
-"""Chooses the next step of `adopt` and `release` from the bucket and the member list alone.
+"""Chooses the next step of `adopt` and `release`, from the bucket, the fleet and the members as they are now.
 
-So a command can stop anywhere, and go on from any machine. The bucket has a series of "entries" (`Handover`). The last
-one names the unmanaged members and the handover's phase. Each goal first writes an entry with its phase, and then
-changes the members:
+No step depends on an earlier run, so a command can stop anywhere, and go on from any machine. The bucket has a series
+of "entries" (`Handover`). The last one names the unmanaged members and the handover's phase:
+
+    shared -> taking over -> taken over      only the fleet's members are left; this cannot be undone
+    shared -> handing over -> handed over    only the unmanaged members are left; `shared` may follow either phase
+
+Each goal first writes an entry with its first phase, and then changes the members:
 
     goal         command                           steps
     share        adopt                             store a snapshot; wait until the agents have joined
@@ -54,8 +58,8 @@ def next_step(facts: Facts, request: Request) -> Next:
     """Return what the command does next."""
     chosen = _next_step(facts, request)
 
-    # A hold pauses each step that goes through the leader, as every change of the members does. It also pauses all of
-    # a take-over, which cannot be undone.
+    # A hold pauses each step that is sent to the leader (`via`), which includes every change of the members. It also
+    # pauses all of a take-over, which cannot be undone.
     is_paused = isinstance(chosen, Step) and (chosen.via is not None or request.goal is Goal.TAKE_OVER)
     return Await(f"the cluster is {facts.hold}") if is_paused and facts.hold is not None else chosen
 
@@ -90,6 +94,7 @@ def _next_step(facts: Facts, request: Request) -> Next:
         formed = Formed(cluster.membership.cluster_id, voters)
         return Step(WriteFormed(facts.record.generation, formed), f"record the cluster's ID, {formed.cluster_id}")
 
+    # `entry` is what the bucket should say, and `facts.entry` is what it says.
     entry = _wanted_entry(cluster, request)
     if facts.entry is None or facts.phase is not entry.phase:
         return _begin(cluster, request, entry)
@@ -107,11 +112,12 @@ def _next_step(facts: Facts, request: Request) -> Next:
 
 def _without_a_step(facts: Facts, request: Request) -> Done | Refusal | None:
     """Return Done or a Refusal if the bucket alone decides the outcome, and None if the command has steps to take."""
-    first_phase, last_phase = request.goal.value
+    first_phase, last_phase = request.goal.value  # such as TAKING_OVER and TAKEN_OVER; both are SHARED for SHARE
     last_direction = facts.direction  # of this generation's last handover, even if that has ended
     begins_release = (request.direction, request.goal) == (Direction.RELEASE, Goal.SHARE)
 
-    # 1. A new handover. `release` begins in an ordinary cluster, and `adopt` takes back one that was handed over.
+    # 1. A new handover. `release` begins in a cluster in which every member has an agent. If the cluster is handed
+    # over, `release` has nothing left to do, and `adopt` begins to take it back.
     if begins_release and (last_direction is None or facts.phase is Phase.TAKEN_OVER):
         return None if facts.formed is not None else Refusal("the cluster has not formed yet: see `status`")
     if facts.phase is Phase.HANDED_OVER and request.goal is Goal.SHARE:
@@ -123,7 +129,8 @@ def _without_a_step(facts: Facts, request: Request) -> Done | Refusal | None:
     if last_direction is not request.direction:
         return Refusal(f"the last handover is that of `{last_direction}`: see `{last_direction} status`")
 
-    # 3. That handover has ended: with this command's goal, or with another.
+    # 3. That handover has ended. The command is done if it asks for that same end, or is a plain `adopt` after a
+    # finished adoption. Otherwise it comes too late.
     if facts.phase is last_phase and request.goal is not Goal.SHARE:
         return Done(_OUTCOMES[last_phase])
     if facts.phase is Phase.TAKEN_OVER:
@@ -145,7 +152,10 @@ _UNDER_WAY: Mapping[Phase | None, tuple[str, Goal]] = {
     Phase.TAKING_OVER: ("the members without an agent are leaving, which cannot be undone", Goal.TAKE_OVER),
     Phase.HANDING_OVER: ("the group's members are leaving", Goal.HAND_OVER),
 }
-"""For a phase that rules out some goal: the state in words, and the goal to go on with. None: there is no entry yet."""
+"""For each phase that step 4 can refuse in: the state in words, and the goal to go on with.
+
+None means that there is no entry yet. `SHARED` is missing because it allows every goal.
+"""
 
 
 _OUTCOMES = {
@@ -156,7 +166,7 @@ _OUTCOMES = {
 
 
 def _wanted_entry(cluster: readiness.Cluster, request: Request) -> Handover:
-    """Return the entry that would follow the last one, in the goal's first phase."""
+    """Return the entry that the bucket should have next: the goal's first phase, with the present unmanaged members."""
     entry = cluster.facts.entry
     record = cluster.facts.record
     known = named_members(record, entry)
@@ -167,6 +177,8 @@ def _wanted_entry(cluster: readiness.Cluster, request: Request) -> Handover:
     if request.newcomers:
         known = tuple(member for member in known if member.id is not None)
 
+    # `gone` are the IDs that the quorum no longer lists. The entries keep all such IDs, so that a later recovery does
+    # not wait for a removed member that an old snapshot still lists.
     members, gone = refreshed(known, request.newcomers, cluster.membership, cluster.fleet, cluster.facts.urls)
     if request.goal is not Goal.SHARE:
         # `--finish` and `--back` add no member, so one that is still to be added never will be.
@@ -188,6 +200,7 @@ def _wanted_entry(cluster: readiness.Cluster, request: Request) -> Handover:
 def _begin(cluster: readiness.Cluster, request: Request, entry: Handover) -> Step | Refusal:
     """Return the step that writes the goal's first phase, a snapshot that must precede it, or why it is refused."""
     if request.goal is Goal.SHARE:
+        # etcd lets no member join during a downgrade. `clash` returns that reason if a member reports one.
         if downgrade := clash({Feature.HANDOVER}, of_members(cluster.facts.statuses.values())):
             return Refusal(f"{downgrade} (`upgrade back --cancel`)")
 
@@ -203,11 +216,12 @@ def _begin(cluster: readiness.Cluster, request: Request, entry: Handover) -> Ste
         return Step(entry, f"{verb}; members without an agent: {readiness.names_of(entry.members) or 'none yet'}")
 
     if request.goal is Goal.TAKE_OVER:
+        # The fleet must be ready to carry the cluster alone. That is not checked if it has all the voters already.
         why = None
         has_unmanaged_voters = cluster.membership.voters != cluster.membership.managed_voters
         if has_unmanaged_voters and not _new_learner_blocks_joins(cluster, request):
             why = readiness.why_fleet_is_not_ready(cluster, request.one_zone)
-        # This phase cannot be undone. `cluster.step` has the members probed first, which finds a hung disk.
+        # This phase cannot be undone. `cluster.step` makes the runner probe the members first, which finds a hung disk.
         step = cluster.step(entry, "record that the unmanaged members leave")
     else:
         why = readiness.why_others_are_not_ready(cluster) or readiness.why_release_is_incomplete(cluster, request)
@@ -253,10 +267,12 @@ def _await_agents(cluster: readiness.Cluster) -> Await | Done | Refusal:
 
 def _add_newcomers(cluster: readiness.Cluster, request: Request, entry: Handover) -> Next:
     """Return the next step that brings in the members of `release`, one after another: etcd allows one learner."""
+    # A new member copies the leader's data, so none is added while any member's data is in doubt.
     if differing := [member for member in cluster.membership.members if member.id in cluster.fitness.differing]:
         return Await(f"{differing[0]} has other data than the majority, and a new member may copy it: see `status`")
 
-    # Deal with the present learner first. One that never ran and has none of this command's URLs was a mistake.
+    # Deal with the present learner first. If it never ran and this command names other URLs, an earlier run has added
+    # it with a wrong URL.
     learner = next(iter(cluster.membership.learners), None)
     if learner is not None and not learner.is_unmanaged:
         return _free_learner_slot(cluster, learner)
@@ -271,6 +287,7 @@ def _add_newcomers(cluster: readiness.Cluster, request: Request, entry: Handover
             return cluster.step(RemoveMember(learner.id), text)
         return _promote(cluster, learner, entry.name_of(learner))
 
+    # The learner slot is free. A member of the entry has no ID until etcd has added it.
     pending = next((member for member in entry.members if member.id is None), None)
     if pending is not None:
         return cluster.step(AddLearner(pending.peer_urls[0]), f"add {pending} as a learner")
@@ -290,12 +307,13 @@ def _free_learner_slot(cluster: readiness.Cluster, learner: Member) -> Step | Aw
 
 
 def _promote(cluster: readiness.Cluster, learner: Member, name: str) -> Step | Await:
-    """Return the next step towards an unmanaged learner's vote. `name` is for a learner that has none yet."""
+    """Return the next step towards an unmanaged learner's vote. `name` is for messages: etcd may list none yet."""
     if not learner.started and not cluster.answers(learner):
         return Await(f"{name} is not running", to_start=learner)
     if (why := why_not_serving(learner.id, Answers(cluster.facts.statuses), cluster.facts.tracks)) is not None:
         return Await(f"{learner} {why}")
 
+    # Both statuses exist: `why_not_serving` has found that the learner answers, and `cluster_of` that the leader does.
     statuses = cluster.facts.statuses
     entries_behind = statuses[cluster.leader.id].committed_index - statuses[learner.id].applied_index
     if entries_behind >= FAR_BEHIND:
@@ -319,7 +337,8 @@ def _take_over(cluster: readiness.Cluster, request: Request, entry: Handover) ->
         last_step = Step(replace(entry, phase=Phase.TAKEN_OVER), "record that every member has an agent")
         return _await_unlisted(cluster) or last_step
 
-    # A silent or stalled voter adds nothing to the quorum, and etcd may let no agent join while it is listed.
+    # Learners and silent or stalled voters leave first, even if the fleet is not ready. They add nothing to the quorum,
+    # and etcd may let no agent join while they are listed, so the fleet might never become ready.
     useless = [member for member in to_remove if member.is_learner or not cluster.works(member)]
     why = None if useless else readiness.why_fleet_is_not_ready(cluster, request.one_zone)
 
@@ -341,10 +360,11 @@ def _hand_over(cluster: readiness.Cluster, entry: Handover) -> Step | Await:
 
 
 def _await_unlisted(cluster: readiness.Cluster) -> Await | None:
-    """Return the wait for a voter that counts as the fleet's, but whose instance the fleet lacks. None without one.
+    """Return a wait if some voter belongs to neither side for certain, or else None.
 
-    Such a voter is silent, because one that answers would count as unmanaged (`unmanaged.refreshed`). It may be another
-    tool's, or that of a terminated instance, so it is unknown to which side it belongs.
+    Such a voter is not marked as unmanaged, but the fleet lacks its instance. It is silent, because it would be marked
+    if it answered. It may be another tool's member, or that of a terminated instance. So a take-over must not end while
+    it is listed, and a hand-over must not remove it as one of the fleet's.
     """
     with_instances = (
         (voter, instance_of(voter, cluster.facts.record, cluster.facts.formed))
@@ -377,7 +397,8 @@ def _remove_next(cluster: readiness.Cluster, to_remove: Sequence[Member]) -> Ste
             return Await(f"no voter that stays can take the leadership from {member}")
         return cluster.step(MoveLeader(best.id), f"transfer leadership from {member} to {best}")
 
-    # The fit voters must be a quorum without this member. Despite its name, `HAND_OVER` asks that for both goals.
+    # The fit voters must be a quorum without this member. `HAND_OVER` is that condition for any removal in a handover,
+    # and is not `Goal.HAND_OVER`.
     if cluster.fitness.why_needed(member, HAND_OVER):
         return Await(f"{member} stays for now: too few other voters are healthy to keep a quorum")
     return cluster.step(RemoveMember(member.id), f"remove {member}")

@@ -1,6 +1,10 @@
 """Lists the unmanaged members for the bucket: for the record of an adoption, and for each entry of a handover.
 
 An entry (`Handover`) has the handover's phase, and tells the agents and later commands which members are unmanaged.
+Names alone cannot tell them: the fleet's members are named after their instances, but another tool's may be too.
+
+A `Member` is an item of etcd's member list. An `UnmanagedMember` is the bucket's description of one. It `matches` a
+`Member` by ID or name. It has no ID while `release` has yet to add it, and then matches by peer URL.
 """
 
 from __future__ import annotations
@@ -34,13 +38,15 @@ def refreshed(
     """Return two things for the next entry: its unmanaged members, and the IDs of the known ones that were removed.
 
     `known` are those that the bucket names, and `newcomers` those that `release` is to add. `membership` is a quorum's
-    current list, and `urls` has the URL of each member that answers.
+    current list, and `urls` has the URL of each member that answers. The entry keeps the removed IDs, so that a later
+    recovery does not wait for those members.
     """
-    # An incomplete listing of the fleet can make an agent's member look unmanaged. Drop it once the fleet has it.
+    # While EC2's listing lags, a new member of the fleet looks unmanaged, so the bucket may name it by mistake. Drop
+    # each member whose name the fleet now has as an instance ID.
     known = [member for member in known if not fleet.mentions(member.name)]
-    membership = marked(membership, known)
+    membership = marked(membership, known)  # sets `is_unmanaged` for the known members
 
-    # Keep the known members that are still listed, or are not added yet.
+    # Keep the known members that the quorum still lists, and those that `release` has yet to add.
     gone = tuple(member.id for member in known if member.id is not None and membership.find(member.id) is None)
     members = [_updated(member, membership, urls) for member in known if member.id not in gone]
 
@@ -55,15 +61,19 @@ def refreshed(
 
 
 def _outside(fleet: Fleet, membership: Membership, urls: Mapping[MemberId, ClientUrl]) -> Iterator[Member]:
-    """Yield the members that are marked as unmanaged, and those that answer although the fleet lacks their instance."""
+    """Yield the members that have no agent: those that are marked so, and those that answer from outside the fleet."""
     for member in membership.members:
-        # Only a member that answers is in `urls`. A silent one may be that of a terminated instance of the fleet.
+        # Only a member that answers is in `urls`. A silent member outside the fleet is not yielded, because it may be
+        # that of a terminated instance of the fleet, and no agent removes a member that the entry names.
         if member.is_unmanaged or (member.started and member.id in urls and not fleet.mentions(member.name)):
             yield member
 
 
 def _updated(known: UnmanagedMember, membership: Membership, urls: Mapping[MemberId, ClientUrl]) -> UnmanagedMember:
-    """Return the member with what the member list says of it. It keeps a recorded client URL."""
+    """Return `known` with the ID, name and peer URLs from the member list, or unchanged if it is not added yet.
+
+    It gets a client URL when it first answers, and keeps that URL, so that later runs know where to ask.
+    """
     listed = next((member for member in membership.members if known.matches(member)), None)
     if listed is None:
         return known

@@ -1,4 +1,8 @@
-"""The input and output of a handover's steps: the request, the facts, and what comes next."""
+"""The input and output of `steps.next_step`, which plans `adopt` and `release`: a `Request`, the `Facts`, and `Next`.
+
+A handover has two sides, the fleet's members and the unmanaged ones. Its state in the bucket is a series of numbered
+*entries* (`Handover`). The last entry has the phase, and names the unmanaged members.
+"""
 
 from __future__ import annotations
 
@@ -49,8 +53,8 @@ COMMANDS: Mapping[tuple[Direction, Goal], str] = {
 class Request:
     """An operator's command."""
 
-    direction: Direction
-    goal: Goal
+    direction: Direction  # which command: `adopt` or `release`
+    goal: Goal  # from `--finish`, `--back` or neither, as in `COMMANDS`
     by: str  # the operator
     newcomers: tuple[UnmanagedMember, ...] = ()  # the members that `release` adds
     one_zone: bool = False  # the fleet's voters may all be in one zone
@@ -73,20 +77,19 @@ class Facts:
 
     # From the bucket.
     record: GenerationRecord  # of the newest generation
-    formed: Formed | None
-    # The bucket has a series of "entries" about handovers. The last one has the phase and the unmanaged members.
-    last: Handover | None  # the last entry, of whichever generation; the next gets its number plus 1
-    entry: Handover | None  # the same entry, but only if it applies to this generation
+    formed: Formed | None  # None until an agent or an adoption's first step has written `formed.json`
+    last: Handover | None  # the last entry, even of a replaced generation; it serves only to number the next entry
+    entry: Handover | None  # the same entry, or None if its generation was replaced; the steps follow from this one
     snapshot_age: timedelta | None  # of this generation's last valid snapshot; None: it has none
     hold: Hold | None  # in the bucket, or by a group's tag
 
     # From EC2, the members and the agents.
     fleet: Fleet | Unknown
-    membership: Membership | Unknown  # as a quorum lists it; `members` has the unmanaged ones marked
+    membership: Membership | Unknown  # as a quorum lists it; use `members` below to tell the two sides apart
     statuses: Mapping[MemberId, MemberStatus]  # of the members that answer
     urls: Mapping[MemberId, ClientUrl]  # where they answer
-    alerts: Mapping[str, Alert] = field(default_factory=dict)  # by instance; read while the fleet's members join
-    tracks: Tracks = field(default_factory=dict)  # since when each learner answers, as far as this command has seen
+    alerts: Mapping[str, Alert] = field(default_factory=dict)  # by instance; read only while `adopt` awaits the joins
+    tracks: Tracks = field(default_factory=dict)  # each learner's recent health; only the runner fills it, as it waits
 
     @property
     def direction(self) -> Direction | None:
@@ -98,6 +101,7 @@ class Facts:
 
     @property
     def phase(self) -> Phase | None:
+        """The handover's phase, or None if this generation has no entry."""
         return None if self.entry is None else self.entry.phase
 
     @property
@@ -105,6 +109,7 @@ class Facts:
         """The members, with the unmanaged ones marked even if no entry names them yet. Empty without a quorum."""
         if isinstance(self.membership, Unknown):
             return ()
+        # Begin with the members that the bucket names. With the fleet, add those that answer from outside it.
         named = named_members(self.record, self.entry)
         if isinstance(self.fleet, Fleet):
             named, _ = refreshed(named, (), self.membership, self.fleet, self.urls)
@@ -140,7 +145,10 @@ class Step:
 
     @property
     def relies_on_voters(self) -> bool:
-        """Whether the members must be probed before this step."""
+        """Whether the step is safe only if the voters work. The runner then probes them, and chooses again.
+
+        An action of the agent, such as a removal, says so itself. A snapshot never needs a probe.
+        """
         if isinstance(self.change, Handover):
             return self.via is not None
         return isinstance(self.change, ActionTraits) and self.change.relies_on_voters()
