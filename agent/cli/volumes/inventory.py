@@ -1,4 +1,9 @@
-"""Combines EC2's volumes with the ledger: what each is for, what it costs, and whether it may be deleted. Pure."""
+"""Describes a cluster's kept volumes: what each is for, what it costs, and whether it may be deleted. Pure.
+
+`volumes list` and `volumes delete` use this. It combines two sources. EC2 says where a volume is attached. The ledger
+in the bucket says whether it holds data: an agent writes an entry there before it starts etcd on a volume, and another
+entry to retire the volume. Only a volume's last entry counts.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +42,7 @@ class Use(StrEnum):
     """What a volume is for."""
 
     IN_USE = "in-use"
-    MOVING = "moving"  # the ledger has it in use, but that instance has lost it, or the volume has failed
+    MOVING = "moving"  # its ledger entry is not retired, but the instance in that entry has lost it, or it has failed
     RETIRED = "retired"
     UNUSED = "unused"  # it has no ledger entry
 
@@ -66,7 +71,7 @@ class Inventory:
     owner: Owner
     volumes: Sequence[EbsVolume]  # those with the cluster's tags, and those that the ledger names
     records: Records
-    instances: Mapping[InstanceId, Instance]  # those that the volumes name and that EC2 knows
+    instances: Mapping[InstanceId, Instance]  # those that the volumes or the ledger name, if EC2 knows them
 
     def items(self) -> list[Item]:
         """Return all volumes by zone and ID."""
@@ -79,7 +84,7 @@ class Inventory:
     def _item(self, volume_id: VolumeId, zone: str, volume: EbsVolume | None) -> Item:
         entry = entry_of(self.records.ledger, volume_id)
         if entry is None:
-            assert volume is not None
+            assert volume is not None  # `items` takes each ID from the ledger or from EC2
             use = Use.UNUSED
             detail = self._why_unused(volume)
         elif entry.retired:
@@ -94,8 +99,9 @@ class Inventory:
         return Item(volume_id, zone, use, detail, volume, entry, self._keep_because(volume, entry))
 
     def _whereabouts(self, entry: VolumeEntry, volume: EbsVolume | None) -> tuple[Use, str]:
-        """Return whether a ledger entry's volume is in use or moving, with a text about its data and what it awaits."""
+        """Return the use of a volume that is not retired, and a text about its data and what it waits for."""
         data = f"generation {entry.generation}" + ("" if entry.member_id is None else f", member {entry.member_id}")
+        # Without EC2's description of the volume, only the state of its last instance shows whether it is still in use.
         if volume is None:
             use = Use.IN_USE if self._is_live(entry.instance) else Use.MOVING
             return use, f"{data}; last used by {entry.instance}; waits for EC2 to list it"
@@ -104,7 +110,7 @@ class Inventory:
         if not volume.attachments:
             return Use.MOVING, f"{data}; waits for an instance in {volume.zone}"
 
-        attachment = volume.attachments[0]
+        attachment = volume.attachments[0]  # only a Multi-Attach volume has several, and no instance takes one of those
         if attachment.is_ending or not self._is_live(attachment.instance):
             return Use.MOVING, f"{data}; waits to be detached from {attachment.instance}"
         if attachment.instance == entry.instance:
@@ -112,6 +118,7 @@ class Inventory:
         if attachment.state is AttachmentState.ATTACHING:
             return Use.MOVING, f"{data}; waits to be attached to {attachment.instance}"
 
+        # The volume has reached a new instance, whose agent has not yet written its own entry to the ledger.
         return Use.MOVING, f"{data}; waits for the agent on {attachment.instance}"
 
     def _why_unused(self, volume: EbsVolume) -> str:
@@ -134,14 +141,14 @@ class Inventory:
         if volume.state not in (VolumeState.AVAILABLE, VolumeState.ERROR):
             return f"it is in the state {volume.state}"
 
-        # The volume is free. With an entry it is retired, because one in use has returned above.
+        # The volume is free. If it has an entry, that entry is a retirement: any other has returned at the first test.
         if entry is not None:
             return None
         if self.records.newest is None:
             return "the bucket has no generation, so a missing ledger entry does not prove that it holds no data"
 
-        # No agent has used the volume. Keep it only if the instance that created it may still attach it: that instance
-        # is alive, and has attached no other volume of the cluster.
+        # No agent has used the volume, so deleting it loses no member's data. Keep it only if the instance that created
+        # it is likely to attach it still: that instance is alive, and has attached no other volume of the cluster.
         creator = volume.created_for
         if creator is None or volume.state is VolumeState.ERROR or not self._is_live(creator):
             return None
@@ -150,6 +157,7 @@ class Inventory:
         return None if has_another else f"{creator} is about to attach it"
 
     def _is_live(self, instance: InstanceId) -> bool:
+        """Return whether the instance can come back with its disks. One that EC2 does not know counts as ended."""
         return instance in self.instances and self.instances[instance].live
 
 

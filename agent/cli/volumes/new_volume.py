@@ -1,8 +1,14 @@
 """`etcd-asg-agent new-volume VOLUME`: checks whether a data volume was created for this launch of the instance.
 
 A new EBS volume may read as random bytes, just like one with encrypted data. So the image's boot script
-(packer/image/data_volume.py) runs this command before it formats a volume that does not read as zeros. The command
-needs settings only for a kept volume, whose ledger is in the bucket.
+(packer/image/data_volume.py) runs this command before it formats a volume that does not read as zeros. Any exit code
+but 0 keeps the script from formatting, so a failed check destroys nothing.
+
+There are two checks, both in `plan/freshness.py`:
+
+- A kept volume that `volumes attach` has created is judged by its tags and its ledger. The ledger is in the bucket, so
+  only this check needs the settings.
+- Any other volume is judged as one of the launch template: by when it was created and attached, and by earlier boots.
 """
 
 from __future__ import annotations
@@ -36,7 +42,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--wait", type=seconds, default=0, metavar="SECONDS", help="how long to retry if AWS fails or denies the call"
     )
     parser.add_argument("--boots", type=Path, help=argparse.SUPPRESS)  # for tests: replaces `origin.BOOTS`
-    add_settings_arguments(parser, for_units=True)
+    add_settings_arguments(parser, for_units=True)  # only --config and --set: the command runs in a unit, at boot
     parser.set_defaults(command=_new_volume)
 
 
@@ -79,6 +85,7 @@ def _new_volume(args: argparse.Namespace) -> int:
         reraise=True,
     )
 
+    # Read what EC2 and the root disk say about the volume. Its tags choose the check.
     attached = retrying(attached_here, args.volume, args.boots or BOOTS)
     if attached.volume.is_kept:
         why_not = retrying(_why_kept_is_not_new, args, attached.launch.instance)
@@ -103,6 +110,7 @@ def _why_kept_is_not_new(args: argparse.Namespace, instance: InstanceId) -> str 
     if not settings.volumes.kept:
         return "it is a kept volume, and volumes.kept is not set"
 
+    # `attached_here` does not return the volume's tags, which this check needs. So list the volume again.
     clients = Wiring(settings)
     volume = next((listed for listed in clients.ebs.attached_to(instance) if listed.id == args.volume), None)
     if volume is None:  # EC2's listing may lag. Unavailable makes the caller try again.

@@ -1,7 +1,11 @@
 """Remembers which kept volume this instance uses, so that a reboot works while EC2 does not answer.
 
-The note is a file on the instance's root volume. It counts only for the same instance and cluster, and only while the
-kernel has a disk whose serial number is that volume's ID.
+The note is a one-line file on the instance's root volume. `volumes attach` writes it, and reads it at the next boot.
+`volumes detach` deletes it.
+
+The note names the volume, the instance and the cluster, so a copy of the file on another instance has no effect. It
+also counts only while the kernel has a disk whose serial number is that volume's ID. Ignoring a note is always safe:
+`volumes attach` then waits for EC2's answer.
 """
 
 from __future__ import annotations
@@ -20,7 +24,7 @@ BLOCK_DEVICES = Path("/sys/block")
 
 @dataclass(frozen=True, slots=True)
 class Note:
-    """The file at `path`, for this instance and the cluster `owner`."""
+    """The note in the file `path`. It is valid only if it names this `instance`, and `owner` as the cluster."""
 
     path: Path
     instance: InstanceId
@@ -28,12 +32,13 @@ class Note:
     block_devices: Path = BLOCK_DEVICES
 
     def volume(self) -> VolumeId | None:
-        """Return the noted volume if it is still attached, or else None."""
+        """Return the noted volume if the note is valid and the kernel still has that disk, or else None."""
         noted = _text(self.path)
 
         # On Nitro, vol-0abc has the serial number vol0abc. A serial number that has the hyphen is accepted too.
         serials = (_text(path).strip() for path in self.block_devices.glob("*/device/serial"))
         present = (VolumeId(f"vol-{serial.removeprefix('vol').lstrip('-')}") for serial in serials)
+        # The note is not parsed. It must equal the line that `write` would produce for one of the present disks.
         return next((volume_id for volume_id in present if noted == self._line(volume_id)), None)
 
     def write(self, volume: VolumeId) -> None:
@@ -48,7 +53,7 @@ class Note:
 
 
 def _text(path: Path) -> str:
-    """Return the file's text, or "" if it cannot be read."""
+    """Return the file's text. An unreadable file gives "", which matches no volume."""
     try:
         return bounded_reads.file(path, DOCUMENT).decode()
     except (OSError, ValueError):

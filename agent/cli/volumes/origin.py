@@ -1,8 +1,11 @@
-"""Reads where a data volume comes from, for `new-volume`. `plan.freshness` evaluates these facts.
+"""Reads the history of a data volume, for `new-volume`. From it, `plan.freshness` decides whether the volume is new.
 
-They come from EC2, IMDS and the root disk. No settings are needed, so the clients are built here, not in `wiring`.
+EC2 says when the instance was launched, and when each of its volumes was created and attached. A folder on the root
+disk says whether the instance has booted before. No settings are needed, so the clients are built here, not in
+`wiring`.
 
-A fact that is missing from a response raises `Unavailable`, because EC2 may list a volume later than the kernel does.
+A fact that is missing from a response raises `Unavailable`, on which `new-volume` tries again. EC2 may list a volume
+later than the kernel does, so the next response may have the fact.
 """
 
 from __future__ import annotations
@@ -60,13 +63,14 @@ def attached(aws: Aws, me: Me, volume_id: str, boots: Path) -> AttachedVolume:
     if volume is None:
         raise Unavailable(UnknownReason.MALFORMED, f"EC2 does not list {volume_id} as attached to {me.instance}")
 
-    # The ledger shows whether a kept volume was used, so its check needs no record of the boots.
+    # A kept volume is judged by its ledger, not by the boots. So a missing folder of boots must not fail its check.
     other_boots = () if volume.is_kept else tuple(_other_boots(boots, me.boot_id))
     launch = Launch(me.instance, _launched_at(aws, me.instance), other_boots)
     return AttachedVolume(volume, tuple(volumes.values()), launch)
 
 
 def _launched_at(aws: Aws, instance: InstanceId) -> datetime:
+    """Return the time of the instance's latest start. EC2 resets it when a stopped instance starts again."""
     request = ApiCall("ec2", "DescribeInstances")
     answer = aws.call(request, InstanceIds=[instance])
     instances = [raw for reservation in answer.get("Reservations", ()) for raw in reservation.get("Instances", ())]
@@ -74,9 +78,10 @@ def _launched_at(aws: Aws, instance: InstanceId) -> datetime:
 
 
 def _volumes(aws: Aws, instance: InstanceId) -> Iterator[Volume]:
-    """Yield the volumes attached to the instance. EC2's attachment limit is far below the size of a page."""
+    """Yield all volumes that are attached to the instance, including the root volume."""
     request = ApiCall("ec2", "DescribeVolumes")
     answer = aws.call(request, Filters=[{"Name": "attachment.instance-id", "Values": [instance]}])
+    # The check must see every volume. An instance can have far fewer than fit on a page, so a second page is an error.
     if answer.get("NextToken"):
         raise Unavailable(UnknownReason.MALFORMED, f"the answer to {request} has more than one page")
 
@@ -91,11 +96,12 @@ def _volumes(aws: Aws, instance: InstanceId) -> Iterator[Volume]:
             attached_at=_time(request, attachment, "AttachTime"),
             copy_of=raw.get("SnapshotId") or raw.get("SourceVolumeId") or "",
             shared_with=tuple(InstanceId(str(other)) for other in attachments),
-            is_kept=CREATED_FOR_TAG in tags_of(raw),
+            is_kept=CREATED_FOR_TAG in tags_of(raw),  # `volumes attach` sets this tag on the volumes that it creates
         )
 
 
 def _time(request: ApiCall, raw: Mapping[str, Any], name: str) -> datetime:
+    """Return the timestamp in the field `name`, in UTC. Raise Unavailable if the response lacks it."""
     moment = raw.get(name)
     if not isinstance(moment, datetime):
         raise Unavailable(UnknownReason.MALFORMED, f"the answer to {request} has no {name}")
@@ -103,7 +109,10 @@ def _time(request: ApiCall, raw: Mapping[str, Any], name: str) -> datetime:
 
 
 def _other_boots(folder: Path, boot_id: str) -> Iterator[datetime]:
-    """Yield the times of the other boots. Refuse if this boot is not recorded: then an empty record proves nothing."""
+    """Yield the times of all boots in `folder` except the present one, which has the ID `boot_id`.
+
+    Raise Refused if the present boot has no file. Boots are then not being noted, and an earlier one could be missing.
+    """
     try:
         boots = {path.name: datetime.fromtimestamp(path.stat().st_mtime, UTC) for path in folder.iterdir()}
     except OSError as error:

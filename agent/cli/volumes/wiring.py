@@ -1,4 +1,8 @@
-"""Builds the clients of `volumes attach` and `volumes detach`, which run early in a boot and late in a shutdown."""
+"""Builds the clients of `volumes attach` and `volumes detach`, which run early in a boot and late in a shutdown.
+
+They are the clients of any instance (`InstanceWiring`), with two differences. IMDS may not answer yet, so it is asked
+again for a while. And the data volume may not be mounted, so nothing is read from it.
+"""
 
 from __future__ import annotations
 
@@ -39,12 +43,14 @@ class _BootWiring(InstanceWiring):
 
     @cached_property
     def imds(self) -> Imds:
-        # `wanted` chooses between IPv4 and IPv6. It gets no peer URL from the data, so only the setting counts.
+        # `wanted` chooses between IPv4 and IPv6, from the setting and from the peer URL stored with etcd's data.
+        # That data cannot be read here, so only the setting counts.
         family = self.settings.etcd.address_family
         return Imds(endpoint_from(os.environ), wanted=lambda: wanted(family, data_peer_url=None))
 
     @cached_property
     def me(self) -> Me:
+        """This instance's identity from IMDS. Raises Unavailable if IMDS has not answered within `IMDS_WAIT`."""
         retrying = Retrying(
             retry=retry_if_exception_type(Unavailable),
             stop=stop_after_delay(IMDS_WAIT),
@@ -55,12 +61,12 @@ class _BootWiring(InstanceWiring):
 
     def _own_region(self) -> str:
         """Return the region that `me` has already, which saves a request to IMDS."""
-        assert self.me.location is not None
+        assert self.me.location is not None  # `Imds.me` always sets it
         return self.me.location.region
 
 
 def volume_clients(settings: Settings, say: Callable[[str], None]) -> tuple[Newcomer, VolumeClients]:
-    """Return this instance, and the clients of `volumes attach` and `volumes detach`."""
+    """Return this instance as `plan.attachment` needs it, and the clients of `volumes attach` and `volumes detach`."""
     wiring = _BootWiring(settings)
     newcomer = Newcomer(wiring.me.instance, wiring.me.zone, volume_owner(settings), settings.timing.volume_wait)
     return newcomer, VolumeClients(wiring.clock, wiring.ebs, wiring.bucket, wiring.cloud, wiring.imds, say)

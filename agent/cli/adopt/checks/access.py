@@ -1,4 +1,11 @@
-"""Checks that the group and the old members can reach and trust each other: network, TLS and authentication. Pure."""
+"""Checks that the group and the old members can reach and trust each other: network, TLS and authentication. Pure.
+
+The old members are those of the cluster that `adopt` takes over. The group is the new Auto Scaling group, whose members
+will join them. `old_cluster.py` has made the requests, and this module judges their results.
+
+Each finding names its check and says what was found. Unless it is `ok`, the impact and the fix follow. A failure
+refuses the adoption, and a warning does not.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +26,11 @@ GRANT_ROOT = "give the agents the role root: a login in [auth], or the common na
 def check_transport(facts: ClusterFacts, own_peer_url: PeerUrl, *, has_certificates: bool) -> Iterator[Finding]:
     """Yield one finding on whether the group's use of TLS fits the old members'.
 
-    `tls.also = "off"` lets a group with certificates speak plain text too. Its peer URL is then a plain one.
+    The group uses TLS in one of three ways:
+
+    - Not at all: `tls.mode` is "off", so `has_certificates` is false.
+    - Beside plain text: `tls.also = "off"` means "also the mode off". The group has certificates, and a plain peer URL.
+    - Only TLS: its peer URL begins with https.
     """
     # Each set is {True} if all those URLs use TLS, {False} if none does, and has both for a mix.
     peer_tls = {is_tls(url) for member in facts.members for url in member.entry.peer_urls}
@@ -31,6 +42,7 @@ def check_transport(facts: ClusterFacts, own_peer_url: PeerUrl, *, has_certifica
 
     check = "tls"
     found = f"the old members use {_kind(client_tls)} for clients and {_kind(peer_tls)} for peers"
+    # The failures are connections that cannot work. The warnings are differences from what the old members enforce.
     if old_use_tls and not has_certificates:
         yield failure(check, f'{found}, and tls.mode is "off"', "the group cannot connect to them", USE_OLD_CA)
     elif old_have_plain_peer and group_has_only_tls:
@@ -55,9 +67,9 @@ def _kind(tls: set[bool]) -> str:
 def check_authentication(facts: ClusterFacts) -> Iterator[Finding]:
     """Yield one finding on whether the agents may make the calls that need etcd's role root."""
     check = "authentication"
-    root_failure = facts.root_failure
+    root_failure = facts.root_failure  # None: a test call that needs the role root has succeeded
     if root_failure is None and isinstance(facts.authenticates, Unknown):
-        # The call has worked. It is only unknown whether authentication is on.
+        # That call is all that matters. It is only unknown whether authentication is on.
         yield ok(check, "the agents may make the calls that need the role root")
     elif root_failure is None:
         yield ok(check, "on, and the agents have the role root" if facts.authenticates else "off")
@@ -66,7 +78,7 @@ def check_authentication(facts: ClusterFacts) -> Iterator[Finding]:
         yield unknown(check, found, "the agents may lack the role root", "fix the failures first")
     else:
         found = f"a call that needs the role root failed: {root_failure.detail}"
-        # OURS means that etcd has rejected the agents' credentials or their role. Any other failure may pass.
+        # OURS means that etcd has rejected the agents' credentials or their role. Any other failure may be temporary.
         fix = GRANT_ROOT if root_failure.why is UnknownReason.OURS else "run the command again"
         yield failure(check, found, "the agents can neither add members nor take snapshots", fix)
 
@@ -74,6 +86,7 @@ def check_authentication(facts: ClusterFacts) -> Iterator[Finding]:
 def check_client_ports(facts: ClusterFacts, membership: Membership) -> Iterator[Finding]:
     """Check that each old member answers the agents' credentials, at a client URL that it advertises."""
     check = "client-ports"
+    # `old.status` is the member's answer to any credentials. `old.url` is where it answered to those of the agents.
     for old in facts.members:
         if isinstance(old.status, Unknown):
             continue  # it does not answer the operator's credentials either, which `check_health` reports
@@ -81,7 +94,8 @@ def check_client_ports(facts: ClusterFacts, membership: Membership) -> Iterator[
             found = f"{old.entry} does not answer the agents: {old.url.detail}"
             fix = f"{USE_OLD_CA}; its client port must listen on an address that its certificate names"
             yield failure(check, found, "the agents cannot see its state", fix)
-        elif old.url not in own_urls(old.entry, membership, old.entry.client_urls):  # found at an unadvertised URL
+        elif old.url not in own_urls(old.entry, membership, old.entry.client_urls):
+            # The member was found at another URL. The advertised ones may be localhost or a shared load balancer.
             found = f"{old.entry} advertises {listed(old.entry.client_urls)}, and answers at {old.url}"
             impact = "the agents use the latter; clients that follow the member list may not reach it"
             yield warning(check, found, impact, "nothing, or restart it with that URL in --advertise-client-urls")
@@ -102,6 +116,7 @@ def _peer_fault(member: OldMember) -> Finding | None:
     check = "peer-ports"
     entry = member.entry
     impact = "the group's members cannot exchange raft messages with it"
+    # The keys of `addresses` are the hosts of the member's peer URLs. At localhost, a new member would dial itself.
     if member.addresses.keys() & LOCAL_HOSTS:
         fix = f"let it listen on its private address, and `etcdctl member update {entry.id} --peer-urls=URL`"
         return failure(check, f"{entry} has the peer URL {listed(entry.peer_urls)}", impact, fix)

@@ -1,4 +1,8 @@
-"""Checks that the old cluster's database fits the group's quota and this instance's disk."""
+"""Checks that the old cluster's database fits the group's quota and this instance's disk.
+
+During `adopt`, each member of the new Auto Scaling group (the "group") receives a copy of that database when it joins.
+Only this instance's disk is measured, and it stands for those of the whole group.
+"""
 
 from __future__ import annotations
 
@@ -19,10 +23,11 @@ FULL_PERCENT = 90
 """A database that fills this much of the group's quota could reach it during the adoption."""
 
 TRANSFER_BYTES_PER_SECOND = 100 << 20
-"""A little less than a gp3 volume writes at its default throughput."""
+"""The speed from which the transfer's duration is estimated: a little less than a gp3 volume's default throughput."""
 
 
 def examine(settings: Settings, facts: ClusterFacts) -> Iterator[Finding]:
+    """Read the free space, and check the database against it and against the quota in the group's settings."""
     return check(facts, settings.etcd.quota_backend_bytes, read(settings))
 
 
@@ -39,7 +44,10 @@ def read(settings: Settings) -> int | Unknown:
 
 
 def check(facts: ClusterFacts, quota_bytes: int, free_bytes: int | Unknown) -> Iterator[Finding]:
-    """Check the largest database: a new member gets the whole file of the leader, which can be any member."""
+    """Yield one finding on the database's size, or none if no old member has answered.
+
+    The largest database counts: a new member gets the whole file of the leader, which can be any member.
+    """
     check = "database"
     size = max((status.db_size_bytes for status in facts.statuses.values()), default=None)
     if size is None:
@@ -53,7 +61,8 @@ def check(facts: ClusterFacts, quota_bytes: int, free_bytes: int | Unknown) -> I
     elif isinstance(free_bytes, Unknown):
         yield unknown(check, f"{found}; free space: {free_bytes.detail}", "it may not fit", "run this as root")
     elif free_bytes < 2 * size + MIN_FREE_BYTES:
-        # Without room for one database no member can join. Without room for two, only a defragmentation fails.
+        # etcd needs `MIN_FREE_BYTES` for its raft log, beside the database. Without room for one database, no member
+        # can join. Without room for two, only a defragmentation fails, because it writes a second file.
         failure_or_warning = failure if free_bytes < size + MIN_FREE_BYTES else warning
         impact = (
             "a member needs room for the database and the raft log, and for a second database file when it defragments"

@@ -1,6 +1,10 @@
 """Checks that the group is ready to adopt: on hold, with running agents, and apart from the old members.
 
-The group is the new Auto Scaling group, which has no members yet. Each check yields findings, as those of `doctor` do.
+The group is the new Auto Scaling group, which has no members yet. The old members are those of the cluster that it is
+to adopt. Agents that find an empty bucket form a cluster of their own, so a hold must pause them until `adopt` has
+written the record of the adopted generation.
+
+Each check yields findings, as those of `doctor` do. A failure refuses the adoption, and a warning does not.
 """
 
 from __future__ import annotations
@@ -38,7 +42,7 @@ class GroupFacts:
     hold: Hold | Unknown | None
     """The hold in the bucket. Holds by tag are in `fleet`."""
     has_generation: bool
-    """Whether the bucket has a record. False also if it cannot be read."""
+    """Whether the bucket has a generation's record. False also if it cannot be read, so a hold is then required."""
     bucket: BucketVerdict | Unknown
     """Whether the bucket honours conditional writes."""
     rules: BucketRules | Unknown
@@ -51,7 +55,10 @@ class GroupFacts:
 
 
 def read(clients: Wiring, fleet: Fleet) -> GroupFacts:
-    """Return the facts about the group. `fleet` must be the listing that `clients.cloud` has read last."""
+    """Return the facts about the group.
+
+    `fleet` must be the listing that `clients.cloud` has read last, because the other addresses come from that listing.
+    """
     bucket = clients.bucket
     has_generation = isinstance(known(lambda: bucket.head(None)), GenerationRecord)
     return GroupFacts(
@@ -61,7 +68,7 @@ def read(clients: Wiring, fleet: Fleet) -> GroupFacts:
         has_generation=has_generation,
         bucket=known(bucket.verdict),
         rules=known(bucket.rules),
-        other_addresses=clients.cloud.others,  # noted with that listing
+        other_addresses=clients.cloud.others,
     )
 
 
@@ -69,7 +76,10 @@ def read(clients: Wiring, fleet: Fleet) -> GroupFacts:
 
 
 def misplaced(instance: InstanceId | None, fleet: Fleet | Unknown) -> Finding | None:
-    """Return why the group cannot be checked from this machine, or None. `instance` is None off an instance."""
+    """Return why the group cannot be checked from this machine, or None if this is a running instance of the group.
+
+    `instance` is this machine's ID, or None if it is no EC2 instance.
+    """
     impact = "the network, the disk and the group's etcd cannot be checked"
     if instance is not None and isinstance(fleet, Unknown):
         return failure("place", f"EC2 does not list the group: {fleet.detail}", impact, "run `etcd-asg-agent doctor`")
@@ -90,10 +100,12 @@ def _hold(facts: GroupFacts) -> Iterator[Finding]:
     """Check that a hold keeps the agents from forming a cluster of their own, and warn of holds that would stay."""
     check = "hold"
     fleet = facts.fleet
+    # The hold in the bucket and the groups' tags pause all agents. A tag on an instance pauses only that one agent.
     of_cluster = cluster_holds(fleet, facts.hold, has_generation=facts.has_generation)
 
-    # The hold `adopt` lapses by itself once the record is written. `has_generation=True` asks which holds would still
-    # be in force then. The operator must release those, but only after that write, or the agents may form a cluster.
+    # The tag value `adopt` stops holding once a generation's record exists. Passing `has_generation=True` finds the
+    # other holds, which would keep agents from joining even then. The operator must release those, but only after
+    # `adopt` has written the record. Otherwise the agents may form a cluster.
     lasting = in_force(*of_cluster, *(instance.hold for instance in fleet.up), has_generation=True)
     for hold in lasting:
         impact = "`adopt` does not release this hold, and waits for the agents that it pauses"
@@ -116,7 +128,7 @@ def _agents(agents: Mapping[InstanceId, AgentState]) -> Iterator[Finding]:
     def having(*states: AgentState) -> list[InstanceId]:
         return [name for name, state in agents.items() if state in states]
 
-    # A handover and an older agent always clash, so `clash` only looks up the reason and the fix.
+    # An agent of an older release cannot take part in a handover. `clash` only looks up the reason and the fix.
     if (older := having(AgentState.OLDER)) and (conflict := clash({Feature.HANDOVER}, {Feature.OLDER_AGENT})):
         yield failure(check, f"an older agent runs on {listed(older)}", conflict.why, conflict.fix)
     if down := having(AgentState.DOWN, AgentState.STUCK):
@@ -130,7 +142,10 @@ def _agents(agents: Mapping[InstanceId, AgentState]) -> Iterator[Finding]:
 
 
 def _capacity(facts: GroupFacts) -> Finding:
-    """Check that the group wants at least three instances, and that they are up in at least two zones."""
+    """Check that the group wants at least three instances, and that they are up in at least two zones.
+
+    Only the first problem is reported. `facts.agents` has one key for each instance that is up.
+    """
     check = "capacity"
     fleet = facts.fleet
     zones = sorted({instance.zone for instance in fleet.instances if instance.id in facts.agents})
@@ -140,6 +155,7 @@ def _capacity(facts: GroupFacts) -> Finding:
     if fleet.uncounted is not None:  # the reason why the desired capacity is no number of instances
         return failure(check, fleet.uncounted, "the number of voters is unknown", "let the group count instances")
     if fleet.desired_capacity < 3:
+        # One or two instances can adopt the cluster, but tolerate no loss. Without any instance, no member would join.
         failure_or_warning = warning if fleet.desired_capacity else failure
         impact = "after `adopt --finish`, the loss of one instance stops the cluster"
         return failure_or_warning(check, found, impact, "set the desired capacity to 3 or 5")

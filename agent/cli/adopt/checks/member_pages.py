@@ -1,7 +1,11 @@
 """Reads the HTTP pages of an old member's client port and peer port, for the checks of `adopt`.
 
-No page needs a login. Each function raises Unavailable if its page cannot be read. The reason OURS then means a
-failure of TLS, for which the checks advise on the certificates.
+The old members belong to the cluster that is to be adopted, and run no agent. These pages show their flags and quota,
+and whether their ports accept this instance. No page needs a login. `tls` has the CA to trust and the certificate to
+present, and is None if no TLS is configured.
+
+Each function raises Unavailable if its page cannot be read. The reason OURS then means a failure of TLS, for which the
+checks advise on the certificates.
 """
 
 from __future__ import annotations
@@ -45,6 +49,7 @@ def command_line(url: ClientUrl, tls: TlsFiles | None) -> list[str]:
 
 
 def quota_bytes(url: ClientUrl, tls: TlsFiles | None) -> int:
+    """Return the member's limit for the size of its database. The metric shows it however it was configured."""
     match = _read(f"{url}/metrics", tls, QUOTA.search)
     if match is None:
         raise Unavailable(UnknownReason.MALFORMED, f"{url} does not report etcd_server_quota_backend_bytes")
@@ -57,7 +62,10 @@ def require_answer(url: ClientUrl, tls: TlsFiles | None) -> None:
 
 
 def require_peer(url: PeerUrl, tls: TlsFiles | None, member: MemberId) -> None:
-    """Read the member list from a peer port, as a joining etcd does first. Raise Unavailable if it lacks the member."""
+    """Raise Unavailable unless the peer port accepts these TLS files, and its member list has `member`.
+
+    A joining etcd begins with the same request, so this shows whether a new member would get through.
+    """
     entries = _read(f"{url}/members", tls, lambda page: msgspec.json.decode(page, type=list[_Entry]))
     if member not in (entry.id for entry in entries):
         raise Unavailable(UnknownReason.MALFORMED, f"a member of another cluster answers at {url}")
@@ -71,11 +79,13 @@ def _read(url: str, tls: TlsFiles | None, parse: Callable[[bytes], T]) -> T:
 
     try:
         with urllib3.PoolManager(ssl_context=tls.context() if secure and tls else None) as pool:
-            status, body = fetch(pool, url, ETCD_METRICS, TIMEOUT_SECONDS)
+            status, body = fetch(
+                pool, url, ETCD_METRICS, TIMEOUT_SECONDS
+            )  # the size limit of /metrics serves all pages
         if status != 200:
             raise Unavailable(UnknownReason.FAILED, f"{url} answered {status}")
         return parse(body)
-    except urllib3.exceptions.NewConnectionError as error:
+    except urllib3.exceptions.NewConnectionError as error:  # first, because urllib3 makes it a kind of TimeoutError
         raise Unavailable(UnknownReason.UNREACHABLE, f"{url} accepts no connection ({error.__cause__})") from error
     except urllib3.exceptions.TimeoutError as error:
         raise Unavailable(UnknownReason.TIMEOUT, f"{url} does not answer in time") from error

@@ -1,4 +1,9 @@
-"""Checks the given endpoints, the old cluster's member list and its health. Pure."""
+"""Checks the given endpoints, the old cluster's member list and its health. Pure.
+
+The old cluster is the one that `adopt` takes over, and the given endpoints are the URLs on that command's line. The
+agents of the new Auto Scaling group (the "group") will add their members to it, each first as a learner. So the cluster
+must be able to take another member, and to keep its quorum meanwhile. Any failure refuses the adoption.
+"""
 
 from __future__ import annotations
 
@@ -25,6 +30,7 @@ def check_endpoints(facts: ClusterFacts) -> Iterator[Finding]:
             fix = "check the URL's scheme and client port, and set [tls] and [auth] to fit; --cacert reads it meanwhile"
         yield failure("endpoints", f"{url} does not answer: {no_answer.detail}", "it cannot be examined", fix)
 
+    # Judge the endpoints that have answered, which are the keys of `clusters`. If none has, the failures above say all.
     if len(set(clusters.values())) > 1:
         found = listed(f"{url} is in cluster {cluster}" for url, cluster in clusters.items())
         yield failure("endpoints", found, "a group adopts one cluster", "name only members of that cluster")
@@ -40,7 +46,7 @@ def check_endpoints(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def check_list(membership: Membership, own_peer_url: PeerUrl) -> Iterator[Finding]:
-    """Check the member list: every member must be a started voter with its own name, and another voter must fit.
+    """Check the member list: each member must be a started voter with a unique name, and one more voter must fit.
 
     The last finding is about the number of voters alone, so an `ok` can follow the failures of single members.
     """
@@ -72,6 +78,7 @@ def check_list(membership: Membership, own_peer_url: PeerUrl) -> Iterator[Findin
 
 
 def check_health(facts: ClusterFacts) -> Iterator[Finding]:
+    """Yield each fault of the old cluster's health, or one `ok` if there is none."""
     faults = list(_faults(facts))
     yield from faults or [ok("health", "every member has a leader and has caught up; no alarm")]
 
@@ -85,16 +92,18 @@ def _faults(facts: ClusterFacts) -> Iterator[Finding]:
         if isinstance(member.status, Unknown):
             fix = f"start it, or open its client port to this instance, or name a URL at which it answers, {remove}"
             yield failure(check, f"{member.entry} does not answer: {member.status.detail}", impact, fix)
-        elif member.read_failure is not None and not member.entry.is_learner:
+        elif member.read_failure is not None and not member.entry.is_learner:  # `check_list` refuses a learner anyway
             found = f"{member.entry} has no leader, or lags behind: {member.read_failure.detail}"
             yield failure(check, found, impact, f"see its log and repair it, {remove}")
 
+    # etcd lists the active alarms among the errors of a member's status. Several members repeat the same alarm.
     statuses = facts.statuses.values()
     for alarm in sorted({error.strip() for status in statuses for error in status.errors if "alarm" in error}):
         fix = "remove its cause, then `etcdctl alarm disarm`"
         yield failure(check, f"etcd reports {alarm}", "the cluster refuses writes, and its data may differ", fix)
 
-    # A handover must not begin while etcd's downgrade is enabled. That is the only feature that `of_members` reports.
+    # A handover must not begin while etcd's downgrade is enabled. `of_members` returns that feature if a status shows
+    # it, and no other. `clash` then returns the conflict between the two features, with its reason.
     if pair := clash({Feature.HANDOVER}, of_members(statuses)):
         found = f"a downgrade to {max(status.downgrade_to for status in statuses)} is enabled"
         yield failure(check, found, pair.why, "finish it, or `etcdctl downgrade cancel`")

@@ -1,9 +1,11 @@
-"""Reads what the checks of `adopt` need to know of the old cluster: through the given endpoints, then each member.
+"""Reads what the checks of `adopt` need to know of the old cluster, which is the cluster that is to be adopted.
 
-Each client URL is first asked with the agents' credentials, because those must work after the adoption. Where they
-fail, the certificates from the command line are used, so that the other checks can still run.
+The operator gives some of its client URLs on the command line. `read` asks those for the member list, and then examines
+each member. A failed read becomes an Unknown in the result, for the checks to report. Nothing enters the raft log.
 
-Nothing enters the cluster's raft log.
+There are two sets of credentials. Those of "the agents" come from the settings, and must work after the adoption, so
+each client URL is asked with them first. Those of "the operator" are the certificates on the command line, if any. They
+are used where the agents' credentials fail, so that the other checks can still run.
 """
 
 from __future__ import annotations
@@ -40,6 +42,7 @@ class OldMember:
     """One started member, as this instance sees it."""
 
     entry: Member
+    """Its entry in etcd's member list."""
     status: MemberStatus | Unknown
     """Its answer to the agents' credentials, or else to the operator's."""
     url: ClientUrl | Unknown
@@ -51,6 +54,7 @@ class OldMember:
     addresses: Mapping[str, frozenset[str]] = field(default_factory=dict)
     """The addresses of each host in its peer URLs. A name that does not resolve has none."""
     command_line: Sequence[str] | Unknown = NOT_ASKED
+    """The arguments of its etcd process."""
     quota_bytes: int | Unknown = NOT_ASKED
     """Its limit for the size of the database."""
     serves_anonymous: bool = False
@@ -68,11 +72,13 @@ class ClusterFacts:
     given: Mapping[ClientUrl, MemberStatus | Unknown]
     """The answer of each endpoint that the operator named."""
     membership: Membership | Unknown
+    """The member list, as a quorum confirms it. NOT_ASKED if the given endpoints belong to several clusters."""
     members: tuple[OldMember, ...] = ()
+    """The members that have started. The others have no client URL to ask."""
     authenticates: bool | Unknown = NOT_ASKED
     """Whether etcd's authentication is on."""
     root_failure: Unknown | None = NOT_ASKED
-    """Why the agents' call that needs the role root failed. None if it succeeded."""
+    """Why the agents' test call that needs the role root failed. None: it worked. NOT_ASKED: no voter answers them."""
 
     @property
     def statuses(self) -> dict[str, MemberStatus]:
@@ -89,7 +95,10 @@ def host_of(url: str) -> str:
 
 
 def own_urls(member: Member, membership: Membership, urls: Iterable[ClientUrl]) -> list[ClientUrl]:
-    """Return the URLs that can mean this member on every instance: not localhost, and not a shared load balancer."""
+    """Return those of `urls` that can lead to this member from every instance.
+
+    That excludes localhost, and any URL that another member advertises too, such as that of a load balancer.
+    """
     others = {url for other in membership.members if other != member for url in other.client_urls}
     return [url for url in urls if host_of(url) not in LOCAL_HOSTS and url not in others]
 
@@ -106,7 +115,10 @@ def candidate_urls(member: Member, membership: Membership, given: Iterable[Clien
 
 
 def probe_entry(membership: Membership, peer_url: PeerUrl) -> Member | None:
-    """Return the unstarted learner at this instance's peer URL, which `probe.py` adds, or None."""
+    """Return the unstarted learner at this instance's peer URL, or None.
+
+    `probe.py` adds such a learner for a moment, to see whether the old members connect to it. So it is no old member.
+    """
     return next((member for member in membership.at(peer_url) if member.is_learner and not member.started), None)
 
 
@@ -119,7 +131,7 @@ def listed(names: Iterable[object]) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Reader:
-    """An etcd client and its certificates."""
+    """One set of credentials: an etcd client that uses them, and the same TLS files for reading HTTP pages."""
 
     etcd: EtcdClient
     tls: TlsFiles | None = None
@@ -138,7 +150,10 @@ Answers = Mapping[ClientUrl, Answer]
 def read(
     endpoints: Sequence[ClientUrl], agents: Reader, operator: Reader | None, peer_tls: TlsFiles | None
 ) -> ClusterFacts:
-    """Read the cluster with the agents' credentials, and with the operator's where those fail."""
+    """Read the cluster with the agents' credentials, and with the operator's where those fail.
+
+    `peer_tls` has this instance's peer certificate, with which the members' peer ports are tried.
+    """
     readers = [agents] if operator is None else [agents, operator]
     answers = _ask(endpoints, readers)
     given = {url: answer.status for url, answer in answers.items()}
@@ -155,7 +170,7 @@ def read(
     with ThreadPoolExecutor() as pool:
         members = tuple(pool.map(lambda entry: _member(entry, membership, answers, readers, peer_tls), started))
 
-    # Authentication is the same on all members, so ask one voter that answers the agents.
+    # Authentication is the same on all members, so ask one voter that answers the agents: its `url` is a string.
     url = next((member.url for member in members if isinstance(member.url, str) and not member.entry.is_learner), None)
     if url is None:
         return ClusterFacts(given, membership, members)
@@ -197,6 +212,7 @@ def _status(readers: Sequence[Reader], url: ClientUrl) -> Answer:
 
 def _membership(answers: Answers) -> Membership | Unknown:
     """Return the member list from the first voter that can read it, or else the last failure."""
+    # This failure remains if no voter has answered. If no endpoint has answered at all, `check_endpoints` omits it.
     membership: Membership | Unknown = Unknown(UnknownReason.FAILED, "only learners answer")
     for url, (reader, status) in answers.items():
         if isinstance(status, MemberStatus) and not status.is_learner:
@@ -216,8 +232,9 @@ def _member(
         ids = (status.cluster_id, status.member_id) if isinstance(status, MemberStatus) else None
         return ids == (membership.cluster_id, entry.id)
 
-    # 1. Find the URLs at which this member answers. The checks can use any of them. The agents need one that accepts
-    # their own credentials, and that leads to this member from every instance, as each of the `candidates` does.
+    # 1. Find the URLs at which this member answers. These checks can read from any of them (`answering`). The agents
+    # need more (`usable_by_agents`): a URL that accepts their own credentials, and that leads to this member from every
+    # instance. A given URL at localhost, or one that other members advertise, is therefore not among the `candidates`.
     given_urls = [url for url, answer in given.items() if is_this_member(answer.status)]
     candidates = candidate_urls(entry, membership, given_urls)
     answers = {**_ask([url for url in candidates if url not in given], readers), **given}
@@ -234,7 +251,8 @@ def _member(
         why = _why_silent(entry, [answers[url].status for url in candidates])
         return OldMember(entry, status=why, url=why, peer_failure=peer_failure, addresses=addresses)
 
-    # 3. Read the rest at the best URL. The member list is a linearizable read, so it shows that the member serves.
+    # 3. Read the rest at one URL, preferably one that the agents can use. `etcd.membership` makes a linearizable read,
+    # so its success shows that the member serves. The list itself is not needed.
     url = (*usable_by_agents, *answering)[0]
     reader, status = answers[url]
     read_through = _with_retry(partial(reader.etcd.membership, url))

@@ -1,12 +1,12 @@
 """Finds out which old members can connect to this instance's peer port, before an adoption and for `--probe`.
 
-Only etcd can test that direction, and it dials only members. So the probe listens at this instance's peer URL, adds
-a learner with that URL to the member list, and notes the sender of each request. A learner does not count for the
-quorum. This probe has nothing to do with the raft entries of the same name, which show that a member works.
+The old members are those of the cluster that is to be adopted. Only their etcd can test that direction, and it dials
+only members. So the probe listens at this instance's peer URL, adds a learner with that URL to the member list, and
+notes the sender of each request. No etcd runs behind that learner, and a learner does not count for the quorum.
 
-- The probe never answers a request. etcd takes the statuses 403 and 410 for its own removal, and exits.
-- It listens before it touches the member list, so two probes on one instance exclude each other.
-- It always removes the learner. One that a killed probe has left behind is used, and then removed.
+- The probe never answers a request. An etcd that got the status 403 or 410 would take itself for removed, and exit.
+- It listens before it touches the member list. So it changes nothing if the port is taken, as by another probe.
+- It always tries to remove the learner. One that a killed probe has left behind is used, and then removed.
 """
 
 from __future__ import annotations
@@ -57,6 +57,7 @@ class Probed:
     """What happened while a learner was listed at this instance's peer URL."""
 
     connected: frozenset[MemberId] = frozenset()
+    """The members whose raft requests have arrived."""
     rejected: Mapping[str, str] = field(default_factory=dict)
     """Why TLS failed, by the address that the connection came from."""
     failure: Unknown | None = None
@@ -68,7 +69,10 @@ class Probed:
 def examine(
     clients: Wiring, facts: ClusterFacts, membership: Membership, urls: Sequence[ClientUrl]
 ) -> Iterator[Finding]:
-    """Run the probe, which changes the member list through `urls`, and check what it saw."""
+    """Run the probe, and check what it saw. Call this only if no other check of `adopt` has failed.
+
+    All old members are then voters, and `urls` has a client URL for each. The member list is changed through these.
+    """
     settings = clients.settings
 
     # The probe must accept what the group's etcd would accept. The flag may have the prefix `experimental-`.
@@ -98,7 +102,8 @@ def probe(
 ) -> Probed:
     """Add the learner, wait until every voter has connected or `wait` is over, and remove the learner.
 
-    `checks_addresses`: a peer's certificate must name the address that it connects from.
+    `urls` are client URLs of the old members, and must not be empty. `peer_url` is this instance's. With
+    `checks_addresses`, a peer's certificate must name the address that it connects from.
     """
     voters = {voter.id for voter in membership.voters}
     try:
@@ -134,12 +139,16 @@ def _add(etcd: EtcdClient, peer_url: PeerUrl, url: ClientUrl) -> None:
 
 
 def _remove(etcd: EtcdClient, peer_url: PeerUrl, url: ClientUrl) -> None:
+    """Remove the probe's learner, if it is listed. Look it up, because the reply with its ID may have been lost."""
     if (entry := probe_entry(etcd.membership(url), peer_url)) is not None:
         etcd.remove(url, entry.id)
 
 
 class _PeerPort(socketserver.ThreadingTCPServer):
-    """Notes which members connect, and closes each connection."""
+    """Stands in for etcd's peer port. It notes which members connect, and closes each connection without an answer.
+
+    Each connection has a thread. `changed` guards `connected` and `rejected`, which become the fields of `Probed`.
+    """
 
     allow_reuse_address = True
     daemon_threads = True
@@ -159,6 +168,7 @@ class _PeerPort(socketserver.ThreadingTCPServer):
         assert isinstance(request, socket.socket)
         source = canonical_address(client_address[0])
         request.settimeout(REQUEST_SECONDS)
+        # A connection that breaks or times out shows nothing, and its member dials again.
         with suppress(OSError):
             if self._tls is None:
                 self._note_sender(request)
@@ -192,7 +202,8 @@ class _PeerPort(socketserver.ThreadingTCPServer):
 def _certificate_names(connection: ssl.SSLSocket, source: str) -> bool:
     """Return whether the peer's certificate names the address `source`, as etcd's peer port requires.
 
-    A certificate without any host passes, and so does one with a wildcard, which is not checked here.
+    A certificate without any host passes, as it does in etcd. One with a wildcard passes unchecked, so etcd may still
+    reject it.
     """
     certificate: dict[str, object] = dict(connection.getpeercert() or {})
     entries = certificate.get("subjectAltName", ())
@@ -235,6 +246,7 @@ def check(facts: ClusterFacts, own_peer_url: PeerUrl, probed: Probed) -> Iterato
     if probed.failure is not None:
         found = f"the probe failed: {probed.failure.detail}"
         yield failure(check, found, "a member of the group would fail likewise", "remove that cause, and try again")
+    # A connection that fails at TLS names no member. So any such failure is shown as the cause for all missing members.
     elif not_connected and probed.rejected:
         reasons = "; ".join(f"from {address}: {why}" for address, why in sorted(probed.rejected.items()))
         found = (

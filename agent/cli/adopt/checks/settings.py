@@ -1,5 +1,8 @@
 """Compares the old members' settings with the group's. Pure.
 
+The old members are those of the cluster that `adopt` takes over, and the group is the new Auto Scaling group. A
+difference may be intended, so it is a warning and never refuses the adoption.
+
 etcd reveals its quota as a metric, and its command line at /debug/vars. A flag that is missing there may be set in
 the environment, so it is unknown and never taken for etcd's default.
 """
@@ -22,7 +25,7 @@ SECONDS = {"h": 3600, "m": 60, "s": 1}
 """The length of each unit. `_retention` needs the largest first."""
 
 DEFAULTS = {"max-request-bytes": "1572864", "max-txn-ops": "128", "auth-token": "simple"}
-"""etcd's defaults for the flags that only `[etcd] extra` sets."""
+"""etcd's defaults for the flags that have no setting of their own. In the group, `[etcd] extra` overrides them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,8 +34,8 @@ class Compared:
 
     flag: str  # etcd's name for it
     setting: str  # what the operator would change in the group's settings
-    ours: str  # the group's value
-    consequence: str
+    ours: str  # the group's value, in the same form as a member's, because the two are compared as text
+    consequence: str  # of a difference, for the warning
     read: Callable[[Mapping[str, str]], str | None] | None = None
     """Returns a member's value from its flags, or None if they do not reveal it. By default, `flag` is looked up."""
 
@@ -53,6 +56,7 @@ def check(members: Sequence[OldMember], etcd: Etcd) -> Iterator[Finding]:
             for value, names in members_by_value.items()
             if value not in (None, compared.ours)
         ]
+        # One known difference is enough for a warning. A setting counts as the same only if every member reveals it.
         if differences:
             differs = f"{compared.flag} is {'; '.join(differences)}; {compared.ours} in the group"
             yield warning(CHECK, differs, compared.consequence, f"set {compared.setting}, unless you want that change")
@@ -73,6 +77,7 @@ def check(members: Sequence[OldMember], etcd: Etcd) -> Iterator[Finding]:
 
 
 def _compared(etcd: Etcd) -> Iterator[Compared]:
+    """Yield the settings to compare, each with the group's value."""
     timing = "members with different timing can start needless elections"
     yield Compared("heartbeat-interval", "etcd.heartbeat_ms", str(etcd.heartbeat_ms), timing)
     yield Compared("election-timeout", "etcd.election_ms", str(etcd.election_ms), timing)
@@ -121,10 +126,13 @@ def _token_kind(flags: Mapping[str, str]) -> str | None:
 
 
 def _compaction(flags: Mapping[str, str]) -> str | None:
-    """Return the retention in a form that can be compared with the group's, or None if the flags do not reveal it."""
+    """Return the retention in a form that can be compared with the group's, or None if the flags do not reveal it.
+
+    The group always keeps history for a duration. So a number of revisions is always shown as a difference.
+    """
     value = flags.get("auto-compaction-retention", "")
     mode = flags.get("auto-compaction-mode")
-    if re.fullmatch(r"0+", value):
+    if re.fullmatch(r"0+", value):  # zero turns compaction off, in either mode
         return _retention(timedelta(0))
     if mode == "revision":
         return "1 revision" if value == "1" else f"{value or 'a number of'} revisions"
@@ -135,7 +143,7 @@ def _compaction(flags: Mapping[str, str]) -> str | None:
         parts = re.findall(r"(\d+)([hms])", value)
         return _retention(timedelta(seconds=sum(int(count) * SECONDS[unit] for count, unit in parts)))
 
-    return value or None
+    return value or None  # any other form, such as 1.5h, is compared as it is written; "": the flag is missing
 
 
 def _retention(duration: timedelta) -> str:

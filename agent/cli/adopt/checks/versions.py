@@ -1,5 +1,9 @@
 """Checks that the group's etcd can join the old members.
 
+The old members are those of the cluster that `adopt` takes over, and the group is the new Auto Scaling group. This
+instance's etcd stands for the whole group's. A "line" is a minor version, such as 3.6. The group must have the
+cluster's line or the next one. With the next one, the adoption is also an upgrade.
+
 The agents check the versions before they join (`decide/upgrade/checks.py`). This module makes the same checks in
 advance, so that an adoption does not begin only to wait for joins that never happen.
 """
@@ -41,17 +45,19 @@ def read(settings: Settings) -> str | Unknown:
 def check(installed: str | Unknown, members: Mapping[str, MemberStatus], policy: Policy) -> Iterator[Finding]:
     """Yield a failure for each thing that keeps the `installed` etcd from joining, or else one warning or ok.
 
-    `members` are the old members that have answered. Without any, nothing is yielded.
+    `members` are the old members that have answered. Without any, nothing is yielded: `check_health` reports that.
+    `policy` has the group's extra flags for etcd, which not every line accepts.
     """
     if not members:
         return
 
+    # 1. The old members' versions alone may rule out an adoption.
     running = sorted({status.version for status in members.values()})
     if refusals := list(_unadoptable_versions(running)):
         yield from refusals
         return
 
-    # All old members have one valid minor version, or `_unadoptable_versions` would have refused.
+    # 2. The group's version must be known. The old members have one valid line, or step 1 would have refused.
     cluster_line = minor_of(running[0])
     group_line = minor_of(installed) if isinstance(installed, str) else None
     assert cluster_line is not None
@@ -60,6 +66,7 @@ def check(installed: str | Unknown, members: Mapping[str, MemberStatus], policy:
         yield failure(CHECK, found, "no member can run on this instance", what_to_install(running[0]))
         return
 
+    # 3. Compare the two sides. Only the first case that applies is reported, so the failures come before the warnings.
     found_versions = f"the old members run etcd {listed(running)}, and the group has {installed}"
     if not cluster_line <= group_line <= next_minor(cluster_line):
         impact = "a new member must have the cluster's minor version, or the next one"
@@ -75,7 +82,8 @@ def check(installed: str | Unknown, members: Mapping[str, MemberStatus], policy:
     elif advice := next(
         (advice for advice in map(advice_on, running) if advice and advice.kind == "lost-promotions"), None
     ):
-        # An old member runs a release of etcd that may not store a learner's promotion in its database.
+        # An old member runs a release of etcd that may not store a learner's promotion in its database. Other advice on
+        # the old members' versions is not shown.
         impact = "an old member's database may list voters as learners, and new members receive that database"
         yield warning(CHECK, found_versions, impact, f"upgrade the old members first: {advice.why}")
     else:
@@ -89,7 +97,7 @@ def _unadoptable_versions(running: list[str]) -> Iterator[Finding]:
         found = f"an old member runs etcd {version}"
         minor = minor_of(version)
         fix = f"on the old members, one at a time and one minor version at a time, {what_to_install(version)}"
-        if minor is None or minor < LINES[0].minor:
+        if minor is None or minor < LINES[0].minor:  # `LINES` are the supported lines, oldest first
             yield failure(CHECK, found, f"adoption needs etcd {dotted(LINES[0].minor)} or later", fix)
         elif fault := fatal_bug(version):
             yield failure(CHECK, found, f"it {fault}", fix)

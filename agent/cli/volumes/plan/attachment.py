@@ -1,15 +1,20 @@
 """Decides the next step of `volumes attach`: which kept volume this instance uses, waits for or creates.
 
 An instance that boots, the "newcomer", prefers these in order: a volume that is attached to it already, a free volume
-of its zone, a volume that another instance is about to release, and a new volume. `attach.py` carries out the steps.
+of its zone, a volume that another instance is about to release, and a new volume. A used volume comes before a new one
+because it may hold a member's data, with which that member moves to this instance.
 
-Listings lag and replies get lost, so safety rests on two locks in EC2:
+`attach.py` runs the loop. In each pass it reads the `Facts`, calls `next_step`, carries out the returned `Step`, and
+notes the outcome in `Progress`. At first it reads only EC2's volumes. It reads the other facts on the step `ReadMore`.
 
-- A volume is attached to one instance only. The loser of a race is refused, and goes on at once.
-- A device name holds one volume only. Every attempt of an instance uses the same name, until a listing shows that a
-  volume of another kind has it. So a forgotten attachment makes the next one fail, instead of adding a second volume.
+Several newcomers may choose at once, listings lag, and replies get lost. So safety rests on two locks in EC2:
 
-An unknown fact leads to another read, never to a new volume.
+- A volume is attached to one instance only. The loser of a race is refused, and goes on to its next choice at once.
+- A device name holds one volume only. Every attempt of an instance uses the same name, until a listing shows that an
+  unrelated volume has it, or `ec2_timeout` has passed. So an earlier attachment that the listing lacks makes the next
+  attempt fail, instead of adding a second volume.
+
+If a fact that the choice needs is unknown, it is read again. It never leads to a new volume.
 """
 
 from __future__ import annotations
@@ -37,9 +42,10 @@ UNHEALTHY_HOOK_WAIT = timedelta(hours=1)
 
 A hung instance cannot complete its hook, so it keeps its volume until the hook times out: an hour, by AWS's default.
 
-A newcomer that gave up just before that would create an empty volume, and a recovery may then wait for the old one.
-An agent solves that by having its instance replaced, but only if it saw the old instance alive before that ended
-(`decide/lifecycle/empty_volume.py`). This newcomer's agent would start too late for that.
+A newcomer that gave up just before that would create an empty volume, although a recovery may need the old volume. An
+agent with an empty volume can have its instance replaced by one that takes the old volume, but only if that agent has
+seen the old instance alive (`decide/lifecycle/empty_volume.py`). This newcomer's agent starts only after the wait, when
+the old instance may have ended. The recovery would then wait for an operator.
 """
 
 TERMINATING = (LifecyclePhase.TERMINATING, LifecyclePhase.WARMED_TERMINATING)
@@ -54,7 +60,7 @@ KEY_ADVICE = (
 
 
 class Topic(StrEnum):
-    """What a step waits for. Each has its own timer."""
+    """What a `Wait` waits for. Each topic has its own timer in `Progress.waited`."""
 
     ANSWER = "answer"  # a fact to become known
     ATTACHMENT = "attachment"  # EC2 to finish or to show an attachment
@@ -66,7 +72,7 @@ class Topic(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Use:
-    """The volume is attached: name it in the ID file."""
+    """The volume is attached: end the loop. The command writes its ID to `volumes.id_file`, so that it gets mounted."""
 
     volume: EbsVolume
     others: tuple[VolumeId, ...] = ()  # further volumes of the cluster on this instance
@@ -85,7 +91,7 @@ class Attach:
 class Create:
     """Ask EC2 for a new volume."""
 
-    number: int  # part of the client token: a repeated request with the same number creates no second volume
+    number: int  # part of EC2's client token: a repeated request with the same number creates no second volume
     why: str
 
 
@@ -111,7 +117,7 @@ class ReadMore:
 
 @dataclass(frozen=True, slots=True)
 class Leave:
-    """This instance is terminating and has no volume: complete its hook."""
+    """This instance is terminating and uses no volume: complete its terminating hook, and end the command."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,7 +139,7 @@ class Newcomer:
 
     instance: InstanceId
     zone: str
-    owner: Owner
+    owner: Owner  # its cluster; `owner.owns(volume)` says whether a volume has that cluster's tags
     volume_wait: timedelta  # how long to wait for another instance's volume (`timing.volume_wait`)
 
     @property
@@ -144,34 +150,44 @@ class Newcomer:
 
 @dataclass(frozen=True, slots=True)
 class Records:
-    """What the bucket says. It is read after the volumes, so it covers every use that their listing reflects."""
+    """What the bucket says about volumes and generations.
 
-    ledger: Ledger
-    newest: GenerationNumber | None  # None: the bucket has no generation
+    The bucket is read after EC2's volumes. An agent writes its ledger entry before it uses a volume. So if the listing
+    shows a volume as free again after a use, the ledger has the entry of that use.
+    """
+
+    ledger: Ledger  # for each volume that was ever used: by which instance and generation, and whether it is retired
+    newest: GenerationNumber | None  # the newest generation; None: the bucket is new, or was emptied
 
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """What one step has read."""
+    """What one pass of the loop has read. `records`, `fleet` and `target` are NOT_ASKED until the step `ReadMore`."""
 
     volumes: tuple[EbsVolume, ...] | Unknown  # the cluster's in this zone, and all that are attached to this instance
     records: Records | Unknown = NOT_ASKED
     fleet: FleetDescription | Unknown = NOT_ASKED
-    target: str | Unknown | None = NOT_ASKED  # the target lifecycle state in IMDS
+    target: str | Unknown | None = NOT_ASKED  # the lifecycle state that this instance is heading for; None: not in IMDS
     remembered: VolumeId | None = None  # this instance used it in an earlier run, and the kernel still has it
 
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """What this run has tried. A new run starts without it, and is still safe."""
+    """What this run has tried. It is not stored: after a restart of the command, EC2's locks keep the choice safe."""
 
-    requested: VolumeId | None = None  # EC2 has accepted the request to attach it, or may have
-    accepted: bool = False  # EC2's reply to that request has arrived
+    # Attaching
+    requested: VolumeId | None = None  # the last volume that EC2 has agreed to attach, or may have
+    accepted: bool = False  # EC2's reply to that request has arrived; False: it was lost, or there was no request
+
+    # Creating
     created: VolumeId | None = None  # what EC2 returned for the last request to create a volume
-    spent_tokens: int = 0  # client tokens that turned out to belong to a volume that this instance cannot have
-    refused: frozenset[VolumeId] = frozenset()  # EC2 has just refused to attach these
-    taken_device: str | None = None  # EC2 has refused this device name
-    skipped_devices: frozenset[str] = frozenset()  # see `SkipDevice`
+    spent_tokens: int = 0  # how many client tokens turned out to belong to a volume that this instance cannot have
+
+    # Refusals
+    refused: frozenset[VolumeId] = frozenset()  # EC2 has refused to attach these within the last few seconds
+    taken_device: str | None = None  # the last device name that EC2 has refused as taken
+    skipped_devices: frozenset[str] = frozenset()  # the names that `SkipDevice` has given up
+
     waited: Mapping[Topic, timedelta] = field(default_factory=dict)  # how long each wait has lasted so far
 
     def has_waited(self, topic: Topic, limit: timedelta) -> bool:
@@ -181,7 +197,8 @@ class Progress:
 class Claim(IntEnum):
     """Why an instance may take a volume. The volume with the lowest value is taken first.
 
-    `REASONS`, below, says what each value means. This is not the glossary's claim of an initial member.
+    After the instance's own earlier volume, the order follows how much the cluster needs a volume's data. A volume that
+    was just created comes last. `REASONS` has the meaning of each value.
     """
 
     USED_HERE = 0
@@ -208,7 +225,7 @@ REASONS = {
 
 
 def next_step(me: Newcomer, facts: Facts, progress: Progress) -> Step:
-    """Return the one thing to do now."""
+    """Return the one thing to do now. While only the volumes have been read, that is `Use` or `ReadMore`."""
     if isinstance(facts.volumes, Unknown):
         return _checked_for_termination(me, facts, _unknown("the cluster's volumes", facts.volumes))
 
@@ -217,6 +234,7 @@ def next_step(me: Newcomer, facts: Facts, progress: Progress) -> Step:
     if isinstance(step, Use):
         return step
 
+    # Every other step needs the remaining facts, and gives way to `Leave` if this instance is terminating.
     return _checked_for_termination(me, facts, step or _without_a_volume(me, facts, facts.volumes, progress))
 
 
@@ -258,6 +276,7 @@ def _own_volume(me: Newcomer, facts: Facts, volumes: tuple[EbsVolume, ...], prog
     if not here:
         return None
 
+    # Usually there is one such volume. Of several, only `remembered` or the ledger shows which has the member's data.
     def preference(candidate: tuple[EbsVolume, Attachment]) -> tuple[bool, bool, str]:
         """Sort the volume with this member's data first: that of an earlier run, or else the one in the ledger."""
         listed, attachment = candidate
@@ -293,6 +312,7 @@ def _await_request(me: Newcomer, volumes: tuple[EbsVolume, ...], progress: Progr
     is_overdue = progress.has_waited(Topic.ATTACHMENT, me.ec2_timeout)
     if requested is None:
         return None
+    # An accepted request is awaited until it is overdue, whatever the listing shows: another choice could add a volume.
     if progress.accepted and is_overdue:
         return Fail(
             f"EC2 accepted the request to attach {requested}, but has not attached it, so etcd has no disk. "
@@ -314,6 +334,7 @@ def _without_a_volume(me: Newcomer, facts: Facts, volumes: tuple[EbsVolume, ...]
     """Attach the available volume with the best claim. Otherwise wait for one that is coming, or create one."""
     records = facts.records
     fleet = facts.fleet
+    # The fleet may be unknown here. Only the wait for another instance's volume needs it, in `_coming_volume`.
     if isinstance(records, Unknown):
         return _unknown("the bucket", records)
     if isinstance(facts.target, Unknown):
@@ -327,6 +348,7 @@ def _without_a_volume(me: Newcomer, facts: Facts, volumes: tuple[EbsVolume, ...]
     # The target state in IMDS says where the instance is bound. The group's state stands in if IMDS has none.
     listed_state = None if isinstance(fleet, Unknown) else fleet.lifecycle_of(me.instance)
     is_warm = phase_of(facts.target or listed_state) in IN_WARM_POOL
+    # `ours` are the cluster's volumes in this zone. `usable` are those that this instance may take once they are free.
     ours = [volume for volume in volumes if me.owner.owns(volume) and volume.zone == me.zone]
     claims = {
         volume.id: claim
@@ -351,7 +373,8 @@ def _without_a_volume(me: Newcomer, facts: Facts, volumes: tuple[EbsVolume, ...]
 def _rank(volume: EbsVolume, claim: Claim) -> tuple[Claim, bool, VolumeId]:
     """Return a sort key that puts the best volume first.
 
-    If the bucket has lost the ledger, only the tag `retired` distinguishes a retired volume from a member's.
+    The claim decides. `UNRECORDED` volumes have no ledger entry that could say whether they are retired, so among them
+    those with the tag `retired` go last. The ID breaks ties.
     """
     return claim, claim is Claim.UNRECORDED and volume.shown_retired, volume.id
 
@@ -370,8 +393,8 @@ def _device(me: Newcomer, volumes: tuple[EbsVolume, ...], progress: Progress) ->
     if device != progress.taken_device:
         return device
 
-    # EC2 has refused the name, and no listing shows why. An earlier request of this instance may hold it, and the next
-    # name would then attach a second volume.
+    # EC2 has refused the name, and no listing shows why. An earlier request of this instance may have taken it, and the
+    # next name would then attach a second volume. So skip the name only once a listing would have shown that request.
     if progress.has_waited(Topic.DEVICE, me.ec2_timeout):
         return SkipDevice(device)
     return Wait(Topic.DEVICE, f"{device} is taken, perhaps by a volume of the cluster that EC2 does not show yet")
@@ -398,8 +421,9 @@ def _claim(me: Newcomer, volume: EbsVolume, records: Records, fleet: FleetDescri
     if volume.created_for == me.instance:
         return Claim.CREATED_HERE
 
-    # Another instance created the volume. Take it only if the bucket has no generation, and so may have lost the entry.
-    # Even then, leave it to a creator that is still there to use it.
+    # Another instance created the volume, and no entry says that it was used. So it is empty, and is not taken. But a
+    # bucket without a generation may have been emptied, so that the entry is lost and the volume has data. Take it
+    # then, unless its creator is known to be there to use it. If both try, EC2 attaches the volume to only one of them.
     creator = None if isinstance(fleet, Unknown) else fleet.find(volume.created_for)
     is_awaited = creator is not None and creator.live and not creator.terminating_or_in_warm_pool
     return Claim.UNRECORDED if records.newest is None and not is_awaited else None
@@ -476,6 +500,7 @@ def _coming_volume(
 
     # 3. Give up after a time. A terminating hook and the release that follows it have a timer each, so that a slow
     # hook does not use up the time for the release. The hook's timer runs while every coming volume awaits a hook.
+    # `awaiting_hooks` counts a subset of `coming`, because `_why_soon_free` has a reason for each such volume.
     awaiting_hooks = sum(_awaits_its_hook(volume, fleet) for volume in occupied)
     all_await_hooks = awaiting_hooks == len(coming)
     topic = Topic.HOOK if all_await_hooks else Topic.VOLUME
@@ -485,9 +510,10 @@ def _coming_volume(
     if progress.has_waited(topic, limit):
         return None
 
-    # 4. Do not wait if the newcomers ahead of this one will take all coming volumes. One of them may have a volume
-    # already: if a usable volume is listed as available, EC2 has just refused it, or the caller would have attached
-    # it. So another newcomer has taken it. That one is still counted in the queue, so its volume is counted too.
+    # 4. Do not wait if the newcomers ahead of this one will take all coming volumes.
+    # A usable volume that is listed as available must have been refused by EC2, or the caller would have attached it.
+    # So another newcomer has just taken it. The listing still shows that newcomer without a volume, so it is counted in
+    # the queue. Count its volume too.
     just_taken = len(usable) - len(occupied)
     if _newcomers_ahead(me, fleet, ours) >= len(coming) + just_taken:
         return None
@@ -517,8 +543,9 @@ def _awaits_its_hook(volume: EbsVolume, fleet: FleetDescription) -> bool:
     if attachment is None or phase_of(fleet.lifecycle_of(attachment.instance)) is not LifecyclePhase.TERMINATING:
         return False
 
-    # In a cluster of one or two voters, a running member does not move. It waits for a new member to replace it, so
-    # this newcomer must not wait for it in turn. A stopped instance runs no agent that could wait.
+    # In a cluster of one or two voters, a running member does not move. Its agent waits for a new member to replace it.
+    # If this newcomer waited for its volume, each would wait for the other. A stopped instance runs no agent, so its
+    # volume comes in a cluster of any size. An instance that EC2 does not describe is assumed to run.
     attached_to = fleet.find(attachment.instance)
     state = InstanceState.RUNNING if attached_to is None else attached_to.state
     is_stopped = state in (InstanceState.STOPPING, InstanceState.STOPPED)
@@ -546,12 +573,14 @@ def _is_live(instance: InstanceId, fleet: FleetDescription) -> bool:
 def _newcomers_ahead(me: Newcomer, fleet: FleetDescription, ours: list[EbsVolume]) -> int:
     """Return how many instances of this zone need a volume, and are ahead of this one in the queue for one.
 
-    The youngest go first: an older instance without a kept volume may use the launch template's, or may be broken.
+    The queue is ordered by launch time, youngest first. An older instance without a kept volume may never take one: it
+    may use the launch template's volume, or be broken. So it must not keep a younger instance from waiting.
     """
     own = fleet.find(me.instance)
-    if own is None:
+    if own is None:  # its place in the queue is unknown, so it waits instead of creating a volume
         return 0
 
+    # An instance needs no volume if it has attached one of the cluster, or has created one for itself.
     with_volume = {volume.created_for for volume in ours} | {
         link.instance for volume in ours for link in volume.attachments
     }

@@ -1,8 +1,12 @@
 """Decides whether a data volume is new: created for this launch of the instance, and not written before this boot.
 
 A new EBS volume may read as random bytes, just like a disk of encrypted data. So its content cannot show that it is
-safe to format, and its history must. For a launch template's volume, that is when it was created and attached. A kept
-volume is created after the launch, so its tags and its ledger count instead.
+safe to format, and its history must. A wrong "new" destroys data, so any doubt counts against the volume.
+
+- `why_not_new` judges a launch template's volume, by when it was created and attached, and by earlier boots.
+- `why_kept_is_not_new` judges a kept volume, by its tags and its ledger, because it is created after the launch.
+
+The boot script itself checks that nothing was written to the volume during this boot.
 """
 
 from __future__ import annotations
@@ -53,17 +57,20 @@ def why_not_new(volume: Volume, others: tuple[Volume, ...], launch: Launch) -> s
     if volume.shared_with:
         return f"it is attached to {', '.join(volume.shared_with)}, too"
 
+    # A volume from before the launch may have served another instance, or this one before it was stopped.
     launched = f"{launch.instance} was launched at {timestamp(launch.at)}"
     if not _is_at_launch(launch, volume.created_at):
         return f"it was created at {timestamp(volume.created_at)}, and {launched}"
 
-    # The other volumes count too: a root volume that was attached later is a replacement, and has no record of the
-    # earlier boots.
+    # Every volume of the instance must have been attached at the launch. A root volume that was attached later is a
+    # replacement. It lacks the files of the earlier boots, so the test of the boots below would prove nothing.
     for attached in (volume, *others):
         if not _is_at_launch(launch, attached.attached_at):
             return f"{attached.id} was attached at {timestamp(attached.attached_at)}, and {launched}"
 
-    boots = [boot for boot in launch.other_boots if boot >= launch.at]  # earlier ones cannot have used this volume
+    # A reboot does not change the launch time, so only these files show that an earlier boot may have written data.
+    # Boots before the launch are ignored: the volume was created at the launch, so they cannot have used it.
+    boots = [boot for boot in launch.other_boots if boot >= launch.at]
     if boots:
         return f"{launch.instance} has booted before, at {timestamp(min(boots))}"
 
@@ -82,6 +89,7 @@ def why_kept_is_not_new(volume: EbsVolume, owner: Owner, ledger: Ledger) -> str 
         return "it allows Multi-Attach"
 
     # An agent writes the ledger's entry before it starts etcd on a volume. So without an entry, etcd never ran on it.
+    # That is wrong if the bucket has lost the ledger, which this check cannot detect.
     entry = entry_of(ledger, volume.id)
     if entry is not None:
         return f"the ledger says that {entry.instance} used it in generation {entry.generation}"
