@@ -1,4 +1,9 @@
-"""Reads the entries of one series in order for a replay, and stops at the first entry that is missing."""
+"""Reads the entries of one series of the log archive in order, for a replay. It stops at the first missing entry.
+
+A replay (`replay.py`) sets a cursor at the last entry that its database has, and takes the following entries in
+portions. The cursor hides where one chunk ends and the next begins. It also keeps what the replay needs afterwards: the
+revision that etcd must have reached, and the reason why the entries ended early.
+"""
 
 from __future__ import annotations
 
@@ -15,35 +20,38 @@ ENTRY_OVERHEAD_BYTES = 200
 
 
 class Cursor:
-    """A position in the entries after `index`, up to the end of the chunk `end`.
+    """A position in a series. It starts at the raft index `index`, and moves towards the end of the chunk `end`.
 
-    The current entry is the last one that was taken. At first it is the entry `index`, which the database has already.
-    A header's own `end` is the position of its chunk's last entry, so `end.end.index` is the cursor's last index.
+    The *current* entry is the last one that was taken. At first it is the entry `index`, which the database has
+    already. The cursor's last entry is the one that the header `end` names as its chunk's last (`end.end.index`).
     """
 
     def __init__(self, store: ChunkStore, end: ChunkHeader, index: int) -> None:
         self.index = index  # of the current entry
         self.least_revision = 0  # etcd must have at least this revision once it has applied the current entry
-        self.taken_bytes = 0  # of all entries taken, with `ENTRY_OVERHEAD_BYTES` for each
+        self.taken_bytes = 0  # the size of all entries taken, plus `ENTRY_OVERHEAD_BYTES` for each
         self.stopped = ""  # why the cursor cannot reach `end`; "": no obstacle so far
         self._end = end
         self._chunks = store.chunks(end.generation, range(chunk_with(store, end, index), end.number + 1))
         self._chunk: Chunk | None = None
 
-        if index <= end.end.index:  # a snapshot's database may be ahead of its manifest, and so of the archive
+        # Load the current entry's chunk, so that the replay can compare that entry with its database. There is no such
+        # chunk if the database is beyond `end`: a snapshot's database may have more entries than its manifest says.
+        if index <= end.end.index:
             self._load(index)
 
-        # The header of the current entry's chunk. Unlike `chunk`, it does not move on in `has_more`.
+        # The replay's result is dated by this header: that of the chunk from which the last entry was taken. `has_more`
+        # may move `chunk` on to the next chunk, but does not change `header`.
         self.header = None if self.chunk is None else self.chunk.header
 
     @property
     def chunk(self) -> Chunk | None:
-        """The chunk that has the current entry. After `has_more`, the one that has the next."""
+        """The chunk that was loaded last, or None. After `has_more` has returned True, it has the next entry."""
         return self._chunk
 
     @property
     def entry(self) -> bytes | None:
-        """The current entry, or None if its chunk is lost."""
+        """The current entry. None if the loaded chunk lacks it: its own chunk is lost, or `has_more` has left it."""
         chunk = self._chunk
         if chunk is None or not chunk.header.first_index <= self.index <= chunk.header.end.index:
             return None
@@ -54,10 +62,10 @@ class Cursor:
         return self.index < self._end.end.index and self._load(self.index + 1)
 
     def take(self, count: int, most_bytes: int) -> Iterator[bytes]:
-        """Yield up to `count` entries, ending with the one that reaches `most_bytes`.
+        """Yield up to `count` next entries. Stop after the entry with which their size reaches `most_bytes`.
 
-        A caller may have moved `end.end` to the middle of its chunk, to stop early. That limit is not checked within a
-        chunk, so `count` must not lead beyond it.
+        `count` must not lead beyond the cursor's last entry, because that limit is not checked within a chunk. This
+        matters for `Replayer.to_entry`, which sets the limit in the middle of a chunk.
         """
         last = self.index + count
         limit = self.taken_bytes + most_bytes
@@ -75,7 +83,7 @@ class Cursor:
                 if self.taken_bytes >= limit:
                     break
 
-            # A header's revision holds only after the chunk's last entry.
+            # A header states the revision after its chunk's last entry. It says nothing about the middle of the chunk.
             if self.index == header.end.index:
                 self.least_revision = header.revision
 
@@ -83,10 +91,11 @@ class Cursor:
         self._chunks.close()
 
     def _load(self, index: int) -> bool:
-        """Advance to the first chunk that reaches this entry, and return whether no entry is skipped on the way.
+        """Load chunks until one reaches the entry `index`. Return False, and set `stopped`, if the next entry is lost.
 
-        A damaged chunk alone ends nothing: the shipper that found it may have written its entries again.
-        Raise Refused if the entry may be in a chunk that S3 has archived.
+        The next entry is the one after the current entry. Only that must exist: the database has the current one.
+        A damaged chunk is passed over, because the shipper that found it may have put its entries into later chunks.
+        Raise Refused if the next entry may be in a chunk that S3 has archived, because it is then not lost for good.
         """
         damage = ""  # the first fault on the way, which may explain a missing entry
         archived = None  # the last chunk on the way that S3 has archived

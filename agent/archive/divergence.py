@@ -1,8 +1,11 @@
-"""Finds a rollback that the archive's last entry hides.
+"""Detects a rollback that a comparison of the log archive's last entry alone would miss.
 
 A shipper continues the archive only if the local raft log has the archive's last entry. Each request has a unique ID,
-so that one entry usually identifies a history. But a new leader's first entry is empty, and disks that were rolled back
-can elect a leader in the same term at the same index. Only the entries before that one then show the rollback.
+so an equal entry usually proves an equal history. But a new leader's first entry is empty, and then it proves nothing.
+
+For example, the archive ends with a write at index 99, and the empty entry of term 5 at index 100. All disks are rolled
+back, and the cluster commits another write at index 99. If it then elects a leader in term 5, its entry 100 equals the
+archive's. Only entry 99 shows the rollback.
 """
 
 from __future__ import annotations
@@ -19,7 +22,12 @@ MOST_COMPARED = 8
 
 
 def diverges_before(last: ChunkHeader, store: ChunkStore, raft_log: RaftLog, applied: LogEnd) -> bool:
-    """Return whether the raft log is known to differ from the archive, although it has the archive's last entry."""
+    """Return whether the raft log is known to differ from the archive before the last entry of the chunk `last`.
+
+    The caller has found that last entry equal in both. `applied` is an entry that the member has applied, at or after
+    that one. The result is False if no difference is found among the few entries that can be compared. Only a proven
+    difference counts, because after a rollback the archive continues none of the existing snapshots.
+    """
     if not _is_empty(last.digest, last.end):
         return False
 
@@ -27,8 +35,9 @@ def diverges_before(last: ChunkHeader, store: ChunkStore, raft_log: RaftLog, app
     for index, archived in islice(_entries_before(last, store), MOST_COMPARED):
         local = raft_log.read(index, applied, 0)  # a limit of 0 bytes gives only this entry
         if not isinstance(local, CommittedEntries):
-            return False
+            return False  # the raft log does not have this entry, as after etcd has purged it
 
+        # The archive stores entries without their login tokens, so only that part of the two entries is compared.
         digest = raft_log.archived_digest(local.entries[0])
         if digest != raft_log.archived_digest(archived):
             return True

@@ -3,13 +3,17 @@
 A restore to a point in time starts from a kept snapshot, and replays the chunks after it. So the chunks before the
 oldest such snapshot have expired, and so has the whole archive of an older generation without such a snapshot.
 
-- Chunks of a newer generation than the given one are never touched. The given one always keeps its newest chunk.
+A series *continues* a snapshot if it has the same history, and begins no later than the snapshot's last entry
+(`Series.continues`). The snapshot can then be replayed with that series. Whatever is in doubt is kept:
+
+- Chunks of a newer generation than the caller's are never touched. The caller's generation keeps its newest chunk.
 - If a generation has kept snapshots, but no series continues any of them, all its chunks stay.
-- They also stay if no readable series continues a kept snapshot, but chunks that S3 has archived may do so.
-- A snapshot keeps its chunks in every series that has its last entry. Several series have that entry if one starts
-  where another ends, or after a rollback.
-- Expired chunks are listed down to the oldest, through all delete markers. A listing that stopped at the first gap
-  would leave the chunks before that gap for ever.
+- All its chunks also stay if no readable series continues a kept snapshot, but chunks that S3 has archived may do so.
+- Several series can have a snapshot's last entry: if one starts where another ends, or after a rollback. The chunks
+  from that entry on then stay in each of these series that continues the snapshot.
+
+Expired chunks are listed down to the oldest, although that crosses all of S3's delete markers. A listing that stopped
+at the first gap would leave the chunks before that gap for ever.
 """
 
 from __future__ import annotations
@@ -30,9 +34,10 @@ from agent.model.ids import GenerationNumber
 from agent.model.policy import Policy
 
 MIN_AGE = timedelta(minutes=1)
-"""No younger chunk is deleted. A shipper trusts its view of the archive's end for `shipper.TRUST_END_FOR`.
+"""No younger chunk is deleted. This must be longer than `shipper.TRUST_END_FOR`.
 
-If the next chunk could be written and deleted within that time, the shipper would write its number a second time.
+For that long, a shipper writes the next number without listing the archive. If another agent's chunk with that number
+could be deleted in the meantime, the shipper's write would succeed, and the number would be used twice.
 """
 
 
@@ -54,9 +59,10 @@ def expired_chunks(
 ) -> Iterator[Expired]:
     """Yield what may be deleted of this generation and the older ones.
 
-    Yield nothing until `generation` has a valid snapshot: before that, a recovery may need an older archive.
+    `listed` are the bucket's snapshots, and `manifest` reads the manifest of one. Yield nothing until `generation` has
+    a valid snapshot: before that, a recovery may need an older archive.
     """
-    bases = starts_of_replays(listed, policy)  # the kept snapshots on which a point in time may be replayed
+    bases = starts_of_replays(listed, policy)  # the kept snapshots on which a replay may start, sorted by name
     if not any(name.generation == generation for name in bases):
         return
 
@@ -65,7 +71,7 @@ def expired_chunks(
         if not names:
             chunks = store.listed(stored_generation, None)  # without a kept snapshot, all have expired
         elif (oldest_needed := _oldest_needed(store, stored_generation, names, manifest)) == 1:
-            continue
+            continue  # the numbers begin at 1, so every chunk stays
         else:
             chunks = store.listed(stored_generation, oldest_needed - 1)
         numbers = sorted(chunk.number for chunk in chunks if chunk.age_seconds >= min_age.total_seconds())
@@ -84,11 +90,12 @@ def _oldest_needed(
     if end is None or end.header is None:
         return 1
 
-    # The last header of each readable series, newest first. Chunks before the oldest of these cannot be read.
+    # Find the last header of each series, newest first. No chunk before the oldest of these series can be read now.
     ends = tuple(series_ends(store, end.header))
     last_unreadable = ends[-1].series.first_chunk - 1
 
-    # That answer costs a request for each chunk, so it is computed only if needed, and at most once.
+    # Such an unreadable chunk may be damaged, or only archived by S3. Telling which costs a request for each chunk, so
+    # it is done only if needed, and at most once.
     has_archived_series = cache(lambda: last_unreadable > 0 and _has_archived(store, generation, last_unreadable))
 
     def first_chunk_for(base: Manifest) -> int | None:
@@ -97,10 +104,12 @@ def _oldest_needed(
             return 1  # the series that S3 has archived may continue this snapshot
         return start
 
-    # Each search costs requests, so they are made lazily. Normally the oldest snapshot needs the earliest chunk.
+    # The first needed chunk for each snapshot, without the snapshots that no series continues. Each search costs
+    # requests, so the iterator is lazy: normally the oldest snapshot needs the earliest chunk, and one search suffices.
     first_chunks = filter(None, map(first_chunk_for, _oldest_first(names, manifest)))
 
-    # A rollback repeats revisions, so the snapshot with the lowest revision may not need the earliest chunk.
+    # A rollback repeats revisions, so the snapshot with the lowest revision may not need the earliest chunk. All
+    # snapshots are searched then.
     spans_a_rollback = len({header.series.rolled_back_at for header in ends}) > 1
     return min(first_chunks, default=1) if spans_a_rollback else next(first_chunks, 1)
 
@@ -116,15 +125,19 @@ def _oldest_first(
     names: Sequence[SnapshotName], manifest: Callable[[SnapshotName], Manifest | None]
 ) -> Iterator[Manifest]:
     """Yield the valid manifests by revision, and then by raft index. `names` must be sorted."""
-    # Names with the same revision are sorted by their times, but the instances' clocks may be wrong.
+    # Names are sorted by revision, and then by the time on the clock of the instance that took the snapshot. That clock
+    # may be wrong, so the raft index orders the snapshots of one revision instead.
     for _, same_revision in groupby(names, key=lambda name: name.revision):
         yield from sorted(valid_manifests(manifest, same_revision), key=lambda base: base.raft_index)
 
 
 def _start_for(store: ChunkStore, ends: Sequence[ChunkHeader], base: Manifest) -> int | None:
-    """Return the first chunk that a replay on this snapshot may read, in any series. None if none continues it."""
+    """Return the number of the first chunk that a replay on this snapshot may read. None if no series continues it.
+
+    `ends` has the last header of each series, newest first.
+    """
     continuing = [header for header in ends if header.series.continues(base)]
-    # The newest of these series always counts. If it ends before the snapshot, it keeps only its last chunk. An older
-    # series counts only if it reaches the snapshot's last entry.
+    # The newest of these series always counts, even if the snapshot is ahead of it, as when shipping lags. Only its
+    # last chunk is needed then. An older series counts only if it reaches the snapshot's last entry.
     older = [header for header in continuing[1:] if header.end.index >= base.raft_index]
     return min((chunk_with(store, end, base.raft_index) for end in (*continuing[:1], *older)), default=None)

@@ -1,17 +1,22 @@
-"""Replays the archive on a snapshot: to the archive's end for a recovery, or to a point in time for a command.
+"""Replays the log archive on a snapshot: to the archive's end for a recovery, or to a point in time for a command.
 
-A replay runs in stages. Each stage starts a temporary etcd on the database, and sends it some entries.
+`Replayer` chooses the snapshot. It needs one that a series of chunks *continues*: the series has the same history, and
+begins no later than the snapshot's last entry. If the newest such snapshot is unusable, it tries older ones.
+
+`_Stages` then applies the entries. Each *stage* starts a temporary etcd on the database, and sends it some entries.
 
 - In a replay to the end, a stage takes as much of the log as the disk allows, which is usually all.
 - A replay to a point has short stages. It goes back to the previous stage's copy if a stage fails or passes the wanted
   revision (see `revision_search`).
-- A replay that cannot go on returns the last good copy, and says why it stopped.
+- A replay that cannot go on returns the result of its last good stage, and says why it stopped.
 
-A recovery may give up writes only on proof that no instance can replay them, such as a wrong checksum. So two lists
-collect the reasons why a snapshot was skipped. `problems` has such proofs. `obstacles` has the reasons that are no
-proof, such as a snapshot that S3 has archived, with which a later try may get further.
+A recovery may give up writes only on proof that no instance can replay them, such as a wrong checksum. `Unusable` is
+the exception for such a proof. Any other `Refused` means that a later try, or another instance, may get further.
+Likewise, two lists collect the reasons why a snapshot was skipped: `problems` has the proofs, and `obstacles` has the
+other reasons, such as a snapshot that S3 has archived.
 
-Throughout, `base` is the snapshot that a replay starts from, and `wanted` is the last chunk that it may read.
+Throughout, `base` is the snapshot that a replay starts from, and `wanted` is the last chunk that it may read. An
+`index` is a raft index, and the `end` of a header or a manifest is the term and index of its last entry.
 """
 
 from __future__ import annotations
@@ -43,7 +48,8 @@ D = TypeVar("D", bound=Database)
 DAMAGE_IN_PLACE = "cannot be used: database: "
 """Matches the message of `translate_copy_errors` for a damaged page.
 
-A stage that works in place reads the database's pages itself, so it meets damage before etcd does.
+A replay to the end changes the downloaded database in place, instead of a copy. The agent then reads the database's
+pages itself, so it meets damage before etcd does. `DAMAGE` matches etcd's own messages.
 """
 
 
@@ -61,7 +67,7 @@ class Replay(Generic[D]):
 
     @property
     def warnings(self) -> tuple[str, ...]:
-        """What a command says before it uses the result."""
+        """The warnings that a command prints before it uses the result. Empty unless the result is in doubt."""
         return (f"THE REPLAY MAY DIFFER FROM THE CLUSTER: {self.database.doubt}",) if self.database.doubt else ()
 
     @property
@@ -73,17 +79,20 @@ class Replay(Generic[D]):
 
 @dataclass(frozen=True, slots=True)
 class Replayer(Generic[D]):
-    """Chooses a snapshot and replays on it. Raises `Unavailable` or `Refused` as tasks do."""
+    """Chooses a snapshot and replays on it. Its methods pass on the `Unavailable` and `Refused` of their reads."""
 
     store: ChunkStore
-    listed: Sequence[ListedSnapshot]
+    listed: Sequence[ListedSnapshot]  # the snapshots to choose from, valid or not
     manifest: Callable[[SnapshotName], Manifest | None]  # reads a snapshot's manifest; None: it has none
     load: Callable[[Manifest], D]  # downloads and verifies a snapshot, and refuses one that needs a newer etcd
 
     # ---- to the archive's end ----------------------------------------------------------------------------------------
 
     def to_end(self, end: ChunkHeader | UnreadEnd) -> Replay[D] | None:
-        """Replay as far as the archive reaches without a gap. Return None if it adds nothing to the newest snapshot.
+        """Replay as far as the archive reaches without a gap.
+
+        `end` is the header of the archive's newest chunk, or only its number if the caller does not know the header.
+        Return None if the archive adds nothing to the stored snapshots, or if a rollback has undone what it adds.
 
         The replay ends early, or raises Unusable, only on proof that no instance could get further. Any other obstacle
         is raised as Refused or Unavailable, so that the replay is tried again.
@@ -92,11 +101,13 @@ class Replayer(Generic[D]):
         if last is None:
             raise Unusable(f"every chunk of generation {end.generation} is damaged")
 
-        # The rules have checked `end` for a rollback. If `last` was found only here, that check is still to be made.
+        # The recovery's rule passes a header only if no rollback has undone that chunk (`reach_beyond`). A header that
+        # was found only here still needs that check.
         if last != end and self._is_undone(last):
             return None
 
-        # If a snapshot was skipped without proof, a failure or a short result on an older one is not the last word.
+        # A snapshot that was skipped without proof may give a full replay later. So its obstacle is raised instead of
+        # a failure or a short result on an older snapshot, either of which would make the recovery give up writes.
         obstacles: list[Refused] = []
         try:
             replay = self._to_last(last, end.number, obstacles)
@@ -113,37 +124,41 @@ class Replayer(Generic[D]):
         """Replay on the newest usable snapshot. Note in `obstacles` why a newer one was skipped without proof.
 
         `last` is the last intact chunk. `newest_chunk` is the highest number, which may be that of a damaged chunk.
-        Return None if the archive adds nothing.
+        A result that is not beyond the stored snapshots is returned only if it stopped early, with its reason and
+        without a `header`. Otherwise return None if the archive adds nothing. Raise Unusable if no snapshot is usable.
         """
         problems: list[str] = []
-        best = LogEnd(0, 0)  # a result must get beyond this: the furthest snapshot that no series continues
-        end_after = reach_finder(self.store, last)
+        best = LogEnd(0, 0)  # the furthest end of a snapshot that no series continues; a result must get beyond it
+        end_after = reach_finder(self.store, last)  # gives the last chunk of the series that continues a snapshot
         for snapshot, base in self._snapshots(last.generation):
             # 1. If the manifest can be read, find the end of the series that continues this snapshot.
             wanted = None
             if base is not None:
                 wanted = end_after(base)
                 if wanted is None:
-                    # No series continues it, as for a rescue. A replay on an older snapshot has to get beyond it.
+                    # No series continues this snapshot, as when it is a rescue. It is still a source for the recovery,
+                    # so a replay on an older snapshot helps only if it gets further.
                     best = max(best, base.end)
                     continue
 
-                # Stop if the snapshot has all that the archive has. One that lies in a gap does not return here, but
-                # is loaded below: if it is corrupt, an older snapshot and the entries before the gap still count.
+                # Nothing is left to replay if the snapshot has the last entry of the newest series. A snapshot that is
+                # beyond the end of an earlier series (`wanted != last`) has nothing to replay either, but step 2 still
+                # loads it: if it is corrupt, an older snapshot with that series' entries is the best source.
                 if wanted == last and last.end.index <= base.raft_index:
                     return None
 
-            # 2. Replay, unless S3 has archived the snapshot's manifest or its data.
+            # 2. Replay, unless S3 has archived the snapshot's manifest (`base` and `wanted` are None) or its data.
             if base is None or wanted is None or snapshot.archived:
                 obstacles.append(_needs_restore(snapshot))
             elif (replay := self._replay_without_failure(base, wanted, problems, obstacles)) is not None:
                 stopped = replay.stopped or _unreached(wanted, last, newest_chunk)
                 if replay.header is not None and replay.header.end > best:
-                    # The manifest names the newest chunk as tried, even if that is damaged or lies behind a gap.
+                    # The result's manifest names the newest chunk as tried, even if that is damaged or follows a gap.
+                    # Otherwise the agents would take the archive for unreplayed, and repeat this replay.
                     return replace(replay, wanted=replace(last, number=newest_chunk), stopped=stopped)
 
-                # The result is not beyond the stored snapshots, and must not be stored. To older agents, a later
-                # snapshot with fewer entries looks like a rollback.
+                # The result is not beyond the stored snapshots, and must not be stored: agents of older releases take
+                # a later snapshot with fewer entries for a rollback. `header=None` tells the caller so.
                 return replace(replay, header=None, stopped=stopped) if stopped else None
 
         # No snapshot was usable. The first proof against one says more than this general reason.
@@ -153,7 +168,10 @@ class Replayer(Generic[D]):
     def _replay_without_failure(
         self, base: Manifest, wanted: ChunkHeader, problems: list[str], obstacles: list[Refused]
     ) -> Replay[D] | None:
-        """Replay on this snapshot, or return None if the next older one is to be tried. A failed stage is no result."""
+        """Replay on this snapshot, or return None if it is unusable or damaged, so that an older one is tried.
+
+        A failed stage never gives a result. It is noted in `obstacles`, and raised unless the database looks damaged.
+        """
         replay = self._replay_on(base, wanted, None, problems)
         if replay is None or not replay.has_failed:
             return replay
@@ -170,6 +188,7 @@ class Replayer(Generic[D]):
         """Return whether a rollback has undone the archive that ends with this chunk."""
         chunk = next(self.store.listed(last.generation, last.number, 1), None)
         newest = next((base for _, base in self._snapshots(last.generation) if base is not None), None)
+        # Without a readable manifest there is nothing to compare with. No replay can start then either.
         if chunk is None or newest is None:
             return False
         return is_archive_undone(ArchiveEnd(chunk, last), newest, self.listed)
@@ -177,7 +196,11 @@ class Replayer(Generic[D]):
     # ---- to a point in time, or to an entry --------------------------------------------------------------------------
 
     def to_point(self, point: Point, only: GenerationNumber | None = None) -> Replay[D]:
-        """Replay to this point in the generation `only`, or else in the newest that has it. Refused if none has it."""
+        """Replay to this point in the generation `only`, or else in the newest that has it. Refused if none has it.
+
+        The result may fall short of the point. Its `stopped` then says why.
+        """
+        # An imported snapshot has a generation number of its own, which has no log archive.
         generations = {only} if only else {snapshot.name.generation for snapshot in self.listed} - {IMPORTED_GENERATION}
         for end in filter(None, map(self._readable_end, sorted(generations, reverse=True))):
             replay = self._to_time(end, point) if isinstance(point, AtTime) else self._to_revision(end, point)
@@ -188,8 +211,9 @@ class Replayer(Generic[D]):
         raise _refused((), f"the log archive{which} does not reach back that far: `snapshot list` shows what there is")
 
     def to_entry(self, base: Manifest, end: ChunkHeader, index: int) -> Replay[D]:
-        """Replay on this snapshot up to an entry of the series that ends with `end`. Raise Refused if that fails."""
+        """Replay on this snapshot up to the entry `index` of the series that ends with `end`. Refused if that fails."""
         problems: list[str] = []
+        # A replay goes up to the last entry that its `wanted` header names, so this header is made to end at `index`.
         replay = self._replay_on(base, replace(end, end=LogEnd(end.end.term, index)), None, problems)
         if replay is None or replay.stopped:
             raise _refused(problems, "" if replay is None else replay.stopped)
@@ -208,8 +232,9 @@ class Replayer(Generic[D]):
         if wanted is None:
             return None
 
-        # Try the snapshots from around that time and before, newest first. A database may be ahead of its manifest,
-        # so only the result shows whether it has writes from after the chunk.
+        # Try the snapshots up to shortly after that time, newest first. A slightly later snapshot may still have no
+        # entry beyond `wanted`. A database may also have more entries than its manifest says, so only the index of the
+        # result shows whether it has writes from after `wanted`.
         problems: list[str] = []
         for base in self._manifests(end.generation, lambda name: name.taken_at <= point.time + CLEARLY_AFTER):
             if leads_to(base, wanted):
@@ -222,11 +247,13 @@ class Replayer(Generic[D]):
     def _to_revision(self, end: ChunkHeader, point: AtRevision) -> Replay[D] | None:
         """Replay up to this revision. Return None if the generation has no snapshot to start from.
 
-        A snapshot may have the revision, and also a CORRUPT alarm that was raised after it. A replay on an older
-        snapshot stops before that alarm, and is preferred.
+        A snapshot may have the wanted revision, and also a CORRUPT alarm that was raised after that revision. A replay
+        on an older snapshot stops before the alarm, so a result with the alarm is only the last resort.
+        Raise Refused if there is no result, and a snapshot was proven unusable.
         """
         problems: list[str] = []
         alarmed: Replay[D] | None = None  # the first result that has the revision, but with the alarm
+        # The revision may be from before a rollback, so the series before the last rollback are searched too.
         end_after = reach_finder(self.store, end, whole_past=True)
         for base in self._manifests(end.generation, lambda name: name.revision <= point.revision):
             wanted = end_after(base)
@@ -236,7 +263,8 @@ class Replayer(Generic[D]):
             if replay is None or replay.database.revision > point.revision:
                 continue
 
-            # A replay that fell short is returned with its reason, unless an earlier one has reached the revision.
+            # This replay fell short of the revision. Return it with its reason, unless a newer snapshot has given the
+            # revision with the alarm: that result is then the better one.
             if replay.stopped:
                 if alarmed is None:
                     return replay
@@ -248,7 +276,7 @@ class Replayer(Generic[D]):
             replay.database.discard()
             alarmed = alarmed or replay
 
-        # No result was without the alarm. The first one's database has been discarded, so it is made again.
+        # Every result that reached the revision has the alarm. The loop has discarded the first, so make it again.
         if alarmed is not None:
             return self._replay_on(alarmed.base, alarmed.wanted, point, problems)
         if problems:
@@ -261,7 +289,7 @@ class Replayer(Generic[D]):
     def _manifests(
         self, generation: GenerationNumber, fits: Callable[[SnapshotName], bool] = lambda _: True
     ) -> Iterator[Manifest]:
-        """Return the manifests of the generation's readable valid snapshots, newest first."""
+        """Return the manifests that `_snapshots` yields, without those of snapshots that S3 has archived."""
         return (
             base for snapshot, base in self._snapshots(generation, fits) if base is not None and not snapshot.archived
         )
@@ -283,7 +311,8 @@ class Replayer(Generic[D]):
     ) -> Replay[D] | None:
         """Replay on this snapshot, up to the point or else to the end of `wanted`.
 
-        If the snapshot is proven unusable, add the reason to `problems` and return None.
+        If the snapshot is proven unusable, or has another history than the archive, add the reason to `problems` and
+        return None. Raise Unusable instead if that other history shows that a rollback has undone the archive.
         """
         try:
             database = self.load(base)
@@ -291,6 +320,7 @@ class Replayer(Generic[D]):
             problems.append(str(proof))
             return None
 
+        # The snapshot has at least the entries that its manifest names. Its database's index may be higher or lower.
         start = Replay(database, base, max(database.index, base.raft_index), None, wanted)
         with closing(_Stages(self.store, start)) as stages:
             if stages.fits_the_snapshot():
@@ -307,7 +337,7 @@ class Replayer(Generic[D]):
 
 
 class _Stages(Generic[D]):
-    """The stages of one replay."""
+    """Applies a series' entries to one loaded snapshot, stage by stage. `start` is that snapshot without entries."""
 
     def __init__(self, store: ChunkStore, start: Replay[D]) -> None:
         self._store = store
@@ -320,15 +350,19 @@ class _Stages(Generic[D]):
     def fits_the_snapshot(self) -> bool:
         """Return False if the archive and the snapshot have different entries at the snapshot's last index.
 
-        Nothing can be compared if the archive lacks that entry. The same holds if the database's own index is below
-        its manifest's, because the database knows only the term at its own index.
+        If nothing can be compared, the snapshot counts as fitting. That is so if the archive lacks that entry. It is
+        also so if the database's own index is below its manifest's: a database knows only the term at its own index.
         """
         entry = self._cursor.entry
         database = self._done.database
         return entry is None or database.index != self._done.index or database.ends_with(entry)
 
     def run(self, point: Point | None) -> Replay[D]:
-        """Apply the entries up to the end, or up to the one that gives the point's revision, and none after it."""
+        """Apply the entries, and return the result of the last good stage. Its `stopped` says why it fell short.
+
+        For an `AtRevision`, stop right after the entry that gives the revision. Otherwise go to the end of `wanted`,
+        which the caller has chosen by the time for an `AtTime`.
+        """
         revision = point.revision if isinstance(point, AtRevision) else None
         search = None if revision is None else RevisionSearch(revision)
 
@@ -337,6 +371,7 @@ class _Stages(Generic[D]):
             try:
                 stage = self._stage(search, done.database.stage_bytes(short=point is not None))
             except Refused as refused:
+                # A full disk or a denied call needs a repair, so raise that error instead of giving a shorter result.
                 if refused.unknown.why in NEEDS_REPAIR:
                     raise
                 why = f"the entries after {done.index} cannot be applied: {refused}"

@@ -1,13 +1,17 @@
-"""Chooses the entries that a replay applies on its way to a revision. It never looks into an entry.
+"""Chooses the entries that a replay applies on its way to a revision, so that it stops exactly at that revision.
 
-The log has requests, and only etcd knows which of them raise the revision. So a stage sends its entries in steps, and
-gets etcd's revision after each step. A step takes milliseconds, while a stage loads the whole database.
+The raft log has requests, and only etcd knows which of them raise the revision. Applied entries cannot be taken back,
+except by repeating the *stage*: one run of a temporary etcd, which loads the whole database (`replay.py`). So a stage
+sends its entries in *steps*, which take milliseconds, and gets etcd's revision after each step.
 
 - An entry raises the revision by at most one. So if 50 revisions are missing, a step of 50 entries is *exact*: it can
   reach the revision only with its last entry.
-- A longer step is a *guess*. One kind of guess takes whole chunks, because their headers name a lower revision than
-  the wanted one. The other kind takes a growing number of entries, when exact steps have taken too long.
-- A guess that reaches the revision may have passed it. That is a *miss*, and the stage is made again.
+- Exact steps are slow if few entries raise the revision. A longer step is a *guess*. One kind of guess takes whole
+  chunks, because their headers name a lower revision than the wanted one. The other kind takes a growing number of
+  entries, when exact steps have taken too long.
+- A guess that reaches the revision may have applied entries after it. That is a *miss*, and the stage is made again.
+
+So a wrong guess costs only time. The result never depends on a header's revision.
 """
 
 from __future__ import annotations
@@ -27,10 +31,14 @@ MOST_MISSES = 2
 
 @dataclass(slots=True)
 class RevisionSearch:
-    """What the steps so far have shown. Each index is that of an entry."""
+    """The search for one revision, across all stages of a replay. Each index is the raft index of an entry.
+
+    The replay calls `step` until the stage ends, and then `has_passed`. If that is true, it calls `note_miss`, and
+    repeats the stage.
+    """
 
     revision: int  # the wanted one
-    _steps: int = 0
+    _steps: int = 0  # counted over all stages
     _misses: int = 0
 
     # The last step.
@@ -60,7 +68,10 @@ class RevisionSearch:
         return cursor.take(max(missing, self._stride(cursor.index)), limit_bytes - cursor.taken_bytes)
 
     def has_passed(self, index: int, reached: int) -> bool:
-        """Return whether a stage that ended here may have entries after the one that gave the revision."""
+        """Return whether the stage missed: its last step was a guess, and reached the revision.
+
+        `index` is the stage's last entry, and `reached` is etcd's revision after it.
+        """
         return reached >= self.revision and index > self._exact_until
 
     def note_miss(self, index: int) -> None:
@@ -71,7 +82,7 @@ class RevisionSearch:
 
     def _stride(self, index: int) -> int:
         """Return the least number of entries for a step from this index, if no header helps."""
-        # Before any miss, the first `EXACT_STEPS` steps are exact. Each later one is twice as long as the one before.
+        # Before any miss, the stride is 1 for `EXACT_STEPS` steps, which leaves them exact. Then it doubles each step.
         if self._too_far is None:
             return 1 << max(0, self._steps - EXACT_STEPS)
 
@@ -88,30 +99,36 @@ class RevisionSearch:
         ):
             yield from cursor.take(count, limit_bytes - cursor.taken_bytes)
 
-            # Here the step is still exact, and may have reached the revision, because a header may be one too low. Ask
-            # etcd before the next chunk is downloaded: that chunk may be unreadable, and not needed.
+            # The step has so far taken exactly as many entries as revisions were missing. If the header is one too low,
+            # the revision is reached. So end the step and ask etcd before the next chunk is downloaded: that chunk may
+            # be unreadable, and not needed.
             assert cursor.header is not None
             if cursor.index == self._exact_until and cursor.header.revision >= self.revision - 1:
                 return
 
     def _entries_before_revision(self, cursor: Cursor, reached: int) -> int:
-        """Return how many entries the next chunk has left, if it seems to end before the revision. Otherwise 0."""
+        """Return how many entries the loaded chunk has left, if it seems to end before the revision. Otherwise 0.
+
+        `cursor.has_more()` must just have returned True, so that the loaded chunk is the one with the next entry.
+        """
         assert cursor.chunk is not None
         header = cursor.chunk.header
 
-        # A header's revision is only a lower bound, and often one too low. In a search for revision 100, a chunk whose
-        # header says 98 counts as earlier. One that says 99 does not, unless it seems to have no write at all: none of
-        # its entries is taken yet, and etcd has its revision already.
+        # A header's revision is only a lower bound. It is often one too low, because the shipper subtracts one while
+        # etcd is applying entries. So in a search for revision 100, a chunk whose header says 98 counts as earlier. One
+        # that says 99 does not, unless it seems to have no write at all: none of its entries is taken yet, and etcd
+        # has its revision already.
         changes_nothing = header.revision <= reached and header.first_index > cursor.index
         is_earlier = header.revision < self.revision - 1 or changes_nothing
 
-        # The revision was reached by the end of the last miss, whatever a header from there on says. Several misses
-        # discredit all headers.
+        # After a miss, the revision is known to be reached by the entry `_too_far`. A chunk that goes that far does not
+        # end before the revision, whatever its header says. After several misses, no header is believed.
         is_doubted = self._too_far is not None and (header.end.index >= self._too_far or self._misses >= MOST_MISSES)
         if not is_earlier or is_doubted:
             return 0
 
-        # A large chunk may be part of a backlog. Its header then only repeats the revision of the chunk before it.
+        # A large chunk may be one of several in which the shipper caught up with a backlog. Such a chunk's header only
+        # repeats the revision of the chunk before it, which may be far too low.
         if sum(map(len, cursor.chunk.entries)) >= CHUNK_BYTES // 2:
             return 0
         return header.end.index - cursor.index

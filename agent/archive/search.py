@@ -1,4 +1,9 @@
-"""Finds chunks in the archive by their headers, with few requests. Missing and damaged chunks are skipped.
+"""Finds chunks in the log archive by their headers, with few requests.
+
+A generation's chunks are numbered from 1, and a *series* is a run of them whose entries follow each other. Reading a
+header by its number has four outcomes: the header, None for a missing chunk, `Damaged`, or `Archived` if S3 has moved
+the chunk to a class such as Glacier. Every search passes over missing and damaged chunks. An archived chunk may be
+good, and a recovery must not give up its writes. So `last_intact`, which a recovery uses, raises an error at one.
 
 In a versioned bucket each expired chunk leaves a delete marker, and a listing that passes the oldest chunk crosses all
 of them: up to 31 million a year. So a search starts at the newest end, reads headers by number, and lists only at a
@@ -34,7 +39,10 @@ Search = Callable[[ChunkStore, GenerationNumber, int], ChunkHeader | None]
 
 
 def archive_end(store: ChunkStore, generation: GenerationNumber) -> ArchiveEnd | None:
-    """Return what the newest few chunks show of the archive's end. None if there is no chunk."""
+    """Return the newest chunk's number, and the newest readable header. Return None if there is no chunk.
+
+    The result's `header` is None if none of the newest `MAX_SKIPPED` chunks can be read.
+    """
     newest = None
     has_archived = False
     for chunk in islice(store.listed(generation, page_size=1), MAX_SKIPPED):
@@ -48,7 +56,7 @@ def archive_end(store: ChunkStore, generation: GenerationNumber) -> ArchiveEnd |
 
 
 def last_intact(store: ChunkStore, generation: GenerationNumber, number: int) -> ChunkHeader | None:
-    """Return the last intact chunk up to this number, or None. Raise Refused if that one needs an S3 restore."""
+    """Return the last undamaged chunk up to this number, or None. Raise Refused if S3 has archived that chunk."""
     undamaged = (header for _, header in _headers(store, generation, number) if not isinstance(header, Damaged))
     last = next(undamaged, None)
     if isinstance(last, Archived):
@@ -59,7 +67,7 @@ def last_intact(store: ChunkStore, generation: GenerationNumber, number: int) ->
 def needs_restore(chunk: Archived) -> Refused:
     """Return the error for a chunk that is needed, and that S3 has archived.
 
-    Its reason is OURS, which is transient: the error says nothing about the chunk's data, and a later try can succeed.
+    Its reason is OURS, because the setup is at fault and not the chunk's data. A try after the restore can succeed.
     """
     todo = "it is restoring this one. For any others, run" if chunk.restoring else "to order their restore, run"
     why = f"S3 has archived chunks of the log archive, such as {chunk.key}: {todo} `{chunk.restore_folder_command}`"
@@ -102,8 +110,8 @@ def descend(store: ChunkStore, end: ChunkHeader, fits: Fits) -> ChunkHeader:
         if isinstance(header, ChunkHeader) and not fits(header):
             high = header
         elif isinstance(header, ChunkHeader) or not is_stepping:
-            # An unreadable chunk does not end the stepping, because it may be only a gap. The bisection has to narrow
-            # the range in any case.
+            # This chunk fits, or the bisection has met an unreadable one, and has to narrow its range in any case.
+            # While stepping back, an unreadable chunk is passed over instead: it may be only a small gap.
             low = number
         step *= 2
 
@@ -136,7 +144,11 @@ def last_chunk(store: ChunkStore, end: ChunkHeader, fits: Fits) -> ChunkHeader |
 
 
 def chunk_with(store: ChunkStore, end: ChunkHeader, index: int) -> int:
-    """Return the number of the chunk that has this entry, in the series of `end`. If it is lost, an earlier one."""
+    """Return the number of the chunk from which to read the entry `index`, in the series that ends with `end`.
+
+    That is the last chunk that begins at or before the entry. If the entry's own chunk is unreadable, it is an earlier
+    one. If no such chunk is left, it is the series' oldest. So the caller must check that it gets the entry.
+    """
     series = end.series
 
     def begins_by_then(header: ChunkHeader) -> bool:
@@ -161,9 +173,12 @@ def reach_finder(
 ) -> Callable[[Manifest], ChunkHeader | None]:
     """Return a function that says how far the archive reaches beyond a snapshot.
 
-    That function returns the last chunk of the newest series that continues the snapshot, or None if none does.
-    The search ends at the last rollback, and raises Refused at a chunk that needs an S3 restore. With `whole_past` it
-    passes both.
+    That function takes a snapshot's manifest. It returns the last chunk of the newest series up to `end` whose entries
+    follow that snapshot (`Series.continues`), or None if there is no such series.
+
+    By default the search suits a recovery. It ends at the last rollback, because the writes before that were abandoned,
+    and it raises Refused at a chunk that S3 has archived. `whole_past` is for commands that look up a past state: the
+    search then goes on beyond rollbacks and archived chunks.
     """
     if whole_past:
         ends = series_ends(store, end, _last_readable)
@@ -189,7 +204,10 @@ def reach_finder(
 def valid_manifests(
     read: Callable[[SnapshotName], Manifest | None], names: Iterable[SnapshotName]
 ) -> Iterator[Manifest]:
-    """Yield the manifests of these snapshots, except missing and invalid ones: no replay can start from those."""
+    """Yield the manifests of these snapshots, except missing and malformed ones: no replay can start from those.
+
+    Any other failure of `read` is raised, because that snapshot may be good.
+    """
     for name in names:
         try:
             manifest = read(name)

@@ -1,9 +1,11 @@
 """Ships the local member's committed raft entries to the bucket, or stands by while another agent does.
 
-No lock or election chooses the shipper. Every agent begins as one. Each chunk number is written once, so all but one
-agent lose a write, and stand by. A standby takes over when entries that its member has applied stay out of the archive.
+No lock or election chooses the shipper. Every agent begins as one. The bucket accepts each chunk number only once, so
+if several agents write the same number, one succeeds, and the others become *standbys*. A standby takes over when
+entries that its member has applied stay out of the archive.
 
-Every chunk is read together with the entry before it, which must be the archive's last:
+A *series* is a run of chunks whose entries follow each other. To continue one, the shipper reads the local raft log
+from the archive's last entry on, and compares that entry:
 
     the local member                  means                    next chunk
     has that entry                    all is well              the entries after it
@@ -14,12 +16,18 @@ Every chunk is read together with the entry before it, which must be the archive
 
 If that entry is empty, those before it are compared too (`divergence`).
 
-The rule `take-snapshot` gives a new series its snapshot. A generation's first series begins together with its first
-snapshot, on the agent that takes it. So the archive is up to date at the moment when that snapshot is stored.
+A new series can be replayed only on a snapshot that has its first entry, so the rule `take-snapshot` then takes one.
+A generation's first series needs no snapshot of its own. It begins when the generation's first snapshot begins, on the
+agent that takes it. So the archive is up to date at the moment when that snapshot is stored.
 
-Throughout, `job` is the assignment from the last round, `now` is the monotonic time at which the step began, and `at`
-is the wall time for a chunk's header. Three fields of `job` are about the generation's snapshots: `snapshot` is a
-stored one, `begun` is the last one that this agent began, and `start` is the one of them at which a series can begin.
+Throughout, `job` is the `Assignment` from the last round. `now` is the monotonic time at which the step began, and `at`
+is the wall time for a chunk's header. These fields of `job` need a word:
+
+- `snapshot` is a stored snapshot of the generation, and `begun` is the last one that this agent began, stored or not.
+- `start` is where a series can begin: at `snapshot` if that was taken from a running member, and else at `begun`.
+- `is_current` says that the member answered a linearizable read in the last round, and so had every write.
+  `current_at` is the time of the last such read.
+- `turn` is the member's place among the voters, from 0. A standby with a later turn waits longer.
 """
 
 from __future__ import annotations
@@ -64,10 +72,13 @@ TAKEOVER_AFTER = timedelta(seconds=1.5)
 TAKEOVER_STAGGER = timedelta(seconds=0.5)
 
 WAITS_TO_TAKE_OVER = 2
-"""After one wait, a standby notes its last applied entry. After the next, it misses that entry in the archive."""
+"""A takeover takes up to two waits: one until a standby notes an applied entry, and one until it finds it unshipped."""
 
 TRUST_END_FOR = timedelta(seconds=10)
-"""After this, the archive's end is listed again: the next chunk may have been written and have expired meanwhile."""
+"""How long the shipper writes the next number without listing the archive again.
+
+After a longer time, another agent's chunk with that number may have been written and have expired (`expiry.MIN_AGE`).
+"""
 
 # The pause after a failure. It doubles with each further one, up to a limit.
 FIRST_RETRY = timedelta(seconds=0.5)
@@ -89,7 +100,7 @@ class _Progress:
     header: ChunkHeader | None = None  # of the newest chunk that is not damaged
     confirmed_at: datetime | None = None  # when that chunk was last known to be the newest; None: list before a write
 
-    # What a total loss would cost, for `status`.
+    # Which writes would be lost with all disks. `_publish` passes this on for `status`.
     saved_at: datetime | None = None  # the archive has every write from before this time
     is_behind: bool = False  # later writes may be missing from the archive
 
@@ -97,14 +108,14 @@ class _Progress:
     awaited_index: int | None = None  # this entry must be in the archive at the next step; None: nothing is due
     awaited_since: datetime | None = None  # when the local member was seen to have applied that entry
 
-    # Beginning a new series. The two fields after `why_new` are reset whenever the archive grows.
+    # Beginning a new series. `_after_gap` times its wait by the last two fields. Both are reset when the archive grows.
     why_new: str = ""  # the reason for the series that is about to begin
     stalled_since: datetime | None = None  # since when this agent has tried to continue the newest chunk
     is_lacking: bool = False  # an earlier step found that the local raft log lacks the archive's last entry
 
     # What earlier steps have found.
-    doubts_end: bool = False  # the last listing showed fewer chunks than expected, so the next one is believed
-    is_own: bool = False  # this shipper has written the newest chunk since it last listed the archive
+    doubts_end: bool = False  # the last listing showed fewer chunks than expected; the next is believed in any case
+    is_own: bool = False  # this process wrote the newest chunk, and has not listed the archive since
     is_past_3_4: bool = False  # the cluster's version is above 3.4, so it need not be read again
 
     # The check for deleted chunks.
@@ -112,7 +123,7 @@ class _Progress:
     checked_at: datetime | None = None  # when it was last tried
 
     def note_saved(self, job: Assignment, at: datetime | None) -> None:
-        """Note that the archive has all that the local member had at this monotonic time."""
+        """Note that the archive has all that the local member had at the monotonic time `at`."""
         if job.is_current:
             self.saved_at = at
         elif at is not None and job.current_at is not None:
@@ -121,7 +132,11 @@ class _Progress:
 
 
 class Shipper:
-    """`agent.interfaces.LogShipper`. One thread calls `step`. The loop's thread uses `assignment` and `state`."""
+    """The real `agent.interfaces.LogShipper`.
+
+    The shipper's thread calls `step` in a loop, and `finish` is called once when the agent stops. The loop's thread
+    only sets `assignment` and calls `state`. Both values are immutable and are replaced whole, so no lock is needed.
+    """
 
     def __init__(
         self, me: InstanceId, interval: timedelta, store: ChunkStore, etcd: Etcd, raft_log: RaftLog, clock: Clock
@@ -173,8 +188,8 @@ class Shipper:
     def finish(self, job: Assignment) -> bool:
         """Ship all that the member has applied, after the last step. Return False if the archive may still lack some.
 
-        A standby does this too: if all instances shut down, its member may be the last to stop. No series begins,
-        because no snapshot would follow. Raise a CallError at the first failure.
+        A standby does this too: if all instances shut down, its member may be the last to stop. No new series is begun,
+        because a stopping agent would not take the snapshot that it needs. A failed call is raised, and not retried.
         """
         self._follow_generation(job)
         if self._state.state is ShippingState.DENIED or not self._is_supported(job):
@@ -197,6 +212,7 @@ class Shipper:
             return False
 
         # Write chunks until the archive has the last applied entry. Give up wherever a step would begin a new series.
+        # If another agent has written a number first, `_put` notes that agent's chunk, and the loop goes on after it.
         while (last := progress.header) is not None and last.end.index < applied.index:
             committed = self._log.read(last.end.index, applied, CHUNK_BYTES)
             if not isinstance(committed, CommittedEntries) or self._was_rolled_back(last, committed):
@@ -204,7 +220,8 @@ class Shipper:
             if not _same_minor(self._version_needed(job.etcd_version), last):
                 return False
 
-            # The revision holds only after the last applied entry. The first entry that was read is in the archive.
+            # `revision` is true only of a chunk that ends with the last applied entry. An earlier chunk repeats the
+            # last header's revision, as a lower bound. The first entry that was read is in the archive already.
             reached = revision if committed.end.index == applied.index else last.revision
             new_entries = replace(committed, entries=committed.entries[1:])
             self._put(self._chunk(job, last.series, new_entries, reached, at), now)
@@ -218,7 +235,10 @@ class Shipper:
             self._progress = _Progress()
 
     def _check_chunks(self, job: Assignment, now: datetime) -> None:
-        """Check that the bucket still has what was shipped after the newest snapshot, if that is due."""
+        """Check, if that is due, that no chunk after the newest snapshot has been deleted from the bucket.
+
+        The result is published in the state. If a chunk is missing, the agent takes a snapshot to close the gap.
+        """
         progress = self._progress
         base = job.snapshot
         end = progress.header
@@ -232,9 +252,10 @@ class Shipper:
         progress.continuation = known_or(result, progress.continuation)  # a failed check keeps the last result
 
     def _is_supported(self, job: Assignment) -> bool:
-        """Return whether no member is known to run etcd 3.4. A cluster that has left it cannot return to it.
+        """Return whether no member is known to run etcd 3.4, whose raft log has passwords in plain text.
 
-        A new cluster has no version until all its members have answered, and its archive may begin before that.
+        The cluster's version is that of its oldest member. A cluster that has left 3.4 cannot return to it. An unknown
+        version passes: a new cluster has none until all its members have answered, and its archive may begin earlier.
         """
         progress = self._progress
         if not can_be_archived(job.etcd_version):
@@ -249,7 +270,8 @@ class Shipper:
     def _version_needed(self, running: str) -> str:
         """Return the etcd version that can replay the entries of this moment, on a member of the `running` version.
 
-        If the database is unreadable, return the series' own version, so that no new series begins for that.
+        If the local database is unreadable, return the present series' version, so that a failed read does not look
+        like an upgrade and begin a new series.
         """
         try:
             return version_needed(running, self._log.cluster_version())
@@ -259,7 +281,7 @@ class Shipper:
     def _after_failure(self, trouble: Unknown) -> timedelta:
         """Publish the failure, and return the pause before the next try."""
         denied = trouble.why is UnknownReason.DENIED
-        self._progress.confirmed_at = None  # a write may have taken effect
+        self._progress.confirmed_at = None  # the failed call may have stored a chunk, so list before the next write
         self._publish(ShippingState.DENIED if denied else ShippingState.FAILING, trouble)
 
         pause = min(self._retry, LONGEST_RETRY_IF_DENIED if denied else LONGEST_RETRY)
@@ -288,10 +310,11 @@ class Shipper:
         return self._clock.now() - (self._clock.wall() - wall)
 
     def _status(self, job: Assignment) -> MemberStatus:
-        """Return the local etcd's status. If etcd refuses it, that must not pass for a denial by the bucket."""
+        """Return the local etcd's status. Raise Unavailable unless it is of the assigned cluster, and is not 3.4."""
         try:
             status = self._etcd.status(job.endpoint)
         except Refused as refused:
+            # Change the reason: `_after_failure` would take a denial by etcd for one by the bucket, and pause long.
             raise Unavailable(UnknownReason.OURS, str(refused)) from refused
         if status.cluster_id != job.cluster_id or not can_be_archived(status.version):
             raise Unavailable(UnknownReason.FAILED, "another etcd answers than in the last round")
@@ -314,8 +337,9 @@ class Shipper:
         applied = self._status(job).applied_index
         if progress.awaited_index is not None:
             progress.is_behind = True
+            # This check is late, as after an outage of S3. The entries since the noted one are then overdue too.
             if now - (progress.awaited_since or now) > WAITS_TO_TAKE_OVER * pause:
-                progress.awaited_index = applied  # an outage delayed this check, and later entries are overdue too
+                progress.awaited_index = applied
             header = self._follow(progress.header, progress.awaited_index)
 
             # Take over if the entry is missing. Do so too if the member is behind the archive: that may be a rollback,
@@ -339,11 +363,12 @@ class Shipper:
         return self._interval + TAKEOVER_AFTER + turn * TAKEOVER_STAGGER
 
     def _follow(self, header: ChunkHeader, index: int) -> ChunkHeader:
-        """Return a chunk from `header` on that reaches this entry, or else the newest.
+        """Return the header of a chunk, from `header` on, that reaches the entry `index`, or else of the newest found.
 
-        A false 404 does no harm here: it only begins a takeover, which lists the archive's end.
+        S3's 404 is believed without the usual listing. A false one does no harm here: it only begins a takeover, which
+        lists the archive's end.
         """
-        # Each header costs a request, so chunks are skipped. The stride grows after a hit, and halves after a miss.
+        # Each header costs a request, so chunks are skipped. The stride grows if a chunk exists, and halves if not.
         stride = 4
         while stride and header.end.index < index:
             later = self._store.header(header.generation, header.number + stride, trust_404=True)
@@ -355,7 +380,7 @@ class Shipper:
         return header
 
     def _note_newest(self, number: int, header: ChunkHeader | None) -> None:
-        """Note the archive's newest chunk. If that is another than before, a wait at a gap begins again."""
+        """Note the archive's newest chunk. If its number has changed, the wait of `_after_gap` begins again."""
         progress = self._progress
         if number != progress.number:
             progress.stalled_since = None
@@ -388,15 +413,17 @@ class Shipper:
         status = self._status(job)
         chunk = self._next_chunk(job, status, now) if progress.ships else None
         if chunk is not None:
-            # The rest of a backlog is older than this chunk's upload. If no saved time is known yet, take the time of
-            # the chunk or snapshot that this chunk follows.
+            # A chunk's header has the time of its upload, and `_publish` falls back on that time if `saved_at` is None.
+            # If this chunk leaves a backlog, older writes than that are still unsaved. So set `saved_at` to the time
+            # of the chunk or snapshot that this chunk follows.
             predecessor = progress.header or job.start
             leaves_a_backlog = chunk.header.end.index < status.applied_index
             if leaves_a_backlog and progress.saved_at is None and predecessor is not None:
                 progress.saved_at = self._monotonic(predecessor.at)
             self._put(chunk, now)
 
-        # 4. Stand by if a step above has said so, or if nothing was written and the last chunk is another agent's.
+        # 4. Stand by if a call above has said so, or if nothing was written and the last chunk is another agent's.
+        # The other agent then has one wait to ship what this member has applied.
         header = progress.header
         if not progress.ships or (chunk is None and header is not None and header.instance != self._me):
             progress.ships = False
@@ -423,7 +450,8 @@ class Shipper:
         end = archive_end(self._store, job.generation)
         newest_number = 0 if end is None else end.newest.number
 
-        # Without a known chunk, expect chunk 1 if another agent has taken a snapshot: a series began with that.
+        # Expect at least the newest chunk that is known. If none is, expect chunk 1 if the generation has a snapshot
+        # that this agent did not begin: the agent that took it has probably begun the first series.
         has_anothers_snapshot = job.snapshot is not None and job.begun is None
         expected_number = progress.number or (1 if has_anothers_snapshot else 0)
 
@@ -452,7 +480,8 @@ class Shipper:
         if job.applied_index > header.end.index:
             return False
 
-        is_same_version = _same_minor(self._version_needed(job.etcd_version), header)  # another needs a new series
+        # Another minor version begins a new series, even without new entries.
+        is_same_version = _same_minor(self._version_needed(job.etcd_version), header)
         return is_same_version and self._log.ends_with(header.end.index, header.digest)
 
     def _put(self, chunk: Chunk, now: datetime) -> None:
@@ -503,7 +532,8 @@ class Shipper:
         if len(committed.entries) == 1:  # nothing follows the archive's last entry
             return None
 
-        # The status's revision holds only after the last applied entry. A chunk of a backlog repeats the earlier one.
+        # The status's revision is true only of a chunk that ends with the last applied entry. A chunk that leaves a
+        # backlog repeats the last header's revision, as a lower bound.
         revision = _revision(status) if committed.end.index == status.applied_index else last.revision
         return self._chunk(job, last.series, replace(committed, entries=committed.entries[1:]), revision, at)
 
@@ -519,16 +549,18 @@ class Shipper:
 
         The archive begins at a recent snapshot if possible, so that it needs no snapshot of its own.
         """
-        # Chunks exist, but the newest cannot be read. They may hide a rollback, so continue no earlier snapshot.
+        # Chunks exist, but the newest few cannot be read, so the raft log cannot be compared with them. A rollback
+        # cannot be ruled out, so the new series is marked as following one, and continues no earlier snapshot.
         if self._progress.number:
             return self._new_series(job, "its newest chunks are damaged", rolled_back=True)
 
-        # No snapshot of the generation is stored, and this agent has begun none.
+        # Wait for the generation's first snapshot: none is stored, and this agent has begun none.
         if job.snapshot is None and job.begun is None:
             return None
 
-        # Begin at the last applied entry instead if no snapshot can be continued, or if the entries after it may come
-        # from etcd 3.4.
+        # Begin at the last applied entry instead of the snapshot's if no snapshot can be continued. Do so too if the
+        # snapshot is older than `_supported_since`: the entries after it may come from etcd 3.4, and hold passwords.
+        # A snapshot's name has whole seconds, so the microseconds are dropped for the comparison.
         start = job.start
         version = self._version_needed(status.version)
         if start is None or start.at < self._supported_since.replace(microsecond=0):
@@ -558,9 +590,10 @@ class Shipper:
             progress.ships = False
             return None
 
-        # Wait as long as the slowest standby needs to take over. No agent could ship if S3 was down for that time, so
-        # this agent also stands by at least once (`is_lacking`). After an outage each standby takes over at its next
-        # retry, so that one wait is enough.
+        # Another member's raft log may still have the entries, so wait as long as the slowest standby needs to take
+        # over. That time alone is not enough: S3 may have been down for all of it, so that no agent could ship. So this
+        # agent also stands by at least once after it has found the gap (`is_lacking`). After an outage each standby
+        # takes over at its next retry, so that one wait is enough.
         slowest_takeover = WAITS_TO_TAKE_OVER * self._standby_wait(turn=job.voters - 1) + LONGEST_RETRY
         others_had_time = progress.is_lacking and now - (progress.stalled_since or now) >= slowest_takeover
         if job.voters > 1 and not others_had_time:
@@ -579,7 +612,11 @@ class Shipper:
         return self._status(job)
 
     def _new_series(self, job: Assignment, why: str, *, rolled_back: bool = False) -> Chunk | None:
-        """Return a chunk with the last applied entry. Only a member that reaches the quorum may begin a series."""
+        """Return the first chunk of a new series, which has only the last applied entry. None: it cannot be made yet.
+
+        `why` is for the log. Raise Unavailable unless the member reaches the quorum: a member that is cut off may only
+        be behind the others, and must not end their series.
+        """
         status = self._up_to_date(job)
         last = self._progress.header
         at = self._clock.wall()
@@ -622,5 +659,8 @@ def _applied(status: MemberStatus) -> LogEnd:
 
 
 def _revision(status: MemberStatus) -> int:
-    """Return a revision that the applied entries have reached. Status may count one entry that is being applied."""
+    """Return a revision that etcd has certainly reached with the entries up to `status.applied_index`.
+
+    While entries wait to be applied, the status's revision may already count the next one, so 1 is subtracted.
+    """
     return status.revision - 1 if status.has_unapplied else status.revision

@@ -1,10 +1,13 @@
 """Carries out the steps of `volumes attach` until this instance has its kept volume.
 
 systemd runs the command at each boot, before the agent. Each pass of the loop reads the facts, asks
-`plan.attachment.next_step` for one step, and carries that step out. Until the agent runs, this loop also sends the
-heartbeats of the launching hook, and completes the terminating hook.
+`plan.attachment.next_step` for one step, and carries that step out. This file chooses no volume. It notes the outcome
+of each request in a `Progress`, and keeps a timer for each `Topic` of waiting. The plan chooses the next step by those.
 
-It keeps no state outside the process, so it may be killed and started again at any point.
+The agent does not run yet, so this loop also serves the group's lifecycle hooks. It sends the heartbeats of the
+launching hook, and completes the terminating hook if the instance is terminated before it has a volume.
+
+The loop keeps no state outside the process, so it may be killed and started again at any point.
 """
 
 from __future__ import annotations
@@ -34,16 +37,18 @@ REFUSAL_COUNTS_FOR = timedelta(seconds=5)
 """How long a volume is left alone after EC2 refused it, even if the listing shows it as available."""
 
 MOST_TOKENS = 100
-"""The most client tokens to try. EC2 creates one volume for each token, however often the request is repeated.
+"""The most client tokens to try for a new volume.
 
-So each volume that EC2 deleted right after its creation has used up a token.
+EC2 creates one volume for each token, however often the request is repeated. If EC2 deletes that volume right after
+its creation, as with an unusable KMS key, the token is spent, and the next attempt needs another.
 """
 
 
 class Attaching:
     """One run of `volumes attach`. Call `run` first: `correct_tags` and `add_user_tags` use what it has read.
 
-    `remembered` is the volume of an earlier run on this instance, if the kernel still has it.
+    `me` is this instance, and `size` is for a new volume. `remembered` is the volume that an earlier run on this
+    instance used, if the kernel still has that disk (`note.py`).
     """
 
     def __init__(
@@ -62,11 +67,14 @@ class Attaching:
         self._denied_since: dict[str, datetime] = {}  # by the name of an EC2 call, or "reads" for all reads
         self._heartbeat_at: datetime | None = None
 
-        # The start of this run stands in for the launch time, until `_read_remaining_facts` gets that from EC2.
+        # The heartbeats end some time after the launch (`_pause`). The start of this run stands in for the launch
+        # time, until `_read_remaining_facts` gets that from EC2.
         self._launched_at = self._clock.wall()
-        self._last_line = ""
 
-        # What `run` leaves for the tags. `_facts` stays None if the listing of the volumes alone was enough.
+        self._last_line = ""  # the last one that `_say` printed
+
+        # What `run` leaves for `correct_tags` and `add_user_tags`. `_facts` stays None if the listing of the volumes
+        # alone was enough.
         self._facts: attachment.Facts | None = None
         self._missing_tags: dict[str, str] = {}
 
@@ -78,7 +86,10 @@ class Attaching:
                 return volume
 
     def add_user_tags(self, volume: VolumeId) -> None:
-        """Give the volume the launch template's tags for volumes. A failure is ignored: older roles deny this."""
+        """Give the volume those of the launch template's tags for volumes that it lacks.
+
+        A failure is only printed: an instance role from an older release denies this call, and the volume works anyway.
+        """
         try:
             if self._missing_tags:
                 self._clients.ebs.add_tags(volume, self._missing_tags)
@@ -86,9 +97,10 @@ class Attaching:
             self._say(f"{volume} is used without the tags {', '.join(self._missing_tags)}: {trouble}")
 
     def correct_tags(self) -> None:
-        """Make the `retired` tags in this zone agree with the ledger, if the run has read it. Failures are ignored."""
-        # A run that finds its volume attached, as after a reboot, has not read the ledger. A bucket without a
-        # generation may have been emptied, and then only the tags still show which volumes were retired.
+        """Make the `retired` tags of the cluster's volumes in this zone agree with the ledger. Print a failure."""
+        # Do nothing without the ledger: a run that finds its volume attached, as after a reboot, has not read it. Do
+        # nothing either if the bucket has no generation's record. It may have been emptied, and then only the tags
+        # still show which volumes were retired.
         if self._facts is None or isinstance(self._facts.records, Unknown) or self._facts.records.newest is None:
             return
 
@@ -106,10 +118,13 @@ class Attaching:
     def _step(self) -> VolumeId | None:
         """Read the facts and carry out one step. Return the volume once there is one to use, else None."""
         facts = attachment.Facts(try_read(self._volumes), remembered=self._remembered)
+        # A reboot must work while EC2 does not answer. The kernel has the remembered volume, so it is still attached.
         if isinstance(facts.volumes, Unknown) and self._remembered is not None:
             self._say(f"using {self._remembered} again without an answer from EC2: {facts.volumes.detail}")
             return self._remembered
 
+        # The plan first gets only the volumes, so that a reboot needs neither S3 nor Auto Scaling. It asks for the
+        # other facts at most once in a step.
         step = attachment.next_step(self._me, facts, self._progress_now())
         if isinstance(step, attachment.ReadMore):
             self._facts = facts = self._read_remaining_facts(facts)
@@ -177,7 +192,7 @@ class Attaching:
             self._say(f"{step.volume} is not free: {refusal}")
             self._refused_at[step.volume] = self._clock.now()
         except DeviceTaken:
-            # Restart the timer: the plan waits anew for a listing that shows what has this device name.
+            # The plan waits for a listing that shows which volume has this device name. Restart the timer of that wait.
             self._waiting_since.pop(attachment.Topic.DEVICE, None)
             self._progress = replace(self._progress, taken_device=step.device)
         except Refused as refusal:
@@ -191,7 +206,10 @@ class Attaching:
             self._requested(step, accepted=True)
 
     def _requested(self, step: attachment.Attach, accepted: bool) -> None:
-        """Record that the attachment may have begun, and restart its timer. `accepted`: EC2's reply has arrived."""
+        """Record that the attachment may have begun, and restart its timer.
+
+        `accepted` is True if EC2 has confirmed the request, and False if its reply was lost.
+        """
         self._waiting_since.pop(attachment.Topic.ATTACHMENT, None)
         self._progress = replace(self._progress, requested=step.volume, accepted=accepted)
 
@@ -212,7 +230,8 @@ class Attaching:
         except Unavailable as trouble:
             self._pause_after(trouble)
         else:
-            # The same volume again: another instance has taken it, and the token still names it. Use the next token.
+            # EC2 has returned this run's earlier volume, because the token was the same. The plan asked for another,
+            # so that volume is of no use, as when another instance has taken it. The next request needs the next token.
             if created == self._progress.created:
                 self._progress = replace(self._progress, spent_tokens=self._progress.spent_tokens + 1)
             # Restart the timer: the volume that EC2 has returned gets the full time to become available.
@@ -220,7 +239,7 @@ class Attaching:
             self._progress = replace(self._progress, created=created)
 
     def _pause_if_denied_or_raise(self, call: str, refusal: Refused) -> None:
-        """Handle EC2's refusal of `call`. A recent denial only pauses, for a retry. Anything else raises Refused."""
+        """Handle EC2's refusal of `call`: pause for a retry if it is a recent denial by IAM, else raise Refused."""
         if isinstance(refusal, OverQuota):
             advice = "Raise the limit, or delete retired volumes (`etcd-asg-agent volumes list`)"
             message = f"a limit of AWS is reached, so etcd has no disk ({refusal}). {advice}"
@@ -294,7 +313,7 @@ class Attaching:
         heartbeat = heartbeat and self._clock.wall() - self._launched_at < LAUNCH_TIMEOUT + self._me.volume_wait
         if heartbeat and (self._heartbeat_at is None or now - self._heartbeat_at >= HEARTBEAT_INTERVAL):
             self._heartbeat_at = now
-            # A failure is ignored: the group need not have a launching hook.
+            # `try_read` serves to ignore a failure: the group need not have a launching hook.
             try_read(lambda: self._clients.cloud.heartbeat_hook(Transition.LAUNCHING))
 
         self._clock.sleep(duration * (1 + self._clock.jitter() / 2))

@@ -1,4 +1,7 @@
-"""The clients that attaching and detaching need. Each method may raise `Unavailable` or `Refused`."""
+"""The clients that `volumes attach` and `volumes detach` need, and the two reads that take more than one call.
+
+`wiring.py` builds the clients. Their methods may raise `Unavailable` or `Refused`.
+"""
 
 from __future__ import annotations
 
@@ -19,14 +22,19 @@ from agent.model.known import Unknown
 class Volumes(VolumeTags, Protocol):
     """The cluster's volumes in EC2 (`agent.aws.ebs`). Listings may lag behind changes."""
 
-    def listed(self, zone: str) -> tuple[EbsVolume, ...]: ...
+    def listed(self, zone: str) -> tuple[EbsVolume, ...]: ...  # the cluster's volumes in this zone
 
-    def attached_to(self, instance: InstanceId) -> tuple[EbsVolume, ...]: ...
+    def attached_to(self, instance: InstanceId) -> tuple[EbsVolume, ...]: ...  # all, whatever their tags
 
     def create(self, instance: InstanceId, zone: str, size: VolumeSize, number: int) -> VolumeId:
-        """Create a volume. `number` is part of the client token, so a call with the same number creates no second."""
+        """Create a volume for this instance, and return its ID.
 
-    def attach(self, volume: VolumeId, instance: InstanceId, device: str) -> None: ...
+        `number` is part of EC2's client token, so a call with the same number creates no second volume. Raise
+        TokenSpent if that number can no longer be used.
+        """
+
+    def attach(self, volume: VolumeId, instance: InstanceId, device: str) -> None:
+        """Begin the attachment. Raise VolumeBusy if the volume is not free, or DeviceTaken if the name is in use."""
 
     def detach(self, volume: VolumeId, instance: InstanceId) -> None: ...
 
@@ -47,15 +55,18 @@ class VolumeClients:
     def fleet(self, also: frozenset[InstanceId] = frozenset()) -> FleetDescription | Unknown:
         """Return the fleet with fresh lifecycle states. `also` names further instances to ask for by ID.
 
-        While another zone is impaired, EC2 gives no listing. The instances that it still describes are returned then.
+        While another zone is impaired, EC2 gives no listing. The result then has only the instances that EC2 still
+        describes by ID. This method returns a failure as an Unknown, instead of raising it.
         """
         # `desired_capacity_too` also reads the Auto Scaling groups again, and only they know the lifecycle states.
         answer = try_read(lambda: self.cloud.fleet(also, desired_capacity_too=True))
-        return described(answer) or answer  # if nothing is described, the answer is an Unknown with the reason
+        return described(answer) or answer  # `described` gives None only for an Unknown without any instances
 
 
 def read_records(bucket: Bucket) -> Records:
-    """Return the ledger and the newest generation. The ledger is read first, so no entry is of a later generation."""
+    """Return the ledger of the kept volumes and the number of the newest generation, from the bucket."""
+    # The ledger is read first, so that none of its entries is of a later generation than `newest`. The plan relies on
+    # that: it takes an entry of any other generation for an older one.
     ledger = bucket.volumes()
-    newest = bucket.head(None)
+    newest = bucket.head(None)  # None: no earlier record is known to search from
     return Records(ledger, None if newest is None else newest.generation)

@@ -1,5 +1,16 @@
 """`etcd-asg-agent volumes attach | detach | list | delete`: the data volumes that outlive their instances.
 
+`attach` and `detach` run as root, from systemd's units:
+
+- `attach` runs at each boot, before the volume is mounted. It leaves the volume's ID in two files. The *ID file*
+  (`volumes.id_file`) tells the agent and `detach` which volume this boot uses. The *note* outlasts a reboot, and lets
+  the next `attach` go on while EC2 does not answer.
+- `detach` runs twice when the instance terminates, from `packer/image/volume_handover.py`. The first run has
+  `--dry-run`, and confirms the termination before the script stops etcd. The second follows the unmount, and has
+  `--hook-only` if the volume may still be in use.
+
+`list` and `delete` are for operators. Both use the inventory, which joins EC2's volumes with the bucket's ledger.
+
 Each verb imports its clients when it runs, so that `--help` starts quickly.
 """
 
@@ -109,6 +120,7 @@ def _attach(args: argparse.Namespace) -> int:
     except Refused as refusal:
         console.say(f"the next boot will need an answer from EC2: {refusal}")
 
+    # The tags come last: etcd does not need them, and a failure to set them is only printed.
     attaching.correct_tags()
     attaching.add_user_tags(volume)
     return 0
@@ -132,11 +144,12 @@ def _detach(args: argparse.Namespace) -> int:
         return 0
 
     def volume_to_detach() -> VolumeId | None:
-        """Return the volume, and delete its note. Return None with `--hook-only`. Raise Refused while it is mounted."""
+        """Return the volume that the ID file names, or None with `--hook-only`. Raise Refused while it is mounted."""
         if args.hook_only:
             return None
         if os.path.ismount(settings.etcd.data_root):
             raise Refused(f"{settings.etcd.data_root} is still mounted", UnknownReason.OURS)
+        # The volume is about to leave this instance, so a later `attach` must not fall back on it.
         if (note := _note(me)) is not None:
             note.delete()
         return attached(settings.volumes.id_file)
@@ -179,6 +192,8 @@ def _delete(args: argparse.Namespace) -> int:
     volume_ids = list(dict.fromkeys(args.volumes))
     selected = _deletable(read_inventory(clients).items(), volume_ids, "nothing was deleted")
 
+    # Ask the operator, and then read the inventory again, because the prompt may have been open for long. Refuse if a
+    # volume may no longer be deleted, or if its use is no longer the one that was shown.
     name_subject(clients.settings)
     confirmed(
         selected,
@@ -200,7 +215,10 @@ def _delete(args: argparse.Namespace) -> int:
 
 
 def _deletable(items: Sequence[Item], volume_ids: Sequence[VolumeId], consequence: str) -> list[Item]:
-    """Return the volumes with these IDs. Raise Refused unless all of them may be deleted."""
+    """Return the volumes with these IDs. Raise Refused unless all of them may be deleted.
+
+    An item's `keep_because` says why it may not be deleted, and is None if it may. `consequence` ends the message.
+    """
     by_id = {item.id: item for item in items}
     for name in volume_ids:
         why = by_id[name].keep_because if name in by_id else "it is not a volume of this cluster"

@@ -1,5 +1,9 @@
 """The steps of `volumes detach`: releases the unmounted volume of a terminating instance, and completes its hook.
 
+The group's terminating hook keeps the instance alive while its member moves. The agent requests the detachment, and a
+systemd unit stops etcd, unmounts the volume and runs this command as root. The next instance can then attach the
+volume. The request comes from an unprivileged user, so the command first asks AWS whether the instance is terminating.
+
 The hook is completed even if the detachment fails, because the termination releases the volume too, only later.
 """
 
@@ -20,7 +24,7 @@ from agent.model.known import Unknown, UnknownReason, known_or
 PAUSE = timedelta(seconds=0.5)
 
 GROUP_LAGS_FOR = timedelta(seconds=10)
-"""How long to ask again if neither IMDS nor the group confirms the termination."""
+"""How long to keep asking whether the instance is terminating, because AWS may show that late."""
 
 
 def hand_over(
@@ -28,8 +32,8 @@ def hand_over(
 ) -> None:
     """Detach the volume and complete the hook, waiting up to `wait` for each. Raise Refused if either fails.
 
-    `release` is called once the termination is confirmed. It returns the volume to detach, or None to leave the
-    volume attached. It may raise Refused, which counts as a failure to detach.
+    Nothing is done unless AWS confirms the termination. `release` is called after that. It returns the volume to
+    detach, or None to leave the volume attached. It may raise Refused, which counts as a failure to detach.
     """
     confirm_termination(instance, clients, wait)
 
@@ -54,7 +58,11 @@ def confirm_termination(instance: InstanceId, clients: VolumeClients, wait: time
 
 
 def _is_terminating(instance: InstanceId, clients: VolumeClients) -> bool:
-    """Return whether a spot notice, the group or IMDS says that the instance is being terminated."""
+    """Return whether a spot notice, the group or IMDS says that the instance is being terminated.
+
+    A failed read confirms nothing. IMDS's target state counts only without the group's answer, because IMDS also says
+    "Terminated" when just the root volume is replaced.
+    """
     notice = known_or(try_read(clients.metadata.spot_notice), None)
     if notice is not None and notice.is_termination:
         return True
@@ -67,6 +75,7 @@ def _detach(instance: InstanceId, volume: VolumeId, clients: VolumeClients, wait
     last_problem = ""
     heartbeat_at = clients.clock.now()
     for _ in _attempts(clients, wait):
+        # Repeat the request until EC2 accepts it. The volume is detached only once the listing lacks the attachment.
         try:
             if not is_requested:
                 is_requested = _request(instance, volume, clients)
@@ -79,6 +88,7 @@ def _detach(instance: InstanceId, volume: VolumeId, clients: VolumeClients, wait
                 return
             last_problem = f"{volume} is still {attachment.state}"
 
+        # Keep the hook from timing out. `try_read` ignores a failed heartbeat, which must not end the wait.
         if clients.clock.now() - heartbeat_at >= HEARTBEAT_INTERVAL:
             heartbeat_at = clients.clock.now()
             try_read(lambda: clients.cloud.heartbeat_hook(Transition.TERMINATING))
@@ -89,7 +99,8 @@ def _detach(instance: InstanceId, volume: VolumeId, clients: VolumeClients, wait
 def _request(instance: InstanceId, volume: VolumeId, clients: VolumeClients) -> bool:
     """Request the detachment, and return whether EC2 has accepted the request.
 
-    EC2 refuses if an earlier request has taken effect. That is no failure: the caller's listing shows the outcome.
+    EC2 answers VolumeBusy if an earlier request, whose reply was lost, has taken effect. That is no failure: the
+    caller's listing shows the outcome.
     """
     try:
         clients.ebs.detach(volume, instance)
