@@ -79,9 +79,8 @@ def _read(url: str, tls: TlsFiles | None, parse: Callable[[bytes], T]) -> T:
 
     try:
         with urllib3.PoolManager(ssl_context=tls.context() if secure and tls else None) as pool:
-            status, body = fetch(
-                pool, url, ETCD_METRICS, TIMEOUT_SECONDS
-            )  # the size limit of /metrics serves all pages
+            # The size limit for /metrics is used for the other pages too.
+            status, body = fetch(pool, url, ETCD_METRICS, TIMEOUT_SECONDS)
         if status != 200:
             raise Unavailable(UnknownReason.FAILED, f"{url} answered {status}")
         return parse(body)
