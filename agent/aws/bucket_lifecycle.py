@@ -1,6 +1,9 @@
 """Finds the bucket lifecycle rules that could make a record or a backup unreadable, and those that clean up. Pure.
 
-The rules are given as S3 describes them. Each doubt is resolved to the safe side:
+The rules are given as S3 describes them. In a versioned bucket, a deleted or overwritten object stays as an *old
+version*, which S3 calls noncurrent. A rule *cleans up* if it expires old versions or delete markers.
+
+Each doubt is resolved to the safe side:
 
 - A harmful rule counts if it could match. Tag and size filters are ignored, because both can change.
 - A rule that cleans up counts only if it matches every object below the prefix.
@@ -30,6 +33,7 @@ def harmful_rules(rules: Sequence[Mapping[str, Any]], bucket: str, root: str) ->
                     return HarmfulRule(str(rule.get("ID") or "without an ID"), bucket, effect, objects)
         return None
 
+    # Old versions matter only for the records: an operator restores a record from one after deleting it by mistake.
     return BucketRules(
         records=worst("generations/"),
         old_records=worst("generations/", noncurrent=True),
@@ -42,7 +46,7 @@ class VersionLifetime(NamedTuple):
     """What one rule does to the old versions below a prefix."""
 
     days: int  # after which a noncurrent version expires; 0: the rule names none
-    expires_all: bool
+    expires_all: bool  # whether the rule is certain to expire every old version below the prefix
 
 
 def version_lifetimes(rules: Iterable[Mapping[str, Any]], prefix: str) -> list[VersionLifetime]:
@@ -58,7 +62,7 @@ def version_lifetimes(rules: Iterable[Mapping[str, Any]], prefix: str) -> list[V
 
 
 def versions_kept_for(rules: Iterable[Mapping[str, Any]], prefix: str) -> timedelta | None:
-    """Return a lower bound: how long every old version below `prefix` lasts at least. None: no rule ends any."""
+    """Return a lower bound: how long every old version below `prefix` lasts at least. None: no rule expires any."""
     return min((timedelta(days=days) for days, _ in version_lifetimes(rules, prefix)), default=None)
 
 
@@ -76,6 +80,7 @@ def removes_delete_markers(rules: Iterable[Mapping[str, Any]], prefix: str) -> b
 
 def _covers(rule: Mapping[str, Any], prefix: str) -> bool:
     """Return whether the rule applies to every object below the prefix: no filter by tag or size narrows it."""
+    # `Filter` has either one condition, or several under `And`. Each condition other than `Prefix` is a tag or a size.
     conditions = rule.get("Filter") or {}
     is_narrowed = any(value for name, value in (conditions.get("And") or conditions).items() if name != "Prefix")
     return rule.get("Status") == "Enabled" and prefix.startswith(_prefix_of(rule)) and not is_narrowed

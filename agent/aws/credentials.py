@@ -60,7 +60,7 @@ class Session(botocore.session.Session):
     def _exports_a_login(self, credentials: Any) -> bool:
         """Return whether the credentials come from a profile of `aws login`, by way of the AWS CLI.
 
-        They are then renewed as late as those of `aws login` itself: see `RENEWED_LATE_WITHIN`.
+        The CLI passes on that login's credentials, so they are renewed just as late (`RENEWED_LATE_WITHIN`).
         """
         if credentials.method != "custom-process":
             return False
@@ -96,9 +96,9 @@ class GuardedCredentials:
         self._name = name
         renews_late = exports_a_login or credentials.method in LATE_METHODS
         self._renewed_within = RENEWED_LATE_WITHIN if renews_late else RENEWED_WITHIN
-        self._last: ReadOnlyCredentials | None = None  # the keys that were last returned
-        self._reloaded_at = -inf
-        self._lock = Lock()
+        self._last: ReadOnlyCredentials | None = None  # the keys that were last returned for signing a request
+        self._reloaded_at = -inf  # by `perf_counter`
+        self._lock = Lock()  # guards `_reloaded_at`, so that only one thread asks the provider per `RELOAD_EVERY`
 
     def __getattr__(self, attribute: str) -> Any:
         return getattr(self._credentials, attribute)
@@ -109,7 +109,8 @@ class GuardedCredentials:
             try:
                 keys: ReadOnlyCredentials = self._credentials.get_frozen_credentials()
             except Exception:
-                # If a renewal fails, botocore gives up valid keys 10 minutes early. Use them until they have expired.
+                # The renewal has failed. In the last 10 minutes before the expiry, botocore then raises, although the
+                # old keys are still valid. Go on with those keys until they have expired.
                 if self._last is None or self._credentials.refresh_needed(0):  # within 0 s: they have expired
                     raise
                 return self._last
@@ -117,7 +118,10 @@ class GuardedCredentials:
         return keys
 
     def reload(self, load: Callable[[str], Any]) -> bool:
-        """Take the provider's present keys, and return whether they are new. Otherwise the old ones stay."""
+        """Ask the provider for its present keys, and switch to them if they are new. Return whether they were.
+
+        `load` takes the provider's name. The old keys also stay if the provider fails, or was asked only recently.
+        """
         with self._lock:
             if perf_counter() - self._reloaded_at < RELOAD_EVERY.total_seconds():
                 return False
@@ -131,7 +135,10 @@ class GuardedCredentials:
         return False
 
     def expiring(self, sleep: Callable[[timedelta], None]) -> Expiring | None:
-        """Return an Expiring if the credentials may expire soon, or None if they last or renew themselves."""
+        """Return an Expiring if the credentials may expire soon, or None if they last or renew themselves.
+
+        A renewal is tested by trying it, so this may call `sleep` for one second.
+        """
         expiry = self._expiry()
         if expiry is None:
             # Keys with a session token are temporary, even if they do not say when they expire.

@@ -9,7 +9,10 @@ a termination:
 - An instance is reported as unknown to EC2 only after a query for its ID. Nothing is reported about names that are not
   instance IDs, such as that of a manually added member.
 
-While nothing changes, reading the fleet takes one DescribeInstances call.
+While a zone is impaired, EC2 lists nothing, but still describes instances of other zones by ID. The result is then a
+partial answer, which is raised as `NoListing` so that no caller can take it for a complete one.
+
+The groups are cached. So while nothing changes, reading the fleet takes one DescribeInstances call.
 """
 
 from __future__ import annotations
@@ -59,15 +62,17 @@ class Discovery:
         self._known_terminated = frozenset[InstanceId]()  # unknown to EC2, and terminated according to their group
 
         # Earlier answers that stand in for the listing while it fails.
-        self._seen = dict[InstanceId, Instance]()  # every described instance, even one outside the fleet
-        self._listed_last = frozenset[InstanceId]()  # the instances of the last listing, whose groups are the fleet's
+        self._seen = dict[
+            InstanceId, Instance
+        ]()  # the last descriptions, including those of outsiders; they have zones
+        self._listed_last = frozenset[InstanceId]()  # the instances of the last listing, so without the outsiders
 
     def fleet(self, also: frozenset[InstanceId], *, read_groups_again: bool) -> Fleet:
         """Return every instance of the fleet, and what AWS knows about those in `also`, such as the members' instances.
 
         While a zone is impaired, raise `NoListing` with the instances that EC2 describes by ID.
         """
-        # 1. List the instances.
+        # 1. List the instances. If the failure could be that of an impaired zone, try for a partial answer.
         try:
             listed = self._list_instances()
         except Unavailable as error:
@@ -91,7 +96,9 @@ class Discovery:
         self._seen = described
         self._listed_last = frozenset(listed)
 
-        # 4. An instance is unheard of only if neither EC2 nor a group knows it. It may be very new, or long terminated.
+        # 4. An instance in `also` is unheard of only if neither EC2 nor a group knows it. It may be very new, or long
+        #    terminated: `ended_by_group` has those that are proven terminated. An instance that only a group knows is
+        #    `undescribed` instead.
         unheard_of = (also & omitted) - set(described) - set(groups.lifecycle)
         return Fleet(
             instances=self._waiting_hooks.added_to(groups.annotate(described)),
@@ -107,7 +114,8 @@ class Discovery:
         try:
             instance = self._instances.one(self._me)
         except Unavailable:
-            # A hook keeps waiting while EC2 is down, so the last known group is better than no answer.
+            # The caller needs the group to answer a hook, and Auto Scaling may work while EC2 is down. So return the
+            # last known group, if there is one.
             if self._me not in self._seen and self._own_group is None:
                 raise
             return self._own_group_in(self._seen)
@@ -123,6 +131,7 @@ class Discovery:
     # ---- the listing -------------------------------------------------------------------------------------------------
 
     def _list_instances(self) -> dict[InstanceId, Instance]:
+        """Return the instances that have all the tags or, without tags, those of this instance's group."""
         if self._tags:
             return self._instances.listed(self._tag_filters(), self._has_further_tags)
         if self._own_group is None:
@@ -155,7 +164,7 @@ class Discovery:
     # ---- while a zone is impaired, and there is no listing -----------------------------------------------------------
 
     def _described_by_id(self, also: frozenset[InstanceId]) -> FleetDescription | None:
-        """Return what can be read without a listing, or None if nothing can."""
+        """Return the partial answer: the groups, and the instances that EC2 describes by ID. None: there is none."""
         if self._me is None:
             return None
 
@@ -163,7 +172,9 @@ class Discovery:
         if self._me not in self._seen:
             self._seen |= self._instances.outside_impaired_zones({self._me: None})
 
-        # Auto Scaling still answers, and names the instances that were launched since the last listing.
+        # Read the groups. Auto Scaling still answers, and names the instances launched since the last listing.
+        # The instances of that listing say which groups to read. Outsiders are left out, because their groups are not
+        # the fleet's.
         in_fleet = self._listed_last | {self._me}
         listed_earlier = {name: instance for name, instance in self._seen.items() if name in in_fleet}
         try:
@@ -175,6 +186,7 @@ class Discovery:
             return None
 
         # One ID in the impaired zone fails a whole query. So EC2 is asked zone by zone, as far as the zones are known.
+        # The instances in `also` begin without a zone, and get one from their group or from an earlier description.
         zones: dict[InstanceId, str | None] = dict.fromkeys(_instance_ids(also))
         zones |= groups.zones
         zones |= {instance.id: instance.zone for instance in self._seen.values()}
@@ -197,7 +209,7 @@ class Discovery:
     # ---- the groups --------------------------------------------------------------------------------------------------
 
     def _current_groups(self, listed: Mapping[InstanceId, Instance], read_again: bool) -> Groups:
-        """Return the cached groups. Read them again on request, or if an instance has come or gone."""
+        """Return the cached groups. Read them again on request, or if the set of live instances has changed."""
         live = frozenset(instance.id for instance in listed.values() if instance.live)
         if self._groups is None or read_again or self._groups_read_for != live:
             self._groups = with_their_instances(self._aws, self._describe_groups(listed))
@@ -212,7 +224,7 @@ class Discovery:
             groups = {name: group for name, group in tagged.items() if self._has_further_tags(group)}
 
         # `discovery.tags` may have `aws:autoscaling:groupName`. Only instances have that tag, so the filter above finds
-        # no group. The group may also have no instance that would name it. So it is asked for by the tag's value.
+        # no group. If that group is empty, no listed instance names it either. So ask for it by the tag's value.
         named_by_tag = dict(self._tags).get(GROUP_TAG)
         own = self._own_group_in(listed)
         names = (own, named_by_tag, *(instance.group for instance in listed.values()))
@@ -232,7 +244,8 @@ class Discovery:
 
     def _proven_terminated(self, unheard_of: frozenset[InstanceId], groups: Sequence[Group]) -> frozenset[InstanceId]:
         """Return those of the instances that their group has terminated successfully."""
-        # A termination is final, and reading a group's activities takes up to ten calls. So a proof is kept.
+        # A termination is final, and reading a group's activities takes up to ten calls. So a proof is kept for as long
+        # as the caller asks for that instance.
         terminated = unheard_of & self._known_terminated
         for group in groups:
             if terminated == unheard_of:
@@ -240,7 +253,7 @@ class Discovery:
             try:
                 terminated |= unheard_of & frozenset(terminated_by(self._aws, group.name))
             except Unavailable:
-                continue  # the instances stay unproven; only a denial fails the whole read, so that it is noticed
+                continue  # the instances stay unproven, which is safe; a denial is not caught, so that it is noticed
 
         self._known_terminated = terminated
         return terminated

@@ -2,7 +2,7 @@
 
 - A listing is used with all of its pages or not at all.
 - What a filter has selected is compared again here, because EC2's filters take `*` as a wildcard.
-- A detachment always names the instance and is never forced.
+- A detachment is never forced. It names the instance, so it fails if the volume has passed to another instance.
 """
 
 from __future__ import annotations
@@ -26,7 +26,10 @@ PAGE_SIZE = 500
 
 
 class Ebs:
-    """`agent.cli.volumes.clients.Volumes` and `agent.interfaces.VolumeTags` on AWS."""
+    """Implements `agent.cli.volumes.clients.Volumes` and `agent.interfaces.VolumeTags` on AWS.
+
+    `owner` is the cluster. Its tags mark a volume as one of that cluster's kept volumes.
+    """
 
     def __init__(self, aws: Aws, owner: ebs.Owner, kms_key_id: str = "") -> None:
         self._aws = aws
@@ -54,14 +57,15 @@ class Ebs:
     def create(self, instance: InstanceId, zone: str, size: ebs.VolumeSize, number: int) -> VolumeId:
         """Create a volume for the instance, and return its ID.
 
-        A repeated call with the same `number` returns the same volume, so a lost reply creates no second one. For
-        another volume, as after `TokenSpent`, the caller passes another number.
+        `number` counts the instance's requests, and is part of EC2's client token. A repeated call with the same number
+        returns the same volume, so a lost reply creates no second one. If that volume was deleted or has other
+        settings, the call raises `TokenSpent`. The caller then passes another number.
         """
         request = ApiCall("ec2", "CreateVolume", f"a {size.type} volume of {size.gib} GiB in {zone}")
         tags = {**self.owner.tags, ebs.CREATED_FOR_TAG: instance, ebs.NAME_TAG: f"{self.owner.cluster}-etcd-data"}
         optional = {"Iops": size.iops, "Throughput": size.throughput_mib_s, "KmsKeyId": self._kms_key_id}
 
-        # The client token identifies the request. EC2 limits it to 64 characters, so it has a digest of the cluster.
+        # EC2 limits the client token to 64 characters. So it names the bucket and the cluster only by a digest.
         cluster_digest = hashlib.sha256(f"{self.owner.bucket}/{self.owner.cluster}".encode()).hexdigest()[:16]
 
         answer = self._aws.call(

@@ -19,7 +19,7 @@ from agent.model.known import UnknownReason
 
 
 class Ec2Cloud:
-    """`agent.interfaces.Cloud` on AWS, which documents the methods.
+    """Implements `agent.interfaces.Cloud` on AWS. That interface documents the methods.
 
     It caches earlier answers without a lock, so each thread needs its own.
 
@@ -46,7 +46,7 @@ class Ec2Cloud:
         self.complete_waiting_hooks(transition)
 
     def complete_waiting_hooks(self, transition: Transition) -> bool:
-        """Do the same as `complete_hook`, and return whether a hook still waited. Only `replace` needs that answer."""
+        """Do the same as `complete_hook`, and return whether a hook still waited. The command `replace` needs that."""
         return self._hooks.complete(transition)
 
     def complete_hook_of(self, instance: InstanceId, group: str) -> None:
@@ -63,7 +63,8 @@ class Ec2Cloud:
         if group is None:
             raise Refused(f"this instance ({self._me}) belongs to no Auto Scaling group", UnknownReason.OURS)
 
-        # The cached groups include the protection. Drop them first: a call without a reply may have taken effect.
+        # The cached groups say which instances are protected, so the call makes them outdated. Drop them before the
+        # call, because it may take effect and still raise, if its reply is lost.
         self._discovery.forget_groups()
         self._aws.call(
             ApiCall("autoscaling", "SetInstanceProtection", f"group {group}"),

@@ -3,6 +3,11 @@
 - A listing is used with all of its pages or not at all.
 - While a zone is impaired, EC2 rejects calls without instance IDs and calls with an ID in that zone. Others work.
 - A call with IDs takes no `MaxResults`, and one unknown ID fails the whole call.
+
+So there are two ways to ask for given instances. `known` puts their IDs into a filter, which tolerates unknown IDs but
+fails while any zone is impaired. `one` and `outside_impaired_zones` pass the IDs themselves.
+
+An *outsider* is an instance that EC2 describes, but that does not belong to the fleet.
 """
 
 from __future__ import annotations
@@ -28,7 +33,8 @@ MAX_ATTEMPTS = 3
 MAX_CALLS_BY_ID = 12
 """The most queries by ID per read of the fleet: one per zone, and one per instance whose zone is unknown."""
 MAX_FAILED_CALLS = 2
-"""Failures after which the remaining zones are skipped: EC2 itself is down, and each call may run into its timeout."""
+"""After this many failed calls, the remaining zones are skipped. One impaired zone fails one call, so more failures
+suggest that EC2 itself is down. Each further call could then run into its timeout."""
 
 Filters = Sequence[Mapping[str, object]]
 Belongs = Callable[[Mapping[str, Any]], bool]
@@ -81,7 +87,8 @@ class Instances:
             else:
                 without_zone.append(name)
 
-        # An instance whose zone is unknown gets a call of its own. Those come last, so the limit drops them first.
+        # An instance whose zone is unknown gets a call of its own. Those calls come last, so `MAX_CALLS_BY_ID` cuts
+        # them off before any zone's call.
         calls = [by_zone[zone] for zone in sorted(by_zone)] + [[name] for name in without_zone]
 
         instances = dict[InstanceId, Instance]()
@@ -105,10 +112,11 @@ class Instances:
             try:
                 return self._read({"InstanceIds": sorted(wanted)})
             except NoSuchInstances as refused:
-                wanted -= refused.ids
+                wanted -= refused.ids  # EC2 does not know these, so ask again for the others
         raise Unavailable(UnknownReason.FAILED, f"{DESCRIBE}: EC2 rejects further instance IDs on each attempt")
 
     def _read(self, which: Mapping[str, object], belongs: Belongs = lambda _: True) -> dict[InstanceId, Instance]:
+        """Return the instances on all pages of the call with the parameters `which`, and mark the outsiders."""
         instances = dict[InstanceId, Instance]()
         for reservation in items(self._aws, DESCRIBE, "Reservations", **which):
             described = (_instance(raw, outsider=not belongs(raw)) for raw in reservation.get("Instances", ()))
@@ -117,7 +125,7 @@ class Instances:
 
 
 def tags_of(raw: Mapping[str, Any]) -> dict[str, str]:
-    """Return the tags from AWS's description of an instance or a group."""
+    """Return the tags from AWS's description of an instance, a group or a volume."""
     return {tag["Key"]: tag.get("Value", "") for tag in raw.get("Tags", ()) if "Key" in tag}
 
 

@@ -20,7 +20,7 @@ from agent.model.known import UnknownReason
 
 
 class Elbv2:
-    """`agent.interfaces.TargetGroups` on AWS."""
+    """Implements `agent.interfaces.TargetGroups` on AWS, for the instance `me` and the target groups in `arns`."""
 
     def __init__(self, aws: Aws, me: InstanceId, arns: Sequence[str]) -> None:
         assert arns, "at least one target group is required"
@@ -56,7 +56,10 @@ class Elbv2:
 
 
 def _request(operation: str, arn: str, resource: str = "*") -> ApiCall:
-    """Describe a request. The resource defaults to `*`, because IAM cannot restrict Describe calls to a resource."""
+    """Describe a request for error messages, which name the target group by the last part of its ARN.
+
+    `resource` is what an IAM statement must allow. It defaults to `*`, because IAM cannot restrict Describe calls.
+    """
     return ApiCall("elbv2", operation, arn.rpartition(":")[2], resource)
 
 
@@ -70,6 +73,7 @@ def _health(described: Mapping[str, Any]) -> Mapping[str, Any]:
 
 
 def _is_registered(described: Mapping[str, Any]) -> bool:
+    """Return whether the target is registered. A draining target is still listed, but is being deregistered."""
     health = _health(described)
     return health.get("State") != "draining" and health.get("Reason") != "Target.NotRegistered"
 
@@ -80,7 +84,8 @@ def _with_hint(arn: str) -> Iterator[None]:
     try:
         yield
     except Refused as refusal:
-        # OURS means that the agent's settings are at fault. A denial has its own advice.
+        # OURS means that AWS has rejected the request itself, which points to the setting. Any other refusal is a
+        # denial by IAM, whose message already has its own advice.
         if refusal.unknown.why is not UnknownReason.OURS:
             raise
         hint = f"check load_balancer.target_groups: {arn} must be a target group of instances in this VPC"

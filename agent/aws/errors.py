@@ -5,8 +5,11 @@
 - `Unavailable`: the error says nothing about the resource. This is the default for all but a definite rejection.
 - A local fault (credentials, clock, certificate store) is never reported as a fault of the service.
 
+The path of an error is `translate_error`, then `_by_code` if AWS has answered, and `_by_status` if no code matches.
+
 After a denial, the advice refers to the *printed* policies: those that `etcd-asg-agent iam-policy` prints for the
-instance role, a viewer and an operator (`permissions.py`).
+instance role, a viewer and an operator (`permissions.py`). A *person* is a viewer or an operator who runs a command
+with their own credentials.
 
 Sources of the codes: S3 "Error Responses", EC2 "Error codes", Auto Scaling "Common errors", SSM "PutParameter".
 """
@@ -83,7 +86,7 @@ LOCAL_FAULTS = frozenset(
 """Codes for bad credentials or a wrong clock. They stop once IMDS issues new credentials or the clock is set."""
 
 MOST_SKEW_MINUTES = 5
-"""AWS refuses a signature that is this far from its own time. S3 allows 15."""
+"""AWS refuses a signature whose time is this far from its own. S3 allows 15 minutes."""
 
 DENIED = frozenset(
     {
@@ -140,6 +143,7 @@ ABSENT = frozenset(
 """The codes for "does not exist". A 404 with any other code may come from a server that is not AWS."""
 
 VOLUME_CALLS = ("CreateVolume", "AttachVolume", "DetachVolume", "DeleteVolume")
+"""The operations whose errors `_about_a_volume` classifies, among others by the next two sets of codes."""
 VOLUME_BUSY = frozenset({"VolumeInUse", "IncorrectState", "InvalidVolume.NotFound", "InvalidAttachment.NotFound"})
 OVER_QUOTA = frozenset({"VolumeLimitExceeded", "MaxIOPSLimitExceeded", "AttachmentLimitExceeded"})
 
@@ -177,7 +181,7 @@ class NotSupported(Refused):
 
 
 class KeyRefused(Refused):
-    """SSM may serve the parameter, but KMS did not let it use the parameter's key."""
+    """A call to SSM has failed because the KMS key that encrypts the parameter could not be used."""
 
 
 class NoSuchInstances(Refused):
@@ -202,7 +206,7 @@ class ApiCall:
     arn: str = "*"
     """The resource for the IAM statement that would allow the request."""
     key: str = ""
-    """For an object of the cluster, its key relative to the cluster's root."""
+    """For an object of the cluster, its S3 key relative to the cluster's root. It selects the policy's statement."""
     is_foreign: bool = False
     """Whether the resource is not the cluster's, such as a file to import. The printed policy does not cover it."""
     by_a_person: bool = False
@@ -215,7 +219,7 @@ class ApiCall:
 
     @property
     def least_person(self) -> Holder | None:
-        """The person with the fewest rights whose printed policy allows the request: a viewer, an operator, or None."""
+        """The first of viewer and operator whose printed policy allows the request. None: neither policy does."""
         people = () if self.is_foreign else (Holder.VIEWER, Holder.OPERATOR)
         return next(
             (holder for holder in people if permission_for(f"{self.service}:{self.operation}", self.key, holder)), None
@@ -299,7 +303,7 @@ def _by_code(error: aws.ClientError, request: ApiCall) -> CallError:
     code, status = _code_of(error)
     message = f"{request}: {code} {_one_line(error.response.get('Error', {}).get('Message') or '')}".rstrip()
 
-    # These two say nothing about the resource, so the caller may try again.
+    # Throttling and a local fault say nothing about the resource, so the caller may try again.
     if code in THROTTLED or status == 429:
         return Unavailable(UnknownReason.THROTTLED, message)
     if code in LOCAL_FAULTS:
@@ -307,7 +311,8 @@ def _by_code(error: aws.ClientError, request: ApiCall) -> CallError:
         hint = _wrong_clock(error) or f"check {credentials} and this machine's clock"
         return Unavailable(UnknownReason.OURS, f"{message} ({hint})")
 
-    # A denial gets advice. Test for the KMS key first, because SSM may report its fault with a code of `DENIED`.
+    # A denial gets advice. Test for the CA's KMS key first: SSM may report a fault of that key with a code of `DENIED`,
+    # and the usual advice would then be about SSM instead of the key.
     if request.service == "ssm" and status < 500 and (code == "InvalidKeyId" or ABOUT_KMS.search(str(error))):
         return _about_the_ca_key(error, request)
     if code in DENIED:
@@ -335,12 +340,16 @@ def _wrong_clock(error: aws.ClientError) -> str:
 
 
 def _about_a_volume(error: aws.ClientError, message: str) -> CallError:
-    """Classify an error of `VOLUME_CALLS`. Two codes have several meanings, which only the message tells apart."""
+    """Classify an error of `VOLUME_CALLS`.
+
+    `IncorrectState` and `InvalidParameterValue` each have several meanings, which only the message tells apart.
+    """
     code, status = _code_of(error)
     text = (error.response.get("Error", {}).get("Message") or "").lower()
     about_the_instance = code == "IncorrectState" and text.startswith("instance")
     if about_the_instance or code == "IncorrectInstanceState" or code.startswith("InvalidInstanceID"):
-        return Unavailable(UnknownReason.FAILED, message)  # an instance boots before EC2 shows it as running
+        # This is worth another try: an instance boots, and asks for its volume, before EC2 shows it as running.
+        return Unavailable(UnknownReason.FAILED, message)
     if code in VOLUME_BUSY:
         return VolumeBusy(message)
     if code == "InvalidDevice.InUse" or (code == "InvalidParameterValue" and "already in use" in text):
@@ -419,6 +428,7 @@ def _about_the_ca_key(error: aws.ClientError, request: ApiCall) -> KeyRefused:
     denial = None
     message = " ".join(str(error).split())
 
+    # `InvalidKeyId` means that the key is missing or disabled. In the other cases, the caller may not use the key.
     if _code_of(error)[0] == "InvalidKeyId":
         why = UnknownReason.OURS
         fix = "check that it exists in this region; enable it, or cancel its deletion"
@@ -429,7 +439,9 @@ def _about_the_ca_key(error: aws.ClientError, request: ApiCall) -> KeyRefused:
             "its key policy must name you (`tls_operators` in the Terraform module), and your own policy needs "
             "UseAuthorityKey from `etcd-asg-agent iam-policy --for operator`"
         )
-    elif DENIED_FOR.search(message):  # without the name of KMS's action, `_remedy` would advise the statement for SSM
+    elif DENIED_FOR.search(
+        message
+    ):  # the message names KMS's denied action, so `_remedy` can advise a statement for it
         fix, denial = _remedy(error, request)
     else:
         fix = (
@@ -449,8 +461,9 @@ def _about_the_owner(error: aws.ClientError, request: ApiCall) -> str:
     account = error.response.get(EXPECTED_OWNER)
     message = error.response.get("Error", {}).get("Message") or ""
 
-    # A wrong owner shows in one of two ways: S3 names no denied action at all, or it names the explicit Deny that the
-    # printed policies have for this case. Any other denial has another cause.
+    # `account` is set only if the request has named the expected owner. A wrong owner then shows in one of two ways: S3
+    # names no denied action at all, or it names the explicit Deny that the printed policies have for this case. Any
+    # other denial has another cause.
     if not account or (DENIED_FOR.search(message) and "explicit deny in an identity-based" not in message):
         return ""
 
@@ -466,7 +479,7 @@ def _remedy(error: aws.ClientError, request: ApiCall) -> tuple[str, Denial | Non
     # Read the whole message, because the kind of policy follows the long ARNs.
     message = " ".join((error.response.get("Error", {}).get("Message") or "").split())
 
-    # 1. What only an operator may do must never be added to the role.
+    # 1. The instance role has made a call that only an operator's policy allows. Never advise adding that to the role.
     if not request.by_a_person and request.need is None and request.least_person is Holder.OPERATOR:
         return "the instance role may not do this; use an operator's credentials (`iam-policy --for operator`)", None
 
@@ -498,7 +511,11 @@ def _remedy(error: aws.ClientError, request: ApiCall) -> tuple[str, Denial | Non
 
 
 def _statement(error: aws.ClientError, request: ApiCall) -> tuple[str, str]:
-    """Return the IAM statement that would allow the request, and its ID in the printed policy or ""."""
+    """Return the IAM statement that would allow the request, as text for the advice, and its `Sid`.
+
+    The text is the statement's JSON or, for a statement with conditions, its name in the printed policy. The `Sid` is
+    "" unless the text is JSON that has one.
+    """
     action = request.action
     resource = request.arn
     need = request.need
@@ -523,7 +540,8 @@ def _statement(error: aws.ClientError, request: ApiCall) -> tuple[str, str]:
     if need is not None and need.on is Resource.METRICS:
         return f"{need.sid} from `etcd-asg-agent iam-policy`", ""
 
-    # The statement for a foreign resource is added to the printed ones, and IAM refuses a policy with an ID twice.
+    # A statement for a foreign resource gets no `Sid`. It is added beside the printed statement of that `Sid`, and IAM
+    # refuses a policy that has the same `Sid` twice.
     sid = {} if need is None or request.is_foreign else {"Sid": need.sid}
     statement = {**sid, "Effect": "Allow", "Action": action, "Resource": resource}
     return json.dumps(statement, separators=(",", ":")), sid.get("Sid", "")

@@ -27,13 +27,13 @@ DescribedGroups = dict[str, Mapping[str, Any]]
 
 @dataclass(frozen=True, slots=True)
 class Groups:
-    """The groups of a fleet, and the states of their instances that only Auto Scaling knows, and EC2 does not."""
+    """The groups of a fleet, and what Auto Scaling says about their instances. `annotate` adds that to EC2's facts."""
 
     groups: tuple[Group, ...]
     lifecycle: Mapping[InstanceId, str]  # such as "InService"; it has every instance of these groups
     protected: Mapping[InstanceId, bool]  # from scale-in
-    zones: Mapping[InstanceId, str | None]
-    healthy: Mapping[InstanceId, bool | None]
+    zones: Mapping[InstanceId, str | None]  # so that EC2 can be asked zone by zone while one is impaired
+    healthy: Mapping[InstanceId, bool | None]  # by its group's HealthStatus; None: that is missing or has another value
 
     def annotate(self, instances: Mapping[InstanceId, Instance]) -> tuple[Instance, ...]:
         """Return the instances sorted by ID, with lifecycle state, protection and health from their groups."""
@@ -100,7 +100,10 @@ def group_in(name: str, raw: Mapping[str, Any]) -> Group:
 
 
 def terminated_by(aws: Aws, group: str) -> Iterator[InstanceId]:
-    """Yield the instances whose termination is among the group's recent activities."""
+    """Yield the instances that the group has terminated successfully, by its last `MAX_ACTIVITIES` activities.
+
+    This proves the end of an instance that EC2 no longer lists. An instance that is not yielded may have ended too.
+    """
     request = ApiCall("autoscaling", "DescribeScalingActivities", f"group {group}")
     activities = items(aws, request, "Activities", AutoScalingGroupName=group, MaxRecords=100)
     for activity in islice(activities, MAX_ACTIVITIES):

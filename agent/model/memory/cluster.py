@@ -1,4 +1,8 @@
-"""What an agent remembers of the cluster's members: the member list, and since when each has answered or not."""
+"""What an agent remembers of the cluster's members: the member list, and since when each has answered or not.
+
+`observed.membership` is known only if a quorum has confirmed it, so an Unknown there means that no quorum has answered.
+`observed.answers.of` maps each member that the round has asked to its status, or to an Unknown if it was silent.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +26,8 @@ LONGEST_ROUND = timedelta(seconds=30)
 itself may have been frozen."""
 
 LONG_SILENT = timedelta(minutes=1)
-"""Longer than a restart of etcd. Another agent may then complete the member's terminating hook."""
+"""A silence that is longer than a restart of etcd. After it, another agent may complete the member's terminating
+hook."""
 
 NO_READS_FOR = timedelta(seconds=15)
 """If no quorum answers for this long, there is no leader, even if a member names one. A member whose disk hangs names
@@ -54,22 +59,28 @@ class ClusterMemory:
     seen_since: Mapping[MemberId, datetime] = field(default_factory=dict)
     """Since when each member has been in every member list that this agent read: a lower bound on its age."""
     silent_since: Mapping[MemberId, datetime] = field(default_factory=dict)
-    """Since when each member has not answered Status. A member is dropped in a round that has a member list, but does
-    not ask it."""
-    have_answered: frozenset[MemberId] = frozenset()  # the members whose status was in any observation so far
-    all_answer_since: datetime | None = None  # since when every member has answered, with a leader, whenever asked
+    """Since when each member has not answered Status. The time is forgotten if a round reads the member list, but does
+    not ask that member."""
+    have_answered: frozenset[MemberId] = frozenset()  # the listed members that have answered this agent at least once
+    all_answer_since: datetime | None = None
+    """Since when every member has answered and named a leader, in each round that asked them. A restart of etcd that
+    loads new CAs waits until this has lasted for a while."""
 
     # Learners, and members with wrong data
     learners: Mapping[MemberId, Progress] = field(default_factory=dict)  # their progress, to remove a stalled one
-    lost_learner_slot: bool = False  # the last entry at this instance's address was removed as a learner
+    lost_learner_slot: bool = False
+    """Whether this instance's last member was removed while it was a learner, and it has no new member yet. The agent
+    then waits before it joins again, so that another instance can become the learner."""
     tracks: Tracks = field(default_factory=dict)  # the learners' failures, to promote only one that serves steadily
     differing: Differences = field(default_factory=dict)  # the members whose data differs from the majority's
 
     # The instances' ports
     listening_at: Mapping[InstanceId, datetime] = field(default_factory=dict)
-    """Before the first generation: when each instance's client port last accepted a connection."""
+    """When each instance's client port last accepted a connection. It is tried only before the first generation, so
+    that no first cluster forms beside a running etcd."""
     agent_since: Mapping[InstanceId, datetime] = field(default_factory=dict)
-    """Since when each instance's agent has accepted a connection whenever that was tried."""
+    """Since when each instance's agent has accepted a connection whenever that was tried. An instance attaches a kept
+    volume only at boot, so one whose agent has run for a while takes none any more."""
 
     def after(self, observed: Observation, reload_became_due: bool) -> ClusterMemory:
         """Return the memory after this round. `reload_became_due`: etcd was just found to trust outdated CAs."""
@@ -85,7 +96,8 @@ class ClusterMemory:
             since = {name: self.agent_since.get(name, observed.now) for name in sorted(observed.agent_ports)}
             updated = replace(updated, agent_since=since)
 
-        # Answers from before a reload became due do not show that the cluster can do without this member now.
+        # The local etcd must now restart to load the CAs. That is safe only if all members have answered for a while.
+        # Count that time from now, because earlier answers do not show that the cluster can spare this member now.
         return replace(updated, all_answer_since=None) if reload_became_due else updated
 
     def reads_keep_failing(self, observed: Observation) -> bool:
@@ -103,19 +115,21 @@ class ClusterMemory:
         return identity is not None and identity.member_id in self.differing
 
     def after_attempt(self, attempt: Attempt) -> ClusterMemory:
+        """Return the memory after an action. A removal that etcd has acknowledged counts before any list shows it."""
         member = attempt.action.removed_member()
         if member is not None and attempt.done:
             return replace(self, removed=self.removed | {member})
         return self
 
     def _after_member_list(self, membership: Membership, observed: Observation) -> ClusterMemory:
-        """Record a member list from a quorum: the removed members, the times kept per member, and learner progress."""
+        """Return the memory after a round in which a quorum has confirmed this member list."""
         unchanged = self.membership is not None and self.membership.members == membership.members
         ids = [member.id for member in membership.members]
         statuses = observed.answers.of
         silent = [member_id for member_id in ids if member_id in statuses and not observed.answers.answered(member_id)]
         answered = self.have_answered.union(filter(observed.answers.answered, ids))
 
+        # A member that the last list had, and this one lacks, was removed. This instance's own is known by its address.
         dropped = self._dropped_from(membership)
         lost_slot = any(member.is_learner and observed.me.peer_url in member.peer_urls for member in dropped)
         return replace(
@@ -150,7 +164,7 @@ class ClusterMemory:
 
 
 def _crashed_member(observed: Observation) -> MemberId | None:
-    """Return the local member if its etcd has crashed on its data. SIGTERM is how it is stopped on purpose."""
+    """Return the local member's ID if its etcd has crashed on its data, or else None. SIGTERM is a stop on purpose."""
     disk = observed.disk
     identity = disk.identity if isinstance(disk, Disk) and disk.data is Data.PRESENT else None
     has_crashed = isinstance(observed.process, EtcdStopped) and observed.process.exit_code not in (None, 0, -SIGTERM)
@@ -160,11 +174,12 @@ def _crashed_member(observed: Observation) -> MemberId | None:
 def _progress(before: Progress | None, learner: MemberId, observed: Observation) -> Progress:
     """Return a learner's progress. It makes progress while it applies entries, or has none left to apply.
 
-    Its silence counts against it only if it was asked, and this agent's own TLS fault does not explain that silence.
+    A learner whose `since` grows too old is removed. So time counts against it only if it was asked. A silence does not
+    count if this agent's own TLS fault explains it (`cannot_ask`).
     """
     status = observed.answers.of.get(learner)
     now = observed.now
-    if status is None:  # it was not asked
+    if status is None:  # it was not asked, so it may have advanced unseen, and its time begins again
         return Progress(0 if before is None else before.applied_index, since=now, looked_at=now)
     if isinstance(status, Unknown):
         silence_counts_for = timedelta(0) if observed.cannot_ask(learner) else LONGEST_ROUND

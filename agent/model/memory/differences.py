@@ -34,18 +34,22 @@ Differences = Mapping[MemberId, Difference]
 
 
 def differences_after(before: Differences, membership: Membership, observed: Observation) -> Differences:
-    """Return the members that differ. Silence or load ends no finding, and neither does a member that joins.
+    """Return the findings after this round. Silence or load ends no finding, and neither does a member that joins.
 
     A finding ends when the member agrees with the witnesses, when it is removed, or when no witness votes any more.
     """
-    # Once no witness votes, the cluster has only the data that was found to differ. Nothing is left to compare it with.
+    # Keep the findings of the members that are still listed, as long as some witness still votes. Without such a
+    # witness, no voter is known to have the data of the former majority, so nothing is left to compare with.
     listed = {member: finding for member, finding in before.items() if membership.find(member)}
     witnesses = _voting_witnesses(listed, membership)
     earlier_findings = listed if witnesses else {}
+
+    # `comparison` has the members' revisions. It is read only while a member seems to differ, or is known to.
     if isinstance(observed.comparison, Unknown):
         return earlier_findings
 
-    # End the findings of the members that agree again.
+    # A comparison judges each member by a majority of its `voters`. While a finding stands, only the witnesses count as
+    # those. End the findings of the members that agree with them again.
     comparison = replace(observed.comparison, voters=witnesses) if earlier_findings else observed.comparison
     agreeing = comparison.agreeing()
     findings = {member: finding for member, finding in earlier_findings.items() if member not in agreeing}

@@ -1,4 +1,12 @@
-"""What an agent remembers of EC2's answers about the fleet."""
+"""What an agent remembers of EC2's answers about the fleet.
+
+An answer is either a complete listing (`Fleet`) or, while a zone is impaired, a partial one (`FleetDescription`). A
+partial answer says nothing about an instance that it omits.
+
+The main job here is to time the evidence that an instance has ended. EC2 may show it as terminated, or its group may
+have a record of the termination (`ended_by_group`). Or EC2 does not know its ID (`unheard_of`). That is also true of a
+very new instance, so it counts only after five minutes (`UNKNOWN_FOR`) of listings without a long gap.
+"""
 
 from __future__ import annotations
 
@@ -20,27 +28,32 @@ it for five minutes, and after a longer gap those minutes begin again. Two answe
 
 @dataclass(frozen=True)
 class Ec2Memory:
-    """The last complete listing, and any partial answer since. EC2 answers partially while a zone is impaired.
+    """The last complete listing, and the last partial answer since then.
 
     Use `fleet` if an omission must mean something, `known_fleet` for the most that is known of any instance, and
     `last_described` if the age of the answer matters.
     """
 
+    # The last answers
     fleet: Fleet | None = None  # the last complete listing, updated from later partial answers
     fleet_read_at: datetime | None = None  # when the last complete listing was read
     described: FleetDescription | None = None  # EC2's last answer if that was partial; None after a complete one
     described_at: datetime | None = None  # when that partial answer was read
     groups_read_at: datetime | None = None  # when the desired capacity was last read
+
+    # What has happened to the instances
     ended_since: Mapping[InstanceId, datetime] = field(default_factory=dict)
     """Since when each instance has been terminated, or unknown to EC2, in every answer."""
     began_to_terminate: Mapping[InstanceId, datetime] = field(default_factory=dict)
-    """When each instance was first seen terminating, for messages. One that already was at its first listing is left
-    out, because its time is not known."""
+    """When each instance was first seen terminating, for messages. An instance that was already terminating when it was
+    first listed is left out, because its time is not known."""
     listed_at: tuple[datetime, ...] = ()
-    """The times of the listings of the last five minutes. They are kept only while EC2 does not know some instance. The
-    safety checks believe that it is gone only if there was a listing in each of those minutes."""
+    """The times of the listings of the last five minutes. They are kept only while an instance is unknown to EC2, and
+    no group has a record of its termination. The safety checks believe that such an instance is gone only if there was
+    a listing in each of those minutes."""
     seen_live: frozenset[InstanceId] = frozenset()
-    """The listed instances that this agent has seen alive, even if they have ended since."""
+    """The listed instances that this agent has seen alive, even if they have ended since. It shows that such an
+    instance still had its kept volume while this one booted."""
 
     @property
     def known_fleet(self) -> FleetDescription | None:
@@ -64,7 +77,10 @@ class Ec2Memory:
         return listing is not None and listing.lifecycle_of(instance) is not None and at is not None and at >= since
 
     def after(self, observed: Observation, groups_read: bool) -> Ec2Memory:
-        """Return the memory after this round's answer of EC2, whether that is complete or partial."""
+        """Return the memory after this round's answer of EC2. A failed read, or none, changes nothing.
+
+        `groups_read` says whether a listing of this round includes a fresh read of the Auto Scaling groups.
+        """
         listing = described(observed.fleet)
         if listing is None:
             return self
@@ -76,14 +92,16 @@ class Ec2Memory:
     def _after_listing(
         self, fleet: Fleet, terminated: set[InstanceId], observed: Observation, groups_read: bool
     ) -> Ec2Memory:
-        # The instances that EC2 does not know: those that it was asked for by ID, and those that only Auto Scaling
-        # lists. The latter count only without a quorum, when a recovery waits for them (`expected_instances`).
+        """Return the memory after a complete listing. It replaces the last listing and any partial answer."""
+        # EC2 may not know two kinds of instance: those that it was asked for by ID (`unheard_of`), and those that only
+        # Auto Scaling lists (`undescribed_with_data`). The second kind is timed only while no quorum answers. A
+        # recovery then waits for such an instance, and this time ends that wait (`expected_instances`).
         only_in_groups = fleet.undescribed_with_data if isinstance(observed.membership, Unknown) else ()
         unknown = fleet.unheard_of.union(only_in_groups)
         ended = sorted(terminated | fleet.ended_by_group | unknown)
 
-        # `unproven` are the instances whose end only EC2's silence shows. After a gap between two listings, their time
-        # starts again.
+        # An instance is `unproven` if the only sign of its end is that EC2 does not know it. After a long gap between
+        # two listings, its time starts again. The other instances keep their times, because a termination is final.
         unproven = unknown - fleet.ended_by_group
         unbroken = self.fleet_read_at is not None and observed.now - self.fleet_read_at <= LONGEST_EC2_GAP
         continued = {name: since for name, since in self.ended_since.items() if unbroken or name not in unproven}
@@ -117,6 +135,8 @@ class Ec2Memory:
 
     def _after_partial_answer(self, answer: FleetDescription, terminated: set[InstanceId], now: datetime) -> Ec2Memory:
         """Update the instances that the answer describes, and leave the others unchanged."""
+        # An instance that is described as not terminated loses its time in `ended_since`, and a terminated one gets a
+        # time unless it has one. An omitted instance gets none: it may be in the impaired zone.
         existing = {instance.id for instance in answer.instances} - terminated
         still_ended = {name: since for name, since in self.ended_since.items() if name not in existing}
         fleet = None if self.fleet is None else self.fleet.updated(answer)

@@ -6,6 +6,8 @@ quorum answers, the agent remembers every instance that it has seen, and asks EC
 
 The agent's own report names the expected instances that have not reported. So an agent that starts later, or gets
 different listings, waits for them too.
+
+`RecoveryMemory.expecting` updates the expected instances in each round, and forgets them all once a quorum answers.
 """
 
 from __future__ import annotations
@@ -44,26 +46,35 @@ Expected = Mapping[InstanceId, Sighting]
 
 def after_a_listing(expected: Expected, fleet: Fleet, now: datetime) -> Expected:
     """Return `expected` updated from a complete listing. An omitted instance keeps its standing."""
+    # 1. An instance that EC2 describes is expected if it may have a member's data. An `outsider` was found only by its
+    #    ID, and is not in the fleet. `ended_by_group` are unknown to EC2, but their group has terminated them.
     standings: dict[InstanceId, Standing] = {}
     for instance in fleet.instances:
         may_be_a_member = fleet.may_hold_data(instance) and not instance.outsider
         standings[instance.id] = Standing.DESCRIBED if may_be_a_member else Standing.RULED_OUT
     standings |= dict.fromkeys(sorted(fleet.ended_by_group), Standing.RULED_OUT)
 
-    # An instance that EC2 has described once keeps that standing, even if only its group lists it now.
+    # 2. Add the instances that only Auto Scaling lists. One that EC2 has described before stays `DESCRIBED`, because
+    #    that standing is waited for longer (see `missing`).
     only_in_groups = set(fleet.undescribed_with_data) - _with_standing(expected, Standing.DESCRIBED)
     standings |= dict.fromkeys(sorted(only_in_groups), Standing.IN_A_GROUP)
     return _updated(expected, standings, now)
 
 
 def after_reports(expected: Expected, reports: Iterable[FiledReport], now: datetime) -> Expected:
-    """Return `expected` plus the instances that other agents wait for."""
+    """Return `expected` plus the instances that other agents wait for.
+
+    They count as `DESCRIBED`, because a report names only instances of that standing (see `awaited`).
+    """
     names = awaited_in(reports) - _with_standing(expected, Standing.RULED_OUT)
     return _updated(expected, dict.fromkeys(sorted(names), Standing.DESCRIBED), now)
 
 
 def awaited_in(reports: Iterable[FiledReport]) -> set[InstanceId]:
-    """Return the instances that the last hour's reports wait for. Stale ones count: their agents may be dead."""
+    """Return the instances that the reports of the last hour wait for.
+
+    A report counts even if it is no longer renewed. Its agent may have died, and may be the only one that saw them.
+    """
     return {
         name
         for filed in reports
@@ -94,7 +105,7 @@ def ids_to_look_up(expected: Expected) -> set[InstanceId]:
 
 
 def awaited(expected: Expected, heard: Iterable[InstanceId]) -> tuple[InstanceId, ...]:
-    """Return the instances that a report should name: EC2 described them, and they have not reported."""
+    """Return the instances that a report should name: EC2 described them, and they have not reported (`heard`)."""
     return tuple(sorted(_with_standing(expected, Standing.DESCRIBED).difference(heard)))
 
 
@@ -106,11 +117,13 @@ def unlisted(expected: Expected, fleet: Fleet) -> list[InstanceId]:
 def missing(
     expected: Expected, fleet: Fleet, unknown_since: Mapping[InstanceId, datetime], now: datetime
 ) -> list[InstanceId]:
-    """Return the unlisted instances that may still exist.
+    """Return the unlisted instances that may still exist, so that a new generation must wait for them.
 
-    An instance is dropped, like a member, once EC2 has not known it for five minutes. If EC2 ever described it, this
-    agent must also have known it for an hour. A terminated instance stays listed for about that long, so one that
-    vanishes sooner may only be too new for EC2 to list it reliably.
+    `unknown_since` says since when EC2 has not known each instance (`Ec2Memory.ended_since`). The wait for an instance
+    ends once EC2 has not known it for five minutes.
+
+    If EC2 ever described the instance, this agent must also have expected it for an hour. A terminated instance stays
+    listed for about that long. So one that vanishes sooner may only be too new for EC2 to list it reliably.
     """
 
     def is_forgotten(name: InstanceId) -> bool:

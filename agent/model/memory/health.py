@@ -34,7 +34,7 @@ KEPT_MEANS = 3
 
 @dataclass(frozen=True, slots=True)
 class Standstill:
-    """A member that names a leader and is behind, at an applied index that has not moved."""
+    """A member that names a leader, but stays at one applied index below the due index."""
 
     applied_index: int
     since: datetime
@@ -73,8 +73,10 @@ class HealthMemory:
     due_index: int = 0  # a member must have applied this index to count as working
     next_due: Commit | None = None  # it becomes `due_index` once it is `TIME_TO_APPLY` old
     standstills: Mapping[MemberId, Standstill] = field(default_factory=dict)
-    syncs: Mapping[MemberId, Syncs] = field(default_factory=dict)  # kept only by the leader's agent
-    unrecovered: frozenset[MemberId] = frozenset()  # they were stalled and have not worked since, but may be silent
+    syncs: Mapping[MemberId, Syncs] = field(default_factory=dict)
+    """The members' sync times. Only the leader's agent keeps them, to move the leadership away from a slow disk."""
+    unrecovered: frozenset[MemberId] = frozenset()
+    """The members that were stalled, and have not been seen to work since. That includes those that are silent now."""
 
     def stalled_since(self, now: datetime) -> dict[MemberId, datetime]:
         """Return the stalled members, each with the time since which it has applied nothing."""
@@ -98,8 +100,11 @@ class HealthMemory:
 
     def after(self, observed: Observation) -> HealthMemory:
         """Return the memory after this round. A member is not blamed for a time in which no quorum was seen."""
+        # No quorum has answered. Keep the memory through a short gap, and forget it after a longer one.
         if not isinstance(observed.membership, Membership):
             return self if self._is_recent(observed) else HealthMemory()
+
+        # This is another cluster, or the first quorum after a long gap. Begin with an empty memory, which does apply.
         if not self._applies_to(observed):
             empty = HealthMemory(observed.membership.cluster_id, quorum_at=observed.now)
             return empty.after(observed)
@@ -120,8 +125,8 @@ class HealthMemory:
             syncs=self._syncs_after(observed),
         )
 
-        # A stalled member that falls silent has no standstill any more. Remember it all the same: its kept volume may
-        # be what hangs, and must not go to the replacement.
+        # A stalled member that falls silent loses its standstill, but stays in `unrecovered`. Its kept volume may be
+        # what hangs, and that volume must not go to the member's replacement.
         not_working = {member.id for member in members if not observed.answers.works(member.id)}
         still_unrecovered = not_working & self.unrecovered
         return replace(updated, unrecovered=frozenset(still_unrecovered.union(updated.stalled_since(observed.now))))
@@ -140,11 +145,12 @@ class HealthMemory:
         if not statuses:
             return self.due_index, self.next_due
 
-        # A probe makes its entries due at once, and records that in the statuses.
+        # A status's `due_index` is set by the agent, and not by etcd. After a probe it is the index of the probe's
+        # entries, which are thus due at once.
         committed = max(status.committed_index for status in statuses)
         due = max(self.due_index, *(status.due_index for status in statuses))
 
-        # Until `next_due` is old enough, it stays. It then becomes due, and the present commit index is the next.
+        # Once `next_due` is `TIME_TO_APPLY` old, its index becomes due, and the present commit index takes its place.
         next_due = self.next_due
         if next_due is None or observed.now - next_due.seen_at >= TIME_TO_APPLY:
             due = due if next_due is None else max(due, next_due.committed_index)
@@ -160,25 +166,26 @@ class HealthMemory:
         if before is not None and before.peer_urls != member.peer_urls:
             before = None
 
-        # Find its applied index. Without a leader, or while it defragments, it has a reason to apply nothing.
-        # A hung sync can block Status too, so a silent member's metrics count instead.
+        # Find the member's applied index. A hung sync can block Status too, so a silent member's metrics count instead.
+        # `applied` is None if the member has a reason to apply nothing: it has no leader, or it defragments.
         metrics = known_or(observed.metrics, {}).get(member.id)
         if isinstance(status, MemberStatus):
             applied = None if status.leader is None else status.applied_index
         elif isinstance(metrics, MemberMetrics):
             applied = metrics.applied_index if metrics.has_leader and not metrics.defragments else None
         elif isinstance(status, Unknown) and metrics is None:
-            return before  # the metrics are not read in every round
+            return before  # it is silent, and this round has no metrics for it: nothing new is known
         else:
             return None  # it was not asked, or its metrics fail too: then it is only silent
         if applied is None or applied >= due_index:
             return None
 
+        # The standstill keeps its time while the index is the same. Any progress begins a new one.
         is_same = before is not None and before.applied_index == applied
         return before if is_same else Standstill(applied, observed.now, member.peer_urls)
 
     def _syncs_after(self, observed: Observation) -> Mapping[MemberId, Syncs]:
-        """Return `syncs` after this round. A read of the metrics drops each member that it lacks."""
+        """Return `syncs` after this round. If the round has read metrics, a member without any loses its means."""
         if not observed.local_is_leader:
             return {}
         if observed.metrics == NOT_ASKED:

@@ -15,14 +15,16 @@ from agent.model.ids import MemberId
 
 @dataclass(frozen=True, slots=True)
 class Track:
-    """One learner's record of answers. It begins when the learner first answers or crashes.
+    """How one learner has answered Status. The track begins when the learner first answers or crashes.
 
     Before that, silence is normal: a new learner does not answer while it receives the database.
     """
 
-    read_at: datetime  # when this record was last updated
-    failed_at: datetime | None = None  # when it was last silent
-    answers_since: datetime | None = None  # since when it was asked, and has answered, at every read
+    read_at: datetime  # when this track was last updated
+    failed_at: datetime | None = None  # when the learner was last asked, and was silent
+    answers_since: datetime | None = None
+    """Since when the learner has answered at every update. Unlike `failed_at`, this is also reset by an update in which
+    the learner was not asked."""
 
     @property
     def since_failure(self) -> timedelta | None:
@@ -36,7 +38,7 @@ Tracks = Mapping[MemberId, Track]
 def tracks_after(
     before: Tracks, membership: Membership, answers: Answers, now: datetime, crashed: MemberId | None = None
 ) -> Tracks:
-    """Return the learners' tracks after these answers.
+    """Return the learners' tracks after these answers. A member that was promoted or removed loses its track.
 
     `crashed` is a member whose etcd is known to have crashed. Its silence is a failure even if it never answered.
     """

@@ -1,4 +1,11 @@
-"""What an agent remembers of its own instance's lifecycle, from Auto Scaling and from IMDS."""
+"""What an agent remembers of its own instance's lifecycle.
+
+There are two sources. The group's listing has the present lifecycle state, such as `Terminating:Wait`; its *phase* is
+the kind of that state. IMDS has the *target*, the state that the group is moving the instance to, and the spot notice.
+
+IMDS may say `Terminated` during and after a replacement of the root volume, although the instance lives on. So the loop
+corrects `observed.lifecycle_target` by the listing before this memory sees it (`agent.decide.lifecycle.state`).
+"""
 
 from __future__ import annotations
 
@@ -18,18 +25,24 @@ from agent.model.observation import Observation
 
 @dataclass(frozen=True)
 class LifecycleMemory:
-    """This instance's lifecycle. A failed read changes nothing here but `spot_unread`."""
+    """This instance's lifecycle. A failed read keeps the last answer."""
 
+    # Its state in the group
     state: str | None = None  # the last lifecycle state in its group; a listing that omits the instance keeps it
     launching_since: datetime | None = None  # since when its group has listed it as launching
+
+    # Its termination
     group_terminates_since: datetime | None = None
     """Since when Auto Scaling has been terminating this instance, or returning it to the warm pool with its data."""
     termination_confirmed: bool = False
-    """Whether the group has listed this instance as terminating. A later listing that says otherwise is stale."""
+    """Whether the group has listed this instance as terminating, so that the termination does not rest on IMDS alone.
+    A later listing that says otherwise is then taken to be stale."""
     termination_outdated: bool = False
-    """Whether `Terminated` in IMDS is left over from a replacement of this instance's root volume. The loop sets it
-    before each update, from `agent.decide.lifecycle.state`."""
+    """Whether `Terminated` in IMDS is left over from a replacement of this instance's root volume. This class only
+    stores it. The loop sets it before each update, from `end_is_outdated` in `agent.decide.lifecycle.state`."""
     in_warm_pool: bool = False  # in a warm pool or entering one, by IMDS
+
+    # Its spot notice and its protection
     spot: SpotNotice | None = None  # the spot interruption notice, by the last answer of IMDS
     spot_since: datetime | None = None  # since when IMDS has had a spot interruption notice
     spot_unread: Unknown | None = None  # why the last read of that notice failed
@@ -43,6 +56,7 @@ class LifecycleMemory:
         return min((since for since in times if since is not None), default=None)
 
     def after(self, observed: Observation, previous_listing: FleetDescription | None) -> LifecycleMemory:
+        """Return the memory after this round. `previous_listing` is what was known of the fleet before the round."""
         listing = described(observed.fleet)
         phase = _own_phase(listing, observed)
         since = self._termination_start(observed, _own_phase(previous_listing, observed), phase)
@@ -54,6 +68,7 @@ class LifecycleMemory:
             in_warm_pool=self.in_warm_pool if isinstance(observed.lifecycle_target, Unknown) else observed.in_warm_pool,
         )
 
+        # A failed read of the spot notice keeps the last notice, and only stores the reason.
         if isinstance(observed.spot, Unknown):
             return updated if observed.spot == NOT_ASKED else replace(updated, spot_unread=observed.spot)
         spot_since = None if observed.spot is None else self.spot_since or observed.now
@@ -69,6 +84,9 @@ class LifecycleMemory:
         here = listing.find(observed.me.instance)
         complete = isinstance(listing, Fleet)
         updated = replace(self, state=listing.lifecycle_of(observed.me.instance) or self.state)
+
+        # The protection is part of `here`, which needs EC2's description. The phase needs only Auto Scaling's, so it is
+        # also known of an instance that the listing merely `mentions`.
         if here is not None or complete:
             updated = replace(updated, protected=None if here is None else here.protected)
         if listing.mentions(observed.me.instance) or complete:
@@ -79,14 +97,15 @@ class LifecycleMemory:
     def _termination_start(
         self, observed: Observation, earlier_phase: LifecyclePhase | None, phase: LifecyclePhase | None
     ) -> datetime | None:
-        """Return since when this instance has been heading for the terminating hook, or None if it is not."""
-        # If a root volume replacement fails, the instance is terminated. The hook waits again, so the time restarts.
+        """Return `group_terminates_since` after this round. `phase` is None unless this round has read it."""
+        # If a root volume replacement fails, the instance is terminated. The terminating hook then waits a second time,
+        # so the time restarts.
         if (earlier_phase, phase) == (LifecyclePhase.REPLACING, LifecyclePhase.TERMINATING):
             return observed.now
 
-        # The target is unknown if IMDS does not answer, or if the group contradicts it. The last answer then stays,
-        # unless the group refutes it: only IMDS had reported the termination, and the group lists the instance as
-        # launching or in service. A return to the warm pool is never refuted in this way.
+        # The target is unknown if IMDS does not answer, or if the group contradicts IMDS. The remembered time then
+        # stays, with one exception: only IMDS had reported the termination, and the group now lists the instance as
+        # launching or in service. That exception does not apply to a return to the warm pool.
         if isinstance(observed.lifecycle_target, Unknown):
             refuted = phase in LAUNCHING_OR_IN_SERVICE and not self.termination_confirmed and not self.in_warm_pool
             return None if refuted else self.group_terminates_since

@@ -36,7 +36,7 @@ CRASH_LOOP_EXITS = 2
 """After this many quick exits of etcd in a row, the agent looks for the cause."""
 
 LEARNER_EXITS = 3
-"""After this many, with no cause on the host, a learner is removed."""
+"""After this many quick exits that no fault of the host explains, a learner is removed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,14 +57,17 @@ class LocalEtcdMemory:
 
     # Its exits
     exited_at: datetime | None = None  # when it was last found to have exited by itself
-    quick_exits: int = 0  # how many times in a row it exited soon after its start, on this data
+    quick_exits: int = 0  # the length of the present series of exits
     unexplained_exits: int = 0
-    """How many of those exits came after the last start failure or change of version, so that a fix gets a new try."""
+    """How many of the quick exits came after the host last had a fault that prevents a start (`StartFailure`), and
+    after etcd's version last changed. So etcd gets new tries after a repair or an upgrade."""
     exited_without_data: bool = False  # at its last exit the disk had no data, so it had not become a member yet
-    stable_at: datetime | None = None  # when it last answered after a run of `STABLE_AFTER`, by the wall clock
+    stable_at: datetime | None = None
+    """When it last answered after a run of `STABLE_AFTER`. This is a wall time, because it is compared with the times
+    of the quarantine's folders."""
     failed_join: FailedJoin | None = None
     """Set once a learner has crashed `LEARNER_EXITS` times. It outlasts that learner's data, to delay the next join."""
-    damage: str = ""  # what is known to be damaged in the data on which it keeps exiting
+    damage: str = ""  # what is damaged in the data on which it keeps exiting; "": no damage is known
 
     # Its service
     must_reload: bool = False  # it trusts other CAs than those in its files
@@ -84,12 +87,12 @@ class LocalEtcdMemory:
         db_size_bytes = observed.local.db_size_bytes if isinstance(observed.local, MemberStatus) else self.db_size_bytes
 
         # The unexplained exits are the latest of the quick ones. So they grow with each new exit, and fall to 0 when
-        # the series ends. A cause on the host explains all exits so far, and another version may have fixed them.
+        # the series ends. A fault of the host (`obstacle`) explains all exits so far, and a new version may end them.
         new_exits = updated.quick_exits - self.quick_exits  # negative if the series has ended
         unexplained = max(0, min(updated.quick_exits, self.unexplained_exits + new_exits))
         explained = isinstance(observed.obstacle, StartFailure) or version != self.version
 
-        # A failed join is remembered until its cause may be fixed, or etcd runs without a series of exits.
+        # A failed join is forgotten once its exits are explained, or once etcd runs and has no series of exits.
         runs_without_exits = isinstance(observed.process, EtcdRunning) and not updated.quick_exits
         new_failed_join = _failed_join(observed) if unexplained >= LEARNER_EXITS else None
         last_failed_join = new_failed_join or self.failed_join
@@ -111,11 +114,15 @@ class LocalEtcdMemory:
         if not attempt.may_have_changed_member:
             return self
 
+        # An etcd that is no working voter gets its time anew after each action that may have changed a member.
         updated = replace(self, unsettled_since=None if self.unsettled_since is None else attempt.at)
         if isinstance(attempt.action, StartEtcd):
             return replace(updated, running_since=attempt.at)  # it may exit before the next round sees it running
+
+        # After a stop on purpose, `running_since` is None, so the next round counts no exit. A stop for fencing keeps
+        # the earlier exits: the quarantine that follows marks the data as broken if etcd kept crashing on it.
         if attempt.action == StopEtcd(StopReason.FENCED):
-            return replace(updated, running_since=None)  # the exits still decide how the quarantine keeps the data
+            return replace(updated, running_since=None)
         if isinstance(attempt.action, StopEtcd | ReloadEtcd):
             return replace(_without_exits(updated), running_since=None)
         if attempt.done and _begins_anew(attempt.action):
@@ -133,32 +140,38 @@ class LocalEtcdMemory:
                     return replace(self, running_since=since)
                 stable_at = observed.wall if answers else self.stable_at
                 return replace(self, running_since=since, quick_exits=0, stable_at=stable_at)
-            case EtcdStopped() if self.running_since is not None:
+            case EtcdStopped() if self.running_since is not None:  # it ran, and the agent has not stopped it
                 exited = replace(self, running_since=None, exited_at=observed.now, quick_exits=self.quick_exits + 1)
                 return replace(exited, exited_without_data=isinstance(observed.disk, Disk) and not _has_data(observed))
             case _:
                 return self
 
     def damage_after(self, observed: Observation) -> str:
-        """Return the damage that is known. It outlasts the moments in which etcd runs before it exits again."""
+        """Return what is damaged in the data of an etcd that keeps exiting, or "" if no damage is known.
+
+        The result outlasts the moments in which etcd runs before it exits again.
+        """
         running_for = observed.now - (self.running_since or observed.now)
         if self.quick_exits < CRASH_LOOP_EXITS or running_for >= STABLE_AFTER:
             return ""
 
+        # `survey` is a read of etcd's files, and `pages` is a search of all pages of its database.
         for inspection in (observed.survey, observed.pages):
             if isinstance(inspection, Damaged):
                 return inspection.why
         if isinstance(observed.process, EtcdStopped) and observed.process.found_damage:
             return f"etcd: {observed.process.message}"
 
-        # Earlier damage is refuted if a search of all pages has found none, or if etcd answers.
+        # This round has found no damage. Earlier damage stays, unless the search of all pages has run and found none
+        # (`pages` is None), or etcd answers.
         is_refuted = observed.pages is None or isinstance(observed.local, MemberStatus)
         return "" if is_refuted else self.damage
 
     def _must_reload(self, observed: Observation) -> bool:
         """Return `must_reload` after this round. It keeps its value while the round cannot tell.
 
-        So it stays set during the restart, until etcd answers again. The next member's agent waits for that.
+        So it stays set during the restart that loads the CAs, until etcd answers again. The members restart one at a
+        time, and the next member's agent waits for this one.
         """
         outdated = trusts_outdated_authorities(observed)
         return self.must_reload if outdated is None else outdated
@@ -179,7 +192,8 @@ def _begins_anew(action: Action) -> bool:
 
 def trusts_outdated_authorities(observed: Observation) -> bool | None:
     """Return whether the local etcd must restart to load the CAs. None: this round cannot tell."""
-    # 1. The operator's CA bundles. This is unknown if the TLS files are, or if no bundles are in use.
+    # 1. The operator's CA bundles: have their files changed since etcd loaded them? `changed` is Unknown if the TLS
+    #    files were not read, or if no bundles are in use.
     changed = observed.tls.bundles_changed if isinstance(observed.tls, LocalTls) else observed.tls
     if changed is True:
         return True
@@ -188,7 +202,8 @@ def trusts_outdated_authorities(observed: Observation) -> bool | None:
     if observed.issued == NOT_ASKED:  # the agent issues no certificates, so only the bundles count
         return known_or(changed, None)
 
-    # 2. The agents' own CAs: compare what etcd's handshake shows with what its files have.
+    # 2. The agents' own CAs. `trusting` has the CAs that each running etcd shows in its handshake, and `issued` has
+    #    those in this instance's files.
     trusted = None if isinstance(observed.trusting, Unknown) else observed.trusting.get(observed.local.member_id)
     if trusted is None or isinstance(trusted, Unknown) or not isinstance(observed.issued, IssuedCertificates):
         return None
@@ -197,7 +212,10 @@ def trusts_outdated_authorities(observed: Observation) -> bool | None:
 
 
 def _failed_join(observed: Observation) -> FailedJoin | None:
-    """Return the crash if the stopped etcd has the data of a learner, or of a member that has never answered."""
+    """Return the crash if the stopped etcd has the data of a learner, or of a joining member that has never answered.
+
+    Return None otherwise, and also if etcd has ended on purpose.
+    """
     disk = observed.disk
     identity = disk.identity if isinstance(disk, Disk) and disk.data is Data.PRESENT else None
     if identity is None or not isinstance(observed.process, EtcdStopped) or observed.process.ended_on_purpose:

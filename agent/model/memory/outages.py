@@ -1,6 +1,7 @@
 """Since when this agent has failed to read the bucket, EC2 or its own certificates.
 
-Without the bucket and EC2 it changes no member, so `status` reports such an outage.
+Without the bucket and EC2 the agent changes no member, so `status` reports an outage of either. The failed reads of
+the certificates serve `agent.decide.shared.root_keys`, which stops waiting for them after a while.
 """
 
 from __future__ import annotations
@@ -13,7 +14,8 @@ from agent.model.known import NOT_ASKED, Unknown
 from agent.model.observation import Observation
 
 LONGEST_GAP = timedelta(seconds=90)
-"""An agent that needs a service reads it again within this time. An older failure says nothing about the present."""
+"""The longest time between two failed reads of one series. An agent that needs a service reads it again within this
+time. After a longer gap, the service may have worked in between, so a new series begins."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +44,7 @@ class OutageMemory:
 
 
 def _after(before: FailedReads | None, fact: object, now: datetime) -> FailedReads | None:
-    """Return the series of failures after this round's read of the fact."""
+    """Return the series of failures after this round's read of the fact, or None if the read has succeeded."""
     # `Unlisted` is an Unknown, but no outage: EC2 has answered, and only could not list an impaired zone.
     if not isinstance(fact, Unknown) or isinstance(fact, Unlisted):
         return None

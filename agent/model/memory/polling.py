@@ -1,4 +1,8 @@
-"""When each fact was last read. `agent.loop.facts` derives from it what a round reads."""
+"""When each fact was last read. `agent.loop.facts` derives from it what a round reads.
+
+Most facts are read only at an interval. To make a fact *due* is to forget the time of its last read, so that the next
+round that wants the fact does not wait for the interval. This is done after an action that may have changed the fact.
+"""
 
 from __future__ import annotations
 
@@ -28,11 +32,12 @@ class PollingMemory:
     """The facts that something outside the loop has asked the next round to read. That round's `after` clears them."""
 
     def after(self, observed: Observation, policy: Policy) -> PollingMemory:
+        """Return the memory after this round's reads. A failed read gets a time too, and `prompted` is cleared."""
         asked = {name: observed.now for name in FACTS if getattr(observed, name) != NOT_ASKED}
         return PollingMemory(observed.now, {**self.asked_at, **asked}, backoffs_after(self.backoffs, observed, policy))
 
     def after_attempt(self, attempt: Attempt, head: GenerationRecord | None, routing: RoutingMemory) -> PollingMemory:
-        """Make the facts due that the action may have changed."""
+        """Make the facts due that the action may have changed. `routing` is the memory from before the action."""
         match attempt.action:
             case actions.PublishRecords():
                 return self.with_due("dns") if routing.is_outdated_by(attempt) else self
@@ -40,7 +45,8 @@ class PollingMemory:
                 return self.with_due("targets")  # another target group may need a change
             case actions.HeartbeatHook():
                 return self._with_unused_fleet_due(head)
-            # The next three change no member, but the next step may depend on what they have written.
+            # A report, a new CA and new certificates change no member, so the last case would make nothing due. But the
+            # next step may depend on what they have written.
             case actions.FileReport() if attempt.outcome is not actions.Outcome.REFUSED:
                 return self._with_unused_fleet_due(head).with_all_due()
             case actions.CreateAuthority() | actions.IssueCertificates():
@@ -49,7 +55,7 @@ class PollingMemory:
                 return self.with_all_due() if attempt.may_have_changed_member else self
 
     def with_all_due(self) -> PollingMemory:
-        """Make every fact due, except those in `UNAFFECTED_BY_ACTIONS`."""
+        """Make every fact due, except those that keep their schedule, such as the fleet (`UNAFFECTED_BY_ACTIONS`)."""
         return replace(self, asked_at={name: at for name, at in self.asked_at.items() if name in UNAFFECTED_BY_ACTIONS})
 
     def with_due(self, fact: str) -> PollingMemory:
@@ -57,14 +63,17 @@ class PollingMemory:
         return replace(self, asked_at={name: at for name, at in self.asked_at.items() if name != fact})
 
     def with_prompt(self, fact: str) -> PollingMemory:
-        """Make this fact due, and note that it was asked for. Some facts are read only then."""
+        """Make this fact due, and add it to `prompted`. Some facts, such as `restart`, are read only if prompted."""
         return replace(self.with_due(fact), prompted=self.prompted | {fact})
 
     def _with_unused_fleet_due(self, head: GenerationRecord | None) -> PollingMemory:
         """Make the fleet due again if this round read it, but spent its action on a report or a heartbeat.
 
-        After a loss of quorum, the listing tends to be due in the same rounds as those actions. Such a round cannot
-        also prove the loss. Without a new listing in the next round, no round would ever have all the facts.
+        A proof of loss needs a listing of its own round, and a round has only one action. After a loss of quorum, the
+        listing tends to be due in the same rounds as a report or a heartbeat. So without a new listing in the next
+        round, no round might ever have both the listing and its action free.
+
+        Without a generation (`head` is None) there is no loss to prove.
         """
         this_round_at = self.asked_at.get("process")  # the process is read in every round
         read_in_this_round = self.asked_at.get("fleet") == this_round_at

@@ -1,4 +1,13 @@
-"""What an agent remembers while no quorum answers: the evidence that a proof of loss needs, and its result."""
+"""What an agent remembers while no quorum answers: the evidence that a proof of loss needs, and its result.
+
+The proof itself is in `agent.decide.recovery`. An *outage* here is a time in which no quorum confirms a member list, so
+that `observed.membership` is Unknown. Each round updates this memory in four steps:
+
+1. `after` notes since when there has been no leader, which instances the bucket names, and the ended tasks.
+2. `expecting` notes the instances that AWS or another agent's report has shown.
+3. `after_roll_call` computes the digest of the roll call.
+4. `after_rule` follows the round's action, and notes whether the deciding rule has proven the loss.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +35,8 @@ RECOVER_RULE = "recover"
 """The name of the rule that applies only when the generation is proven lost."""
 
 AWAIT_COPY_RULE = "await-copy"
-"""The name of the rule that applies while a rescue copies the data. It proves no loss, but keeps an earlier proof."""
+"""The name of the rule that applies while a rescue copies the data. It may apply without a proof of loss, so it only
+renews an earlier proof."""
 
 
 @dataclass(frozen=True)
@@ -38,29 +48,38 @@ class RecoveryMemory:
     named_since: Mapping[InstanceId, datetime] = field(default_factory=dict)
     """Since when this agent has known each instance from the newest generation's documents or reports. It asks EC2 for
     these instances by ID, in case a listing omits them."""
-    claimed_since: datetime | None = None  # since when this initial member has had its claim to the newest generation
-    expected: Expected = field(default_factory=dict)  # the instances seen in listings and reports
+    claimed_since: datetime | None = None
+    """Since when this initial member has had its claim to the newest generation. Its wait for the other initial
+    members' claims counts from then."""
+    expected: Expected = field(default_factory=dict)  # the instances seen in listings and reports during this outage
     roll_call: str = ""  # the digest of the last listing and the last reports; "": there is no roll call
     roll_call_since: datetime | None = None  # the round that first found that digest
 
     # The proof
     proven_lost: GenerationNumber | None = None  # the generation that was proven lost; a leader or a quorum clears it
-    proven_lost_at: datetime | None = None  # the last round that relied on that proof
-    proven_lost_since: datetime | None = None  # when the first such round began; stale while `proven_lost` is None
+    proven_lost_at: datetime | None = None  # the last round that relied on that proof; etcd stays down for a while
+    proven_lost_since: datetime | None = None
+    """When the first such round began. The agents' turns in the recovery count from then. It is not cleared with
+    `proven_lost`, so test that field first."""
 
     # The sources
     replay: TaskEnded | None = None  # this agent's last replay of the log archive that succeeded or failed for good
     rescue_trouble: str = ""
     """Why this disk's raft log can never be rescued. It is included in reports until the next generation."""
     ebs: Mapping[VolumeId, EbsVolume | None] = field(default_factory=dict)
-    """The awaited kept volumes, by EC2's last answer. It is empty after a failed read."""
+    """The kept volumes that the recovery waits for, by EC2's last answer. None: EC2 has no such volume. The mapping is
+    empty after a failed read."""
     ebs_before: Mapping[VolumeId, EbsVolume | None] = field(default_factory=dict)
     """The answer before that. A volume counts as deleted only if two answers in a row lack it."""
 
     def after(
         self, observed: Observation, bucket: BucketMemory, manifest: Manifest | None, ended: TaskEnded | None
     ) -> RecoveryMemory:
-        """Return the memory after this round. `expecting` and `after_roll_call` then update their own fields."""
+        """Return the memory after this round. `expecting` and `after_roll_call` then update their own fields.
+
+        `bucket` already includes this round. `manifest` is the newest snapshot's, as earlier rounds have read it.
+        `ended` is the task whose end this round is the first to see.
+        """
         updated = self._after_task(ended)
         if not isinstance(observed.claim, Unknown):
             claimed_since = (self.claimed_since or observed.now) if isinstance(observed.claim, Claim) else None
@@ -72,8 +91,9 @@ class RecoveryMemory:
         if not isinstance(observed.membership, Unknown):
             return replace(updated, leaderless_since=None, named_since={}, proven_lost=None, proven_lost_at=None)
 
-        # Collect the named instances even if a leader is seen, because that leader may serve no reads. EC2 would
-        # otherwise never be asked about them, and `status` would say that the recovery waits for them.
+        # Collect the instances that the bucket's documents name, so that later rounds ask EC2 for them by ID. Do so
+        # even if a leader is seen, because that leader may serve no reads. Otherwise EC2 would never be asked about
+        # these instances, and `status` would say that the recovery waits for them.
         named_now = named_instances(
             bucket.head, bucket.formed, known_or(observed.reports, ()), manifest, observed.served_manifest
         )
@@ -82,6 +102,8 @@ class RecoveryMemory:
         if observed.leader_seen is True:
             return replace(updated, leaderless_since=None, proven_lost=None, proven_lost_at=None)
 
+        # The time without a leader begins only in a round that knows the local process, and knows that there is no
+        # leader. A round that cannot tell neither begins that time nor ends it.
         is_unknown = isinstance(observed.leader_seen, Unknown) or isinstance(observed.process, Unknown)
         return updated if is_unknown else replace(updated, leaderless_since=self.leaderless_since or observed.now)
 
@@ -90,8 +112,8 @@ class RecoveryMemory:
         if not isinstance(observed.membership, Unknown):
             return replace(self, expected={})
 
-        # An outage begins with the last listing before it. That counts only if it is so recent that EC2 would still
-        # show the instances that were terminated since.
+        # Nothing is expected yet when an outage begins, so start from the last listing before it. Use that listing only
+        # if it is less than an hour old. EC2 then still shows each of its instances that was terminated since.
         expected = self.expected
         read_at = before.fleet_read_at
         if not expected and before.fleet is not None and read_at is not None:
@@ -101,13 +123,17 @@ class RecoveryMemory:
 
         if not isinstance(observed.reports, Unknown):
             expected = after_reports(expected, observed.reports, observed.now)
+        # A partial answer counts too: `after.fleet` is then the last complete listing, updated from that answer.
         if described(observed.fleet) is not None and after.fleet is not None:
             expected = after_a_listing(expected, after.fleet, observed.now)
 
         return replace(self, expected=expected)
 
     def after_roll_call(self, observed: Observation, ec2: Ec2Memory) -> RecoveryMemory:
-        """Return the memory with the roll call's digest updated. A round without the reports keeps the last one."""
+        """Return the memory with the roll call's digest updated. A round without the reports keeps the last digest.
+
+        There is a digest only while this agent sees no leader, and once it has had a complete listing.
+        """
         if self.leaderless_since is None or ec2.fleet is None:
             digest = ""
         elif isinstance(observed.reports, Unknown):
@@ -120,9 +146,10 @@ class RecoveryMemory:
         return replace(self, roll_call=digest, roll_call_since=observed.now if digest else None)
 
     def after_rule(self, rule: str, head: GenerationRecord | None, began: datetime, now: datetime) -> RecoveryMemory:
-        """Record that the generation is lost if the rule that decided this round relies on that.
+        """Note that `head` is lost if `rule`, the name of the rule that decided this round, relies on a proof of that.
 
-        `began` is the start of the round, and `now` the end of its action.
+        Rules are pure and store nothing, so the memory learns of a proof only by this name. `began` is the start of the
+        round, and `now` the end of its action.
         """
         if head is None:
             return self
@@ -134,7 +161,10 @@ class RecoveryMemory:
         return replace(self, proven_lost=head.generation, proven_lost_at=now, proven_lost_since=since)
 
     def _after_task(self, ended: TaskEnded | None) -> RecoveryMemory:
-        """Keep a rescue's permanent failure and a replay's outcome. They must outlast the start of the next task."""
+        """Keep a rescue's permanent failure, and a replay's success or permanent failure (`final`).
+
+        The observation shows an ended task only until the next task starts, and the recovery needs these for longer.
+        """
         match ended:
             case TaskEnded(task=RescueLog(), trouble=Unknown() as why, final=True):
                 return replace(self, rescue_trouble=why.detail)

@@ -1,4 +1,8 @@
-"""What an agent remembers of how clients reach the cluster: DNS records and target groups."""
+"""What an agent remembers of how clients reach the cluster: DNS records and target groups.
+
+The leader's agent keeps the DNS records up to date. After a change of the member list, the followers' agents check
+them too, and correct them if the leader's agent has not. Each agent registers its own instance in the target groups.
+"""
 
 from __future__ import annotations
 
@@ -20,9 +24,11 @@ class RoutingMemory:
     """DNS records and target groups as last read. None: they must be read, as after a change."""
 
     published: frozenset[RecordSet] | None = None
-    """Kept only by the leader's agent: a follower's copy would be stale by the time its member becomes leader."""
+    """The DNS records. Only the leader's agent keeps them: a follower's copy would be stale by the time its member
+    becomes leader."""
     dns_checked_at: datetime | None = None
-    """When the DNS records were last seen to include this voter's address and no former voter's."""
+    """When the DNS records were last seen to include this voter's address and no former voter's. None: the last read
+    did not show that. A follower's agent stops checking once this is later than the last change of the member list."""
     targets: tuple[TargetGroup, ...] | None = None  # the configured target groups, with their targets' health
     targets_read_at: datetime | None = None
 
@@ -30,6 +36,9 @@ class RoutingMemory:
         updated = self
         if not isinstance(observed.targets, Unknown):
             updated = replace(updated, targets=observed.targets, targets_read_at=observed.now)
+
+        # The DNS records can be judged only with the member list and the local member's ID. `correction` is what a
+        # follower's agent would have to write, and is empty if the records need no change.
         if policy.dns is None or isinstance(observed.local, Unknown) or isinstance(observed.membership, Unknown):
             return updated
         if not isinstance(observed.dns, Unknown):
@@ -38,6 +47,7 @@ class RoutingMemory:
         return updated if observed.local_is_leader else replace(updated, published=None)
 
     def after_attempt(self, attempt: Attempt) -> RoutingMemory:
+        """Return the memory after an action, without the value that the action may have made outdated."""
         if isinstance(attempt.action, RegisterTarget | DeregisterTarget):
             return replace(self, targets=None)
         if isinstance(attempt.action, PublishRecords) and self.is_outdated_by(attempt):

@@ -1,4 +1,8 @@
-"""What an agent remembers of the background tasks that have ended."""
+"""What an agent remembers of the background tasks that have ended.
+
+`observed.work` shows an ended task in every round until the next task starts. This memory counts each end once, and
+keeps what the rules need for longer. A task has failed if it has a `trouble`.
+"""
 
 from __future__ import annotations
 
@@ -19,15 +23,18 @@ from agent.model.observation import Observation
 class TaskMemory:
     """The outcomes of this agent's tasks."""
 
-    failures: int = 0  # consecutive failed tasks
+    failures: int = 0  # how many tasks in a row have failed, of any kind; the pause before the next try grows with it
     failed_kinds: frozenset[str] = frozenset()  # the external names of those tasks
     awaits_retry: bool = False
-    """Whether the last failure was the first of its kind. Nothing shows yet that its cause lasts, so a recovery retries
-    once before it alerts."""
-    refusal: TaskEnded | None = None  # the last task that ended, if it proved its data unusable
+    """Whether the last failure was the first of its kind of task in this series. Its cause may be transient, so a
+    recovery retries once before it alerts."""
+    refusal: TaskEnded | None = None
+    """The last task that ended, if it proved its data unusable (`final`). It keeps the alert raised while the next try
+    runs."""
     ended_at: datetime | None = None  # when the last task ended
     defragmented: Mapping[MemberId, datetime] = field(default_factory=dict)
-    """When this agent last tried to defragment each member, successfully or not. Cleared when it compacts."""
+    """When this agent last tried to defragment each member, successfully or not. A compaction by this agent clears it,
+    because that frees more pages, and so makes another try worthwhile."""
 
     def newly_ended(self, observed: Observation) -> TaskEnded | None:
         """Return the task whose end this round is the first to see."""

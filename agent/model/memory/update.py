@@ -1,4 +1,10 @@
-"""Combines the parts of the memory, and updates them in order after an observation or an action."""
+"""Combines the parts of the memory, and updates them in order after an observation or an action.
+
+A round calls `remember` with its observation, and `remember_result` after its action. In between, it may read the hold
+or probe the members, and then calls `remember_hold` or `remember_probe` before it decides again.
+
+Nothing here is stored on disk. After a restart of the agent, the memory is empty, and every time begins again.
+"""
 
 from __future__ import annotations
 
@@ -49,11 +55,15 @@ class Memory:
 
 def remember(memory: Memory, observed: Observation, policy: Policy) -> Memory:
     """Return the memory after this observation. A part that needs another's new value is updated after it."""
-    # The observation does not say whether its listing has read the groups. It has if they were due. An extra read of
-    # them in between is not recorded.
+    # The observation does not say whether its listing has read the groups. The loop reads them whenever
+    # `groups_are_due`, so ask that again, of the same memory that the loop had. An extra read of the groups is not
+    # noted, so the next regular one is not postponed.
     ec2 = memory.ec2.after(observed, groups_read=groups_are_due(memory, observed.now, policy))
+
+    # The newest record has changed, so a new generation has begun.
     if not isinstance(observed.head, Unknown) and observed.head != memory.bucket.head:
         memory = _for_new_generation(memory)
+
     bucket = memory.bucket.after(observed)
     etcd = memory.etcd.after(observed)
     ended = memory.tasks.newly_ended(observed)
@@ -100,13 +110,14 @@ def remember_hold(memory: Memory, observed: Observation) -> Memory:
 def remember_probe(memory: Memory, observed: Observation) -> Memory:
     """Return the memory after the probe that precedes an action.
 
-    The probe's entries stay due. So a member that has failed the probe counts as working only once it has applied them.
+    `remember` has already seen this round, and only the health memory needs the probe. It keeps the probe's entries
+    due. So a member that has failed the probe counts as working only once it has applied them.
     """
     return replace(memory, health=memory.health.after(observed))
 
 
 def remember_result(memory: Memory, decision: Decision, result: Result, now: datetime) -> Memory:
-    """Return the memory after an action."""
+    """Return the memory after an action, which has ended at `now`."""
     attempt = Attempt(decision.action, result.outcome, now)
     head = memory.bucket.head
     return replace(
@@ -123,19 +134,23 @@ def remember_result(memory: Memory, decision: Decision, result: Result, now: dat
 
 
 def groups_are_due(memory: Memory, now: datetime, policy: Policy) -> bool:
-    """Return whether the next read of the fleet should also read the groups and their desired capacity."""
+    """Return whether the next read of the fleet should also read the groups and their desired capacity.
+
+    The groups are normally read every `groups_interval`. While a rule waits for a change that only they show, they are
+    read with every listing.
+    """
     read_at = memory.ec2.groups_read_at
     lifecycle = memory.lifecycle
     if read_at is None or memory.etcd.unsettled_since is not None:
         return True  # they were never read, or the local etcd is no working voter
     if lifecycle.terminating_since is not None or lifecycle.launching_since is not None:
-        return True  # to see which other instances are launching or terminating, and whether a hook waits by now
+        return True  # this instance launches or terminates: see which others do, and whether its hook waits by now
     if lifecycle.protected and policy.protect_voters:
-        return True  # to see whether the desired capacity has fallen
+        return True  # this instance is protected from scale-in: see whether the desired capacity has fallen
     up = memory.ec2.fleet.up if memory.ec2.fleet else ()
     if any(phase_of(instance.lifecycle) is LifecyclePhase.REPLACING for instance in up):
-        return True  # only its group shows that the instance is back
+        return True  # an instance's root volume is being replaced, and only its group shows when that has ended
     if policy.replace_unhealthy and now - min(memory.cluster.silent_since.values(), default=now) >= LONG_SILENT:
-        return True  # to see whether that member's terminating hook waits
+        return True  # a member has been silent for long: see whether its instance waits in the terminating hook
 
     return now - read_at >= policy.groups_interval
