@@ -2,6 +2,11 @@
 
 The pages are Markdown. They are parsed into markdown-it's tokens, and printed as plain text. The runbook is the page
 docs/operate.md. Its *entries* are its sections, in groups by symptom. The command needs no settings and no network.
+
+An *anchor* is the name behind the "#" of a link, such as `disk-full`. Each heading has one, and a section's text may
+have more. The argument is first taken for a page or an anchor. If there is no such thing, it is searched for as text.
+
+`files()` has the path of each installed page by its name without folders: "tls.md", and also "tls".
 """
 
 from __future__ import annotations
@@ -28,7 +33,7 @@ from agent.telemetry.runbook_source import RUNBOOK, files, parse, short_link, wo
 if TYPE_CHECKING:
     from markdown_it.token import Token
 
-MOST_MATCHES = 5
+MOST_MATCHES = 5  # a search prints excerpts of this many matches. It names the entries of all
 TO_PRINT = "To print one: etcd-asg-agent runbook ENTRY"
 
 PREFIXES = ("", "waiting-", "unknown-", "etcd")
@@ -39,6 +44,7 @@ A metric's label says `quorum` for the entry `waiting-quorum`. With "etcd", `NoQ
 
 FILLER = re.compile(r".|\d\d|am|an|as|at|be|by|do|if|in|is|it|me|my|of|on|or|so|to|we")
 """A word that a search ignores: one character, two digits, or a listed one. Others count, such as "no" and "S3"."""
+
 UNBROKEN = "\0"
 """Stands for a space inside code while a paragraph is wrapped, so that a command can be copied."""
 
@@ -96,7 +102,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def names() -> list[str]:
-    """Return each anchor of the runbook's entries, and the shortest name of each page."""
+    """Return each anchor of the runbook's entries, and each page's name without `.md`."""
     sections = _sections(files()[RUNBOOK])[1:]  # the first section is the whole page
     anchors = (anchor for section in sections for anchor in (section.anchor, *section.inner_anchors))
     return [*dict.fromkeys(anchors), *_pages()]
@@ -112,10 +118,11 @@ def _runbook(args: argparse.Namespace) -> int:
     # The argument may be pasted from a URL, a log line or a sentence. Remove what those put around a name.
     given = unquote(" ".join(args.entry)).strip().removeprefix("runbook=").strip("\"'`<>(),.")
     if not given:
-        console.record(entries=names())
+        console.record(entries=names())  # `record` only adds fields to the result of `--json`
         console.rows(_listing(width))
         return 0
 
+    # Take the first that applies: a file that is not Markdown, a section or page, a search, or else an error.
     page, anchor = _page_and_anchor(given)
     is_link = re.fullmatch(r"\S*(#\S*|\.md)", given)  # a wrong link is an error, and no text to search for
     if page.suffix != ".md":
@@ -182,6 +189,7 @@ def _find(page: Path, name: str) -> Section | None:
     # An inner section comes after the one that contains it, and so replaces it here.
     by_anchor = {anchor: section for section in sections for anchor in section.inner_anchors}
     by_anchor |= {section.anchor: section for section in sections}
+    # Try the name as it is, and then with each beginning that may have been left out.
     return next(filter(None, (by_anchor.get(prefix + _slug(name)) for prefix in PREFIXES)), None)
 
 
@@ -191,6 +199,7 @@ def _slug(name: str) -> str:
 
 
 def _pages() -> list[str]:
+    """Return the name of each installed file once, without `.md`."""
     return sorted({path.name.removesuffix(".md") for path in files().values()})
 
 
@@ -199,6 +208,7 @@ def _search(given: str, width: int) -> list[tuple[str, str]]:
     """Return the entry's name and an excerpt for each match, the best first."""
     asked = _stems(given)
     rated = [(_relevance(passage, asked), passage) for passage in _passages(files()[RUNBOOK])]
+    # The tuples compare from the left, so a stronger sign outweighs all weaker ones.
     rated.sort(key=lambda pair: pair[0], reverse=True)
     return [(passage.entry, _excerpt(passage, width)) for relevance, passage in rated if any(relevance)]
 
@@ -227,7 +237,7 @@ def _is_phrase(stems: str) -> bool:
 
 
 def _occurrences(asked: str, text: str) -> int:
-    """Return how often the text has the rarest of the asked words."""
+    """Return how often the text has the rarest of the asked words, apart from `FILLER`. So 0 if it lacks one."""
     stems = _stems(text).split()
     return min((stems.count(word) for word in asked.split() if not FILLER.fullmatch(word)), default=0)
 

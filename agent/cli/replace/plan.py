@@ -1,6 +1,17 @@
 """Decides whether `replace` may terminate an instance, and what it still waits for afterwards.
 
-The agents remove the member and admit its successor. No state is kept: each read of the cluster shows how far that is.
+The command asks Auto Scaling to terminate the instance. The group's terminating lifecycle hook ("the hook") keeps the
+instance running until its agent has let the member leave. The group launches a *successor*, which the agents admit.
+If the instance's agent does not work, the hook is *abandoned*, and the command completes it in place of that agent.
+
+`reading.py` reads the facts, `State` and `Setup`. `command.py` then uses these functions, in this order:
+
+1. `obstacles` says why the termination must not begin.
+2. `consequences` says what the operator confirms.
+3. `awaited` says, in each poll, what is still missing. `risks` says why an abandoned hook must not be completed.
+4. `successor` names the new instance.
+
+The command stores no progress. Each read of the cluster shows how far the replacement is, so a rerun can follow it.
 """
 
 from __future__ import annotations
@@ -40,16 +51,17 @@ class State:
     """The cluster at one moment, and the instance that is to go."""
 
     instance: InstanceId
-    group: str
+    group: str  # the Auto Scaling group of `instance`
     fleet: Fleet
-    members: Fitness | Unknown  # a quorum's member list, with each member's health
+    members: Fitness | Unknown  # a quorum's member list, with each member's health. Unknown: no such list was read
     hold: Hold | Unknown | None = None  # of the cluster, or of one of its instances
     agent: AgentState = AgentState.RUNNING  # on `instance`
     doing: Mapping[str, str] = field(default_factory=dict)  # by instance: the reason for its agent's last decision
-    seen_by_another: Row | None = None  # `instance` in another agent's summary; read only if `hook_waits_in_vain`
+    seen_by_another: Row | None = None  # `instance` in another agent's summary; read only to confirm its silence
 
     @property
     def member(self) -> Member | None:
+        """The member on the instance that is to go. None if it has none, or the members are unknown."""
         return self.member_on(self.instance)
 
     def member_on(self, instance: str) -> Member | None:
@@ -104,7 +116,7 @@ class State:
 
     @property
     def is_abandoned(self) -> bool:
-        """Whether the hook waits in vain, beyond doubt. The command completes it if that lasts."""
+        """Whether the hook waits in vain, beyond doubt. The command completes it after `ABANDONED_AFTER` of this."""
         return self.hook_waits_in_vain and not self.silence_is_in_doubt
 
 
@@ -117,7 +129,7 @@ class Setup:
     in_handover: bool = False
     volume: VolumeId | None = None  # the instance's kept volume
     restarted_by: str | None = None  # the operator whose `restart` is asking an agent to stop its etcd
-    doubts: tuple[str, ...] = ()  # sentences about what could not be checked
+    doubts: tuple[str, ...] = ()  # a warning for each other voter that may have a spot notice: its agent did not say
     differing: tuple[Member, ...] = ()  # the members whose data differs from the majority's
     prerequisites: Prerequisites = field(default_factory=Prerequisites)  # what a successor needs to launch and work
 
@@ -128,6 +140,7 @@ class Setup:
 def why_foreign(fleet: Fleet, instance: InstanceId) -> str | None:
     """Return why no group of this cluster can replace the instance, or None if one can."""
     listed = fleet.find(instance)
+    # An `outsider` lacks the fleet's tags, and is in none of its groups.
     if listed is None or listed.outsider:
         return (
             f"{instance} is not an instance of this cluster, "
@@ -151,6 +164,9 @@ def obstacles(state: State, setup: Setup) -> list[str]:
         reasons.append(
             f"{why}: add one, or terminate the instance by hand (docs/tasks/everyday.md#replace-an-instance)"
         )
+
+    # `findings` are the faults in AWS that hinder a replacement. Only one that is certain to keep every successor out
+    # is an obstacle. `consequences` shows the others as notes.
     reasons += (f"{finding}: {finding.fix}" for finding in findings(setup.prerequisites) if finding.bars_successors)
     return [*reasons, *_suspension(state)]
 
@@ -162,6 +178,7 @@ def risks(state: State, setup: Setup) -> Iterator[str]:
         yield state.members.detail
         return
 
+    # `REPLACE` demands that at least two other voters remain, and that every other voter is fit.
     yield from state.members.why_needed(state.member, REPLACE)
     if state.member_answers and state.lacks_agent:
         fix = "run `systemctl restart etcd-asg-agent` there, or stop its etcd if the agent is beyond repair"
@@ -175,10 +192,14 @@ def risks(state: State, setup: Setup) -> Iterator[str]:
 
 
 def _differences(state: State, setup: Setup) -> Iterator[str]:
-    """Yield why a replacement would spread or keep the data of a member that differs from the majority."""
+    """Yield why a replacement would spread or keep the data of a member that differs from the majority.
+
+    To replace the differing member itself is allowed, unless its data would survive: on its kept volume, or because it
+    is the leader, whose data a new learner copies.
+    """
     fix = "remove that member as `status` shows"
     if state.member not in setup.differing:
-        # Another member differs. That blocks only the replacement of a member that answers: a broken one may still go.
+        # If another member differs, that blocks only the replacement of a member that answers. A silent one may go.
         if state.member_answers:
             for member in setup.differing:
                 yield f"{member} has other data than the majority, and a successor may copy it: first {fix}"
@@ -189,6 +210,7 @@ def _differences(state: State, setup: Setup) -> Iterator[str]:
 
 
 def _hold(state: State) -> Iterator[str]:
+    """Yield a hold, or the failure to read it. During a hold the member could not leave, and no successor join."""
     if isinstance(state.hold, Unknown):
         yield f"it is unknown whether the cluster is on hold: {state.hold.detail}"
     elif state.hold is not None:
@@ -203,7 +225,10 @@ def _suspension(state: State) -> Iterator[str]:
 
 
 def _changes(state: State) -> Iterator[str]:
-    """Yield what is changing apart from the instance. A standby learner that keeps up is no change."""
+    """Yield what else is changing in the cluster: other instances, the group's size, and learners that join.
+
+    Before the termination, each of these is an obstacle. Afterwards, the command waits until none is left.
+    """
     for other in state.fleet.live:
         if other.id != state.instance and other.lifecycle not in (None, "InService"):
             yield _with_agent(state, other.id, f"{other.id} is not in service ({other.lifecycle})")
@@ -221,7 +246,8 @@ def _changes(state: State) -> Iterator[str]:
         wanted = state.fleet.desired_capacity
         yield f"the desired capacity is {wanted}, and Auto Scaling has {wanted + surplus}"
 
-    # A learner is a standby only if no voter is missing, and it is fit. A higher grade is a worse one.
+    # A standby learner is no change. A learner is a standby only if no voter is missing and it is fit, which is the
+    # lowest grade.
     if isinstance(state.members, Fitness) and state.members.leader:
         membership = state.members.membership
         for learner in (member for member in membership.learners if member != state.member):
@@ -243,7 +269,7 @@ def consequences(state: State, setup: Setup) -> Iterator[str]:
         yield f"{state.instance} is already terminated."
         return
 
-    assert isinstance(state.members, Fitness)
+    assert isinstance(state.members, Fitness)  # `Reader.before_a_change` raises if the members are unknown
     if state.has_begun:
         yield f"{state.instance} is already terminating, and no other instance is terminated."
     else:
@@ -275,6 +301,7 @@ def consequences(state: State, setup: Setup) -> Iterator[str]:
 
 
 def _doubts_about_successor(prerequisites: Prerequisites) -> Iterator[str]:
+    """Yield a note for each fault in AWS that may hinder the successor, and one for what could not be checked."""
     yield from (f"Note that {finding}." for finding in findings(prerequisites))
     if prerequisites.unread:
         unread = ", ".join(prerequisites.unread)
@@ -317,7 +344,8 @@ def _why_members_are_not_whole(state: State) -> Iterator[str]:
     membership = state.members.membership
     voters = voters_wanted(membership, state.fleet)
 
-    # A group with more instances than voters has one standby learner: with 4 instances, 3 voters and 4 members.
+    # The number of members to wait for. A group with more instances than voters has one standby learner: 4 instances
+    # give 3 voters and 4 members. If the capacity is not in instances (`uncounted`), only the voters are awaited.
     members = voters if state.fleet.uncounted else min(state.fleet.desired_capacity, voters + 1)
     if state.member is not None:
         yield f"member {state.member.id} is still listed on {state.instance}"
@@ -339,7 +367,8 @@ def _since_termination(state: State, activities: Sequence[ScalingActivity]) -> l
 def successor(state: State, activities: Sequence[ScalingActivity], before: Collection[str] | None) -> Instance | None:
     """Return the group's new instance, or None if it cannot be told.
 
-    `before` are the IDs of the instances before the termination, or None if an earlier run began that.
+    `before` are the IDs of the instances that were up before the termination. It is None if the termination had begun
+    before this run of the command. The group's activities since the termination then identify the successor.
     """
     in_group = (instance for instance in state.fleet.up if instance.group == state.group)
     if before is not None:

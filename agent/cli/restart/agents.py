@@ -18,14 +18,17 @@ from agent.wiring.status_client import ask_for_view, operators_patience
 
 
 class Agents(Protocol):
-    """The HTTP ports of the cluster's agents."""
+    """The HTTP ports of the cluster's agents. `HttpAgents` is the real implementation, and tests pass their own."""
 
     def summary(self) -> Summary:
-        """Return a new summary. Raise Unavailable if no agent gives one."""
+        """Return a new summary from the best informed agent. Raise Unavailable if there is none."""
         ...
 
     def view(self, instance: str, *, prompt: bool = False) -> AgentAnswer:
-        """Ask one agent for its view. `prompt` also makes it read the bucket's restart request in its next round."""
+        """Ask one agent for its view. A failure raises nothing, and shows in the answer's `state`.
+
+        `prompt` also makes the agent read the bucket's restart request in its next round.
+        """
         ...
 
     def spot_notices(self, instances: Sequence[str]) -> Notices:
@@ -38,10 +41,11 @@ class HttpAgents:
 
     def __init__(self, clients: Wiring) -> None:
         self._settings = clients.settings
-        self._fleet = read_fleet(clients)
+        self._fleet = read_fleet(clients)  # if this is Unknown, `summary` raises with the reason
         up = () if isinstance(self._fleet, Unknown) else self._fleet.up
+        # By instance ID. `summary` corrects an address if that instance's agent answers at its other one.
         self._addresses: dict[str, str] = {instance.id: instance.private_ip for instance in up if instance.private_ip}
-        self._has_asked = False
+        self._has_asked = False  # whether `summary` has been called
 
     def summary(self) -> Summary:
         # The first time, wait for every agent, to learn at which address each answers: an instance may have two.
@@ -64,6 +68,8 @@ class HttpAgents:
             # The address may have passed to another instance, whose view must not count.
             if answer.view is None or answer.view.instance == instance:
                 return answer
+
+        # The instance has no known address, or another instance has answered there.
         return AgentAnswer(AgentState.UNKNOWN)
 
     def spot_notices(self, instances: Sequence[str]) -> Notices:
@@ -71,4 +77,5 @@ class HttpAgents:
 
 
 def notices_of_members(agents: Agents, summary: Summary) -> Notices:
+    """Return the spot interruption notices of all members that have an agent, also of those that do not restart."""
     return agents.spot_notices([row.instance for row in members_of(summary)])

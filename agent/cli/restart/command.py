@@ -1,4 +1,8 @@
-"""`etcd-asg-agent restart [INSTANCE …]`: restarts the members' etcd in turn, the leader last."""
+"""`etcd-asg-agent restart [INSTANCE …]`: restarts the members' etcd in turn, the leader last.
+
+This module has the flags, the confirmation and the output. `agents.py` reads the facts, `plan.py` chooses the members
+and their order, and `turns.py` has each member restarted by its agent.
+"""
 
 from __future__ import annotations
 
@@ -58,6 +62,8 @@ def restart_with(args: argparse.Namespace, clients: Wiring, agents: Agents, who:
         console.say(*_plan_lines(cluster, order))
     else:
         console.note(*_plan_lines(cluster, order))
+        # The order is read again after the prompt. The command refuses if it then has an instance that was not shown.
+        # A changed order, or fewer instances, need no new confirmation.
         order = confirmed(
             order,
             ask=partial(require_word, "restart", yes=args.yes),
@@ -107,13 +113,17 @@ class _Order(NamedTuple):
 
 
 def _read_order(clients: Wiring, agents: Agents, wanted: Sequence[str]) -> _Order:
-    """Return the members to restart, or raise Refused."""
+    """Return the plan, from fresh facts. `wanted` are the instances that the operator has named; empty means all.
+
+    Raise Refused if no restart may begin now, and Unavailable if no agent gives a summary.
+    """
     summary = agents.summary()
     answers = {row.instance: agents.view(row.instance) for row in plan.members_of(summary)}
     notices = notices_of_members(agents, summary)
     targets = plan.choose(summary, answers, wanted, notices.found)
     if isinstance(targets, plan.NoRestart):
         raise Refused(f"nothing was changed: {targets.why}")
+    # This run has written no request yet, so any request in the bucket is that of another run.
     if why := why_busy(clients.bucket.restart_request()):
         raise Refused(f"nothing was changed: {why}")
 
@@ -124,6 +134,7 @@ def _read_order(clients: Wiring, agents: Agents, wanted: Sequence[str]) -> _Orde
 
 
 def _plan_lines(cluster: str, planned: _Order) -> list[str]:
+    """Return the plan as the operator sees it: the numbered members, those that are left out, and the remarks."""
     targets, summary, remarks = planned
     notes = {Role.LEADER: "the leader, which first transfers its leadership", Role.LEARNER: "a learner"}
     order = (

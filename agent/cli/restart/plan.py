@@ -1,6 +1,13 @@
 """Chooses the members that `restart` restarts and their order, or says why it must not.
 
-It judges by the agents' summary and views alone, so the command needs no access to etcd.
+It judges by what the agents report, so the command needs no access to etcd:
+
+- The *summary* has one `Row` for each member, with its role and its health.
+- Each agent's *view* has a part `restart`. That names the running etcd `process`, any `obstacle` that would keep etcd
+  from starting again, and the settings that a restart `applies`.
+
+`choose` and `effects` make the plan. `turns.py` uses the other public functions while it restarts one member after
+another, and asks `why_not_now` again before each request.
 """
 
 from __future__ import annotations
@@ -15,8 +22,10 @@ from agent.summary.values import AgentState, Role, Row, Summary
 from agent.summary.views import AgentAnswer
 
 _BY_HAND = "`systemctl stop etcd` on its instance, and the agent starts it again"
+"""How to restart one etcd without this command. In a message, it follows the word "run"."""
 
 _ORDER = (Role.LEARNER, Role.VOTER, Role.LEADER)
+"""The order of the restarts. The leader goes last, so that the leadership has to move only once."""
 _TOO_OLD = f"is too old for this command: upgrade it, or run {_BY_HAND}"
 _AGENT_FAULTS = {
     AgentState.RUNNING: _TOO_OLD,  # it runs, and yet its view has no part about restarts
@@ -56,7 +65,8 @@ def choose(
 ) -> tuple[Target, ...] | NoRestart:
     """Return the members on the `wanted` instances, or else all: learners first, and the leader last.
 
-    `agents` has each member's agent's answer. `noticed` are the instances that have a spot interruption notice.
+    `agents` has, by instance, the answer of the agent of each member in `members_of(summary)`. `noticed` are the
+    instances that have a spot interruption notice. Return a `NoRestart` if the restarts must not begin now.
     """
     if why := why_not_now(summary, wanted, noticed):
         return NoRestart(why)
@@ -67,7 +77,7 @@ def choose(
     if unknown := [instance for instance in wanted if instance not in rows]:
         return NoRestart(f"{unknown[0]!r} is not an instance of a member with an agent: give one of {', '.join(rows)}")
 
-    # Each of those agents must be able to restart its etcd. Collect all faults, so that one run names them all.
+    # The agent of each wanted member must be able to restart its etcd. Collect all faults, so that one run names all.
     targets = []
     faults = []
     for row in (rows[instance] for instance in sorted(set(wanted or rows))):
@@ -82,7 +92,8 @@ def choose(
         else:
             targets.append(Target(row.instance, str(row.member), row.role, restart.process))
 
-    # An agent that reloads its CAs restarts etcd by itself, and two members could then be down at once.
+    # An agent that reloads its CAs restarts etcd by itself, and two members could then be down at once. So this checks
+    # every agent, and not only those of the wanted members.
     reloading = (
         instance
         for instance, answer in agents.items()
@@ -118,6 +129,7 @@ def effects(targets: Sequence[Target], agents: Mapping[str, AgentAnswer], given:
 
 
 def would_stay_down(instance: str, obstacle: str) -> str:
+    """Return the refusal for an agent that reports an obstacle to the next start of its etcd."""
     return f"etcd on {instance} might not start again: {obstacle}"
 
 
@@ -137,7 +149,7 @@ def _objections(summary: Summary, instances: Sequence[str], noticed: Sequence[st
     # The other voters must be a quorum, which takes three voters. A learner can restart in a cluster of any size.
     voters = sum(row.votes for row in summary.members)
     stops_a_voter = not instances or any(row.votes and row.instance in instances for row in summary.members)
-    quorum = RESTART.enough(voters)
+    quorum = RESTART.enough(voters)  # a majority of all voters, including the one that restarts
     if stops_a_voter and voters - 1 < quorum:
         count = counted(voters, "voter")
         yield (
@@ -175,15 +187,18 @@ def has_left(target: Target, summary: Summary) -> bool:
 
 
 def next_of(left: Sequence[Target], summary: Summary) -> Target:
-    """Return the first remaining target that does not lead, or else the leader. The leadership may have moved."""
+    """Return the first of the remaining targets that does not lead, or else the leader.
+
+    This takes the roles from the summary, and not from the targets: the leadership may have moved since the plan.
+    """
 
     def leads(target: Target) -> bool:
         row = row_of(target, summary)
         return row is not None and row.role is Role.LEADER
 
-    return min(left, key=leads)
+    return min(left, key=leads)  # False sorts before True, and `min` takes the first of equals
 
 
 def serves(row: Row, summary: Summary) -> bool:
-    """Return whether the member works and has caught up, in a cluster with a quorum."""
+    """Return whether the member works and is not known to be far behind the leader, in a cluster with a quorum."""
     return summary.no_quorum_since is None and row.works and (row.behind or 0) < FAR_BEHIND

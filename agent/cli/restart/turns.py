@@ -2,6 +2,13 @@
 
 The agents stop and start etcd, and transfer the leadership. So the command needs no access to etcd, and a command that
 dies leaves no member down.
+
+The bucket has room for one *request*, which names the etcd process that is to restart. A member's *turn* has these
+steps, and each poll finds from the agents' answers which of them applies:
+
+1. While the old process works, keep the request in the bucket.
+2. Wait until a new process serves.
+3. Wait until that process has served for `HEALTHY_FOR`.
 """
 
 from __future__ import annotations
@@ -55,16 +62,18 @@ def why_busy(found: RestartRequest | None, own: Nonce | None = None) -> str:
 
 @dataclass
 class Turns:
-    """One run of the command. `timeout` is for each member."""
+    """One run of the command. The caller calls `run` once, and then reads `restarted` and `gone`."""
 
     agents: Agents
     bucket: S3Bucket
     clock: Clock
     who: str  # the operator
     nonce: Nonce  # identifies this run's requests in the bucket
-    timeout: timedelta
+    timeout: timedelta  # for each member's turn
     same_cluster: Sequence[str]  # the arguments that a printed command repeats
-    summary: Summary  # the last one
+    summary: Summary  # the one that was read last
+
+    # The progress of the run
     restarted: list[plan.Target] = field(default_factory=list)
     gone: list[plan.Target] = field(default_factory=list)  # they left the cluster before their restart had ended
     _asked: list[plan.Target] = field(default_factory=list)  # so that each request is recorded once for `history`
@@ -78,6 +87,7 @@ class Turns:
                 target = plan.next_of(remaining, self.summary)
                 console.note(f"[{len(targets) - len(remaining) + 1}/{len(targets)}] {target.instance}")
                 self._serving = None
+                # `wait_for` polls until the list is empty. It retries after a CallError, and raises at the timeout.
                 wait_for(partial(self._poll, target), self.clock, self.timeout, self._how_to_go_on(remaining))
                 remaining.remove(target)
         except _GiveUp as error:
@@ -104,6 +114,8 @@ class Turns:
             console.note(f"{target.instance} has left the cluster, and is skipped")
             self.gone.append(target)
             return []
+
+        # Without a row and a running agent's view, no step can be told. Wait for them, until the timeout.
         if row is None or view is None or view.restart is None or answer.state is not AgentState.RUNNING:
             return [f"waiting for the agent on {target.instance} ({answer.state}); see `status`"]
 
@@ -128,7 +140,9 @@ class Turns:
 
     def _ask(self, target: plan.Target, view: AgentView, *, leads: bool) -> str:
         """Ask the agent for the restart, unless the cluster cannot spare the member now. Return what is awaited."""
-        assert view.restart is not None
+        assert view.restart is not None  # `_poll` has checked that
+
+        # An obstacle needs an operator, so give up. The reasons below may pass by themselves, so wait for those.
         if view.restart.obstacle:
             raise _GiveUp(plan.would_stay_down(target.instance, view.restart.obstacle))
 
@@ -144,14 +158,18 @@ class Turns:
 
         # Make the agent read the request at once. What it answers shows only in the view of the next poll.
         self.agents.view(target.instance, prompt=True)
-        if view.restart.delay:
+        if view.restart.delay:  # what the agent itself waits for, before it stops etcd
             return f"the agent on {target.instance} waits: {view.restart.delay}"
 
         what = "transfer the leadership, and restart etcd" if leads else "restart etcd"
         return f"asking the agent on {target.instance} to {what}{_trouble(view)}"
 
     def _keep_in_force(self, request: RestartRequest) -> None:
-        """Write the request unless the bucket has it already, and it is young. Give up if another run's is there."""
+        """Write the request, unless the bucket has it already and it needs no renewal. Give up at another run's.
+
+        The request is no lock, because the read and the write are separate. In a rare race, two runs can stop two
+        members. That costs seconds without a quorum, and no data.
+        """
         try:
             in_force = self.bucket.restart_request()
             if why := why_busy(in_force, self.nonce):
@@ -159,7 +177,7 @@ class Turns:
             # The comparison of two requests ignores their ages.
             if in_force is None or in_force != request or in_force.age_seconds >= RENEW_AFTER_SECONDS:
                 self.bucket.request_restart(request)
-        except Refused as refusal:
+        except Refused as refusal:  # as for a missing permission. `wait_for` would retry that until the timeout
             raise _GiveUp(str(refusal)) from None
 
     def _withdraw(self) -> None:
@@ -170,6 +188,7 @@ class Turns:
                 self.bucket.request_restart(None)
 
     def _how_to_go_on(self, remaining: Sequence[plan.Target]) -> str:
+        """Return the end of a failure's message: what has restarted, and the command that restarts the rest."""
         done = ", ".join(target.instance for target in self.restarted) or "none"
         command = shlex.join(
             ("etcd-asg-agent", "restart", *(target.instance for target in remaining), *self.same_cluster)

@@ -1,4 +1,9 @@
-"""Opens backups that are not the live bucket's: `--as-of TIME` reads the bucket as it was."""
+"""Opens backups that are not the live bucket's: `--as-of TIME` reads the bucket as it was.
+
+That helps after the backups were deleted or overwritten, because a bucket with versioning still has the old objects.
+A *view* (`PastObjects`) is a read-only bucket that shows each object in the version that was current at that time.
+Old versions may have expired, so this module also warns of what the view may lack.
+"""
 
 from __future__ import annotations
 
@@ -112,7 +117,7 @@ def backups_as_of(
         raise Refused(f"{NEEDS}: {refused}") from refused
 
     # Warn before refusing an empty view, because a warning may explain why it is empty.
-    past = clients.reading(view)
+    past = clients.reading(view)  # the same clients, but with the view in place of the bucket
     doubts = (*_why_incomplete(clients, time), *_deleted_earlier(view, past))
     for warning in (*doubts, *own_clock_warnings(clients.clock.wall, clients.objects.now)):
         console.note(f"warning: {warning}")
@@ -128,6 +133,8 @@ def _deleted_earlier(view: PastObjects, past: Wiring) -> Iterator[str]:
 
     Retention never deletes those chunks, so something else has, and an earlier `--as-of` would keep their writes.
     This is typical of `aws s3 rm --recursive`, which deletes `log/` before it reaches the snapshots.
+
+    `past` are the clients that read through `view`.
     """
     from agent.bucket.chunk_store import chunk_folder
 
@@ -162,6 +169,8 @@ def _why_incomplete(clients: Wiring, time: datetime) -> Iterator[str]:
         yield f"versions of that time may have expired: the bucket's lifecycle rules are {kept_for}"
         return
 
+    # A version that was current at `time` was deleted or overwritten after it. So it can have expired only if the
+    # rule's whole period has passed since `time`.
     for folder, period in kept_for.items():
         if clients.clock.wall() - time >= period:
             why = f"a lifecycle rule expires their versions {counted(period.days, 'day')} after a deletion"

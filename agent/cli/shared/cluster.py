@@ -23,7 +23,10 @@ NOTHING_CHANGED = "nothing was changed: "
 
 
 def client_urls(policy: Policy, addresses: Iterable[str | None]) -> list[ClientUrl]:
-    """Return where etcd may answer at these addresses. URLs with the configured scheme come first."""
+    """Return where etcd may answer at these addresses. URLs with the configured scheme come first.
+
+    An address has two URLs while TLS is being switched on or off. An address that is None is skipped.
+    """
     urls = {url for address in addresses if address for url in policy.client_urls(address)}
     return sorted(urls, key=lambda url: (policy.has_other_scheme(url), url))
 
@@ -51,6 +54,8 @@ def require_one_quorum(etcd: Etcd, endpoints: Sequence[ClientUrl]) -> Membership
     """Return the member list. Raise Refused if several clusters have a leader, and Unavailable without a quorum."""
     statuses = etcd.statuses(endpoints)
     answers = {url: status for url, status in statuses.items() if isinstance(status, MemberStatus)}
+
+    # Members of two clusters may answer at the endpoints. The command could then change the wrong one.
     clusters = sorted({str(status.cluster_id) for status in answers.values() if status.sees_a_leader})
     if len(clusters) > 1:
         raise Refused(f"{NOTHING_CHANGED}several clusters answer ({', '.join(clusters)}); see `status`")
@@ -73,6 +78,7 @@ def read_statuses(
     `preferred` chooses among a member's URLs. With `probe`, entries are committed first, through the endpoint that
     gave the member list. A member with a hung disk still answers, but `works` of its status is then false.
     """
+    # A member that has never started has no client URL, and so gets no status.
     urls = {member.id: preferred(member.client_urls) for member in membership.members if member.client_urls}
     ask = partial(etcd.probe, membership.via) if probe else etcd.statuses
     answers = ask(sorted(set(urls.values())))
@@ -91,6 +97,7 @@ def read_differing(
     first: Mapping[MemberId, MemberStatus],
 ) -> frozenset[MemberId]:
     """Return the members whose data differs from the majority's. `first` are the statuses that the caller has read."""
+    # `at_a_glance` compares one answer of each member. Usually it finds no difference, and no second read is needed.
     if not at_a_glance(membership.members, first.values()).differing():
         return frozenset()
 

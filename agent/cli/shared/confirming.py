@@ -43,8 +43,13 @@ def confirmed(
 ) -> Plan:
     """Ask, prepare, plan again, and return the fresh plan. Raise Refused if it has a concern that was not shown.
 
-    `ask` raises unless the operator agrees. `prepare` does what is slow and harmless, such as an upload. `plan_again`
-    gets its result, reads the facts again, and raises Refused for an obstacle. All of this holds with `--yes` too.
+    - `shown` is the plan that the command has printed.
+    - `ask` raises unless the operator agrees.
+    - `prepare` does what is slow and harmless, such as an upload, and returns the plan with the result of that work.
+    - `plan_again` gets that plan, reads the facts again, and raises Refused for an obstacle.
+    - `concerns` lists a plan's losses and risks. Without it, any fresh plan is accepted.
+
+    With `--yes`, `ask` asks nothing, but all other steps run as well.
     """
     accepted = {concern.key for concern in concerns(shown)}
     ask()

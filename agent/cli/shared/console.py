@@ -48,7 +48,7 @@ def running(args: argparse.Namespace) -> Iterator[None]:
     """Set up the console for one command. Its arguments say whether `--json` is on, and which cluster it names."""
     token = _run.set(_Run(args))
     try:
-        with escaping():
+        with escaping():  # wraps `sys.stdout` and `sys.stderr`, so that all writes have control characters escaped
             yield
     finally:
         _run.reset(token)
@@ -91,6 +91,7 @@ def note(*lines: str) -> None:
 
 
 def _advised(line: str) -> str:
+    """Return the line with the flags that chose the cluster added to each command that it advises."""
     return pasteable(line, _current().args)
 
 
@@ -193,6 +194,7 @@ def clear_screen() -> None:
 
 
 def _is_screen() -> bool:
+    """Return whether standard output is a terminal that understands control sequences."""
     return sys.stdout.isatty() and os.environ.get("TERM", "dumb") != "dumb"
 
 
@@ -207,6 +209,7 @@ def raw_output() -> BinaryIO | None:
 
 
 def flush() -> None:
+    """Flush standard output, so that a failed write raises here, and not when Python exits."""
     sys.stdout.flush()
 
 

@@ -1,4 +1,7 @@
-"""Fits `--help` to the terminal's width, and keeps its paragraphs and indented lists."""
+"""Fits `--help` to the terminal's width, and keeps its paragraphs and indented lists.
+
+argparse's own formatters either join a whole description into one paragraph, or do not wrap it at all.
+"""
 
 from __future__ import annotations
 
@@ -60,7 +63,7 @@ def _items(text: str) -> Iterator[tuple[str, str]]:
     lines = text.splitlines()
     while lines:
         line = lines.pop(0)
-        lead = LEAD.findall(line)[0]
+        lead = LEAD.findall(line)[0]  # there is always a match at the line's start, because `LEAD` may match nothing
 
         # A line continues the item if it begins in the column of the item's text. A line that is only indented, such
         # as an example command, is never continued: the next line in that column is another example.

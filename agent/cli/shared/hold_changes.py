@@ -49,11 +49,12 @@ def read_hold(bucket: S3Bucket) -> StoredHold:
     fence. So once the fence exists, it counts as the hold's `decided`.
     """
     stored = bucket.stored_hold()
+    # Nothing is to be filled in if a newer release has written the stop, or if the hold stops no generation.
     if stored.writer or (stopped_generation := stopped_by(stored.hold)) is None:
         return stored
 
     # Only a fence has a `move`, and only the fence of a planned move has a `last_index`.
-    newest, _ = bucket.newest_records()
+    newest, _ = bucket.newest_records()  # the newest valid record. The second value is about invalid ones
     if newest is None or newest.move is None or not newest.move.last_index:
         return stored
 
@@ -84,6 +85,7 @@ def replace_hold(bucket: S3Bucket, new: StoredHold, only: Callable[[StoredHold],
     def to(current: StoredHold) -> StoredHold | None:
         if not only(current):
             return None
+
         # Without its hold, the stopped generation could take writes while the record may still arrive and replace it.
         if current.decided is not None and _is_unwritten(bucket, current.decided):
             raise Refused(f"the hold is not replaced, because the cluster is {current.hold}", UnknownReason.OURS)
@@ -101,6 +103,8 @@ def discard_unreadable_hold(bucket: S3Bucket, new: StoredHold) -> bool:
 
     That is a hold whose read is refused, as under a lost key or without permission, or which is too large or archived.
     Such a hold could otherwise never be released.
+
+    This is no compare-and-swap. The unread hold may be the stop of a `recover` that still runs, which `hold` warns of.
     """
     try:
         bucket.stored_hold()
@@ -123,6 +127,7 @@ def complete_stop(bucket: S3Bucket, nonce: str, record: GenerationRecord) -> boo
 
     # 1. Become the hold's writer, so that `recover` can no longer withdraw the record. Then write the record.
     before = change_hold(bucket, lambda current: replace(current, writer=nonce) if current.decided == record else None)
+    # Either test means that this call writes nothing: `recover` has withdrawn the record, or one of that number exists.
     if before.decided != record or not bucket.create_generation(record):
         return False
 

@@ -1,7 +1,9 @@
 """Finds the client applications that use a member, which etcd's API does not name.
 
-The member's metrics show how many requests they make. The socket tables of its machine show their addresses. This
-module reads both, and `traffic.py` interprets them.
+During a handover, an operator needs to see which applications still use a member (`cli/adopt/status.py`).
+
+The member's metrics show how many requests they make. The socket tables of its machine, in /proc/net, show their
+addresses. This module reads both, and `traffic.py` interprets them.
 """
 
 from __future__ import annotations
@@ -64,7 +66,11 @@ def read_clients(urls: Sequence[ClientUrl], tls: TlsFiles | None, via: str | Non
 
 
 def describe(clients: MemberClients, agents: Collection[str]) -> Iterator[str]:
-    """Yield one line for the requests, and one for the connections. `agents` are the addresses of the fleet."""
+    """Yield one line for the requests, and one for the connections.
+
+    `agents` are the addresses of the fleet's instances. A connection from one of them is marked, because it may be an
+    agent's and not an application's.
+    """
     traffic = clients.traffic
     connections = clients.connections
 
@@ -144,13 +150,15 @@ def read_connections(url: ClientUrl, via: str | None) -> Connections:
     else:
         members_sockets = list(sockets.parse(read_tables_via(via, host)))
 
-    # Find this process's own ends of connections, so that the command does not list itself as a client.
+    # Find this process's own ends of connections, so that the command does not list itself as a client. A table names
+    # no process, but it has each socket's inode, which the process's open files have too.
     inodes = set(sockets.inodes_of(Path("/proc/self")))
     own = {entry.local for entry in _local_sockets() if entry.inode in inodes}
     return connections_to(port, addresses, members_sockets, own)
 
 
 def _local_sockets() -> list[sockets.Socket]:
+    """Return the sockets of this machine. Raise Unavailable."""
     try:
         return list(sockets.parse(sockets.read_tables()))
     except OSError as error:
@@ -167,7 +175,7 @@ def _is_local(address: str) -> bool:
 
 
 def read_tables_via(via: str, host: str, timeout: timedelta = VIA_TIMEOUT) -> str:
-    """Return the socket tables of another machine. Raise Unavailable."""
+    """Return the socket tables of another machine, by running `cat` there through `via`. Raise Unavailable."""
     try:
         words = shlex.split(via)
     except ValueError as error:
@@ -189,6 +197,7 @@ def read_tables_via(via: str, host: str, timeout: timedelta = VIA_TIMEOUT) -> st
     complaint = done.stderr.strip().rpartition("\n")[2]  # the last line
     _, ipv6_table = map(str, sockets.TABLES)
     without_ipv6 = done.returncode == 1 and complaint.startswith("cat:") and ipv6_table in complaint
+
     # "local_address" is in the heading of each table.
     if (done.returncode != 0 and not without_ipv6) or "local_address" not in done.stdout:
         raise Unavailable(

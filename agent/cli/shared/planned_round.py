@@ -2,6 +2,8 @@
 
 A running agent remembers for how long each condition has held, and many rules wait for that. A command starts with an
 empty memory, so during an outage it would only ever show a wait. `plan_round` therefore makes up an older memory.
+
+`plan` of `loop/rounds.py` is the agent's own round without its action: it observes, decides and runs the safety checks.
 """
 
 from __future__ import annotations
@@ -29,7 +31,7 @@ A_DAY = timedelta(days=1)
 
 
 def observe(wiring: InstanceWiring) -> Observation:
-    """Return the facts of an agent's first round."""
+    """Return the facts of an agent's first round. This is for a command that needs facts, but no decision."""
     polling = PollingMemory(asked_at=_without_bucket_check(wiring.clock.now()))
     return plan(wiring.clients, wiring.me, Memory(polling=polling), wiring.policy).observation
 
@@ -54,12 +56,14 @@ def plan_round(wiring: InstanceWiring) -> Round:
     long_ago = now - A_DAY
     ec2 = replace(
         first.memory.ec2,
+        # The instances that EC2 shows as terminated, or does not know, count as having been so for long.
         ended_since=dict.fromkeys(first.memory.ec2.ended_since, long_ago),
         # An instance that EC2 does not know counts as gone only after five minutes. The safety check of that proof
         # wants an answer of EC2 in each of those minutes, so make one up for every 30 s of the last 300 s.
         listed_at=tuple(now - timedelta(seconds=ago) for ago in range(300, 0, -30)),
     )
     backdated = replace(first.memory, polling=replace(first.memory.polling, asked_at=asked_at), ec2=ec2)
+    # No time is made up for the loss of the leader. Step 3 takes that from the reports.
     backdated = _with_outage(backdated, no_quorum_since=long_ago, leaderless_since=None)
 
     # 3. Plan again. The long outage makes the round read the facts of a recovery, such as the reports. Those state when
@@ -69,11 +73,15 @@ def plan_round(wiring: InstanceWiring) -> Round:
 
 
 def _without_bucket_check(now: datetime) -> dict[str, datetime]:
-    """Return an `asked_at` with which the bucket check is not due. That check writes `probe.json` to the bucket."""
+    """Return times of the last reads (`asked_at`) with which only the bucket check is not due.
+
+    That check writes `probe.json` to the bucket, and a command that only shows something must not write.
+    """
     return {Reads.BUCKET: now + A_DAY}
 
 
 def _with_outage(memory: Memory, no_quorum_since: datetime | None, leaderless_since: datetime | None) -> Memory:
+    """Return the memory with these two times: since when no quorum has answered, and since when no leader was seen."""
     cluster = replace(memory.cluster, no_quorum_since=no_quorum_since)
     return replace(memory, cluster=cluster, recovery=replace(memory.recovery, leaderless_since=leaderless_since))
 
@@ -100,10 +108,11 @@ def with_reported_leader_loss(planned: Round, backdated: Memory, policy: Policy)
     # 2. Decide. The running agent prepares a rescue only once, and then waits. Show what follows that preparation.
     decided = decide(observed, memory, policy)
     if isinstance(decided.action, BeginTask) and isinstance(task := decided.action.task, PrepareRescue):
-        done = TaskEnded(task, observed.now, observed.now)
+        done = TaskEnded(task, observed.now, observed.now)  # as if it had begun and succeeded just now
         decided = decide(replace(observed, work=done), memory, policy)
 
-    # 3. Run the safety checks, as the agent's loop does.
+    # 3. Run the safety checks, as the agent's loop does. `decided` is the rules' choice. `decision` is the same, or a
+    # wait if a check has rejected it.
     rejections = failed_checks(decided, observed, memory)
     decision = rejected(decided, rejections) if rejections else decided
     return replace(planned, memory=memory, decided=decided, objections=rejections, decision=decision)

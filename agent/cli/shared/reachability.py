@@ -2,6 +2,8 @@
 
 Off an instance, a missing route or a security group makes healthy members look silent. A command must not take that
 for an outage, so it refuses with the cause, and says how to get onto an instance.
+
+A machine that may be an instance is not checked. That is any EC2 instance, unless `--cluster` has named the cluster.
 """
 
 from __future__ import annotations
@@ -31,7 +33,8 @@ ANOTHER_NETWORK = "the route leads to another network"
 def require_members(clients: Wiring, what: str, also: Collection[ClientUrl] = (), *, logs_in: bool = True) -> None:
     """Raise Refused within seconds if this machine is no instance, and cannot talk to the members.
 
-    `what` is the subject of the message, such as "`switchover`". `also` and `logs_in` are as for `why_unreachable`.
+    `what` is the subject of the message, such as "`switchover`". `also` are further URLs to try, outside the fleet.
+    With `logs_in=False`, only the route is checked, and no credentials.
     """
     if not may_be_an_instance(clients.settings):
         fleet = clients.cloud.fleet(also=frozenset(), desired_capacity_too=False)
@@ -39,7 +42,7 @@ def require_members(clients: Wiring, what: str, also: Collection[ClientUrl] = ()
 
 
 def reached_urls(clients: Wiring, what: str) -> list[ClientUrl]:
-    """Return where etcd may answer on the fleet. Raise as `require_members` does."""
+    """Return where etcd may answer on the fleet, after the check of `require_members`. Not every URL need answer."""
     fleet = clients.cloud.fleet(frozenset(), desired_capacity_too=False)
     if not may_be_an_instance(clients.settings):
         _refuse_if(why_unreachable(clients, fleet), clients, what)
@@ -52,7 +55,10 @@ def _refuse_if(why: str, clients: Wiring, what: str) -> None:
 
 
 def run_it_there(clients: Wiring, lead: str = "Run") -> str:
-    """Return the advice to run the command on an instance, with the line that opens a session there."""
+    """Return the advice to run the command on an instance, with the line that opens a session there.
+
+    `lead` replaces the first word of "Run it on an instance".
+    """
     return f"{lead} it on an instance: {session_line(clients.settings)}"
 
 
@@ -105,7 +111,10 @@ def listens(url: ClientUrl, settings: Settings) -> bool | None:
 
 
 def _why_unusable(clients: Wiring, fleet: Fleet, urls: Sequence[ClientUrl], also: Collection[ClientUrl]) -> str:
-    """Return why the etcd at these open URLs is of no use to this machine, or "" if no such reason is found."""
+    """Return why the etcd at these open URLs is of no use to this machine, or "" if no such reason is found.
+
+    `also` are the URLs of unmanaged members.
+    """
     etcd = clients.etcd
     auth = clients.settings.auth
 
@@ -118,13 +127,15 @@ def _why_unusable(clients: Wiring, fleet: Fleet, urls: Sequence[ClientUrl], also
         return next((failure.detail for failure in failures if failure.why is UnknownReason.OURS), "")
 
     # 2. The route may lead to another network with the same private addresses, and so to another cluster's etcd. Then
-    # no member is named after an instance of the fleet. An unmanaged member's list need not have such a name either.
+    # no member is named after an instance of the fleet. Unmanaged members are not tested, because their cluster may
+    # rightly have no member on the fleet.
     for url in (voter for voter in voters if voter not in also):
         listed = try_read(partial(etcd.local_member_list, url))
         if not isinstance(listed, Unknown) and not any(fleet.mentions(member.name) for member in listed):
             return f"the etcd at {url} has no member on this cluster's instances: {ANOTHER_NETWORK}"
 
-    # 3. The settings name a user, but this machine has no password. Only etcd knows whether it demands one.
+    # 3. The settings name a user, but this machine has no password. Only etcd knows whether it demands one, so make a
+    # harmless request that needs the role root. `LockedOut` means that etcd accepts no login of this machine.
     if auth.user and auth.password_file is None:
         checked = try_read(partial(etcd.require_root, voters[0]))
         return checked.detail if isinstance(checked, LockedOut) else ""

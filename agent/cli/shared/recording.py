@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from agent.wiring.clients import Wiring
 
 WITHIN_SECONDS = 2.0
+"""How long the command's exit waits for the upload. If that takes longer, `history` may lack the changes."""
 
 
 @dataclass(slots=True)
@@ -67,7 +68,10 @@ def concerns(settings: Settings) -> None:
 
 
 def may_use(clients: Wiring) -> None:
-    """Let the upload reuse these clients, if they are the first that are offered for the command's cluster."""
+    """Let the upload reuse these clients, if they are the first that are offered for the command's cluster.
+
+    Clients with other settings than those of `concerns` are ignored: they may lead to another cluster's bucket.
+    """
     current = _current()
     if current.clients is None and clients.settings is current.settings:
         current.clients = clients
@@ -79,17 +83,19 @@ def changed(subject: str, text: str, at: datetime | None = None) -> None:
     """Note a change that the command has made.
 
     `subject` is what was changed, such as "quarantine". `history` prints only `text`, so that must be complete and name
-    the command: "`quarantine delete` deleted NAME".
+    the command: "`quarantine delete` deleted NAME". `at` is when the change was made, by default now.
     """
     _current().changes.append(Change(at or SystemClock().wall(), subject, text))
 
 
 def _try_to_upload(finished: _Recording) -> None:
+    """Upload on a thread, so that a call that hangs cannot keep the command from ending."""
     with suppress(Exception, KeyboardInterrupt):  # the work is done, and its result must stand
         on_a_thread(lambda: _upload(finished)).result(WITHIN_SECONDS)
 
 
 def _upload(finished: _Recording) -> None:
+    """Write all the changes to the bucket as one object, with the operator's name."""
     # Late imports, because `main` imports this module for every command, and most commands change nothing.
     from agent.cli.shared.whoami import caller
     from agent.model.bucket.recorded_changes import COMMAND, Batch
@@ -102,4 +108,4 @@ def _upload(finished: _Recording) -> None:
     # half of the time, so that the upload still succeeds if STS is silent.
     store = clients.recorded
     operator = caller(clients, WITHIN_SECONDS / 2)
-    store.add(Batch(tuple(finished.changes), operator), COMMAND)
+    store.add(Batch(tuple(finished.changes), operator), COMMAND)  # an agent would pass its instance ID as the writer

@@ -3,6 +3,9 @@
 There is no local agent to ask. So this module lists the fleet, and asks all its agents for `/status`. The best informed
 one is the *deciding* agent, whose summary is shown: usually the leader's (`summary/display/deciding_agent.py`). If no
 agent answers, a summary is made from what EC2 and the bucket say.
+
+`look` does all of that. `ask_agents` is its first half, and `read_aws` its second. A *status* is one agent's `/status`
+document, which contains that agent's summary of the whole cluster.
 """
 
 from __future__ import annotations
@@ -47,12 +50,15 @@ FROM_AWS = ("fleet", "head", "formed", "reports", "snapshots", "last_drill", "ho
 
 @dataclass(frozen=True, slots=True)
 class Agents:
-    """What the agents on a cluster's running instances have answered, by instance."""
+    """What the agents on a cluster's running instances have answered. The dictionaries are by instance ID.
+
+    An instance is in none of them if it was not asked, or if `ask_agents` did not wait for its answer.
+    """
 
     fleet: Fleet | Unknown
     statuses: dict[str, Status] = field(default_factory=dict)
     addresses: dict[str, str] = field(default_factory=dict)  # the address at which each of those agents has answered
-    unanswered: dict[str, Unknown] = field(default_factory=dict)  # why each other agent has not
+    unanswered: dict[str, Unknown] = field(default_factory=dict)  # why an agent has given no status
 
     @property
     def deciding(self) -> Status | None:
@@ -61,7 +67,7 @@ class Agents:
 
     @property
     def why_none(self) -> Unknown:
-        """Why no agent has answered. The failure of the first instance stands for all."""
+        """Why no agent has answered; valid only if `deciding` is None. The first instance's failure stands for all."""
         if isinstance(self.fleet, Unknown):
             return replace(self.fleet, detail=f"the instances are unknown: {self.fleet.detail}")
         first = next(iter(self.unanswered), None)
@@ -120,6 +126,7 @@ def is_outside(wiring: Wiring) -> bool:
         return True
 
     # This is some EC2 instance. Without discovery tags the fleet is its own group, so it cannot be outside that fleet.
+    # With tags, only a listing that has other instances and lacks this one shows that it is outside.
     fleet = read_fleet(wiring) if settings.discovery.tags else None
     return isinstance(fleet, Fleet) and bool(fleet.instances) and not fleet.mentions(wiring.me.instance)
 
@@ -157,8 +164,10 @@ def _with_notices(wiring: Wiring, agents: Agents, status: Status) -> Sight:
 def ask_agents(settings: Settings, fleet: Fleet | Unknown, *, fresh: bool, every: bool = False) -> Agents:
     """Ask the agents of all running instances for their status, at the same time. `fresh` asks for a new summary.
 
-    Unless `every` is set, wait for no other agent once the leader's agent has answered with a quorum.
+    Unless `every` is set, wait for no other agent once the leader's agent has answered with a quorum. No other agent
+    can know better, and a silent instance would delay the command until its request times out.
     """
+    # `http.listen` is a loopback address, so no agent listens on its instance's private address.
     if (host := loopback_of(settings)) is not None:
         return _ask_through_tunnel(settings, fleet, host, fresh=fresh)
 
@@ -210,7 +219,8 @@ def read_any_status(wiring: Wiring, *, fresh: bool = False) -> Status | None:
     """Return the status of this cluster's local agent or, off an instance, of the deciding one. None: no answer."""
     settings = wiring.settings
 
-    # Try the local port even off an instance, because a tunnel may lead from there to an agent.
+    # Try the local port even off an instance, because a tunnel may lead from there to an agent. But not for a cluster
+    # that `--cluster` has named: a local agent may belong to another cluster.
     if settings.named is None:
         status = try_read(partial(read_agent_status, settings, fresh=fresh))
         if not isinstance(status, Unknown) and status.get("cluster") == settings.cluster.name:
@@ -266,12 +276,13 @@ def read_aws(wiring: Wiring, fleet: Fleet | Unknown) -> AwsState:
     restore_test = start(bucket.last_restore_test)
 
     # 2. Read the newest record, and then the facts about its generation.
-    head = try_read(partial(bucket.head, None))
+    head = try_read(partial(bucket.head, None))  # the argument None: no earlier record is known to search from
     state = AwsState(replace(observed, head=head))
     if not isinstance(head, Unknown):
         generation = FIRST_GENERATION if head is None else head.generation
         formed = start(partial(bucket.formed, generation))
         reports = start(partial(bucket.fresh_reports, generation, wiring.policy.report_max_age))
+        # The log archive lists its chunks newest first, so one entry is enough.
         newest_chunk = try_read(lambda: next(wiring.chunks.listed(generation, page_size=1), None))
         state = AwsState(replace(state.observed, formed=formed.result(), reports=reports.result()), newest_chunk)
 

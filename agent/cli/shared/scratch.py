@@ -1,6 +1,7 @@
 """Temporary files, SQLite tables and folders for commands that work on a snapshot's data.
 
 The files and the tables have no name on the disk, so even a killed command leaves none of etcd's data in them.
+`scratch_directory` is the exception. It is for files that need a path, such as those that etcd and etcdutl open.
 """
 
 from __future__ import annotations
@@ -46,6 +47,7 @@ def require_room(size_bytes: int) -> None:
 
 def temporary_file(size_bytes: int) -> IO[bytes]:
     """Return a file for this many bytes. Raise Refused if there is no room."""
+    # This is not the `refusing` below. It turns an OSError into a Refused that names the step that has failed.
     with durable_files.refusing(f"making a file in {folder()} (TMPDIR names another folder)"):
         require_room(size_bytes)
         return tempfile.TemporaryFile(buffering=0, dir=folder())
@@ -72,6 +74,8 @@ def refusing() -> Iterator[None]:
 @contextmanager
 def scratch_directory(data_root: Path | None) -> Iterator[Path]:
     """Provide a directory for large temporary files. The caller deletes what it creates there.
+
+    `data_root` is the agent's folder on this machine, or None if this machine is not known to have one.
 
     - If this user may write to `data_root`, it is the agent's own scratch directory, which outlasts the block.
     - Otherwise it is a new directory, which is deleted afterwards. It is made in TMPDIR, or by default in /tmp.

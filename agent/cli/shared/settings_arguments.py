@@ -1,7 +1,8 @@
 """The arguments that choose a cluster, and the loading of its settings, for all commands.
 
 The settings come from a file, as on an instance. With `--cluster`, they come from the bucket instead, where the
-cluster's agents have published them.
+cluster's agents have published them. Such a cluster is *named*. In both cases, the environment overrides those values,
+and `--set` overrides the environment.
 """
 
 from __future__ import annotations
@@ -69,6 +70,7 @@ def _region(text: str) -> str:
 
 
 def aws_options(args: argparse.Namespace) -> AwsOptions:
+    """Return the values of `--profile` and `--region`. Each is "" if it is not given, or the command lacks the flag."""
     return AwsOptions(getattr(args, "profile", None) or "", getattr(args, "region", None) or "")
 
 
@@ -82,6 +84,8 @@ def same_cluster(args: argparse.Namespace) -> list[str]:
 
 def load_settings(args: argparse.Namespace, needs: Sequence[str] = (), as_of: datetime | None = None) -> Settings:
     """Return the settings of the named cluster or of the file, overridden by the environment and by `--set`.
+
+    `args` must come from a parser with `add_settings_arguments`, which keeps the `--set` values in `args.settings`.
 
     `needs` are the keys of the settings that the command relies on. It is a problem if a named cluster has not
     published one of them, because this version's default may not be the cluster's value. With `as_of`, a named

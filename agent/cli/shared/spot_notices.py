@@ -35,7 +35,10 @@ class Notices:
 
     @property
     def doubts(self) -> list[str]:
-        """A plan's warning for each unknown instance. That is no reason to refuse: only spot instances get a notice."""
+        """A plan's warning for each instance whose agent has not said whether it has a notice.
+
+        A command only warns of these, and does not refuse: an instance that is no spot instance never gets a notice.
+        """
         return [f"This machine cannot see whether {name} has a spot interruption notice." for name in self.unknown]
 
 
@@ -49,7 +52,7 @@ def notices_in(statuses: Mapping[str, object]) -> Notices:
             case {"instance": name, "observation": {"spot": {"action": _}}} if name == instance:
                 found.append(instance)
             case {"instance": name, "observation": {"spot": None}} if name == instance:
-                pass
+                pass  # the agent has asked IMDS, and there is no notice
             case _:  # no answer; or an agent of release 0.2.0 or older, after a round that did not ask IMDS
                 unknown.append(instance)
     return Notices(tuple(found), tuple(unknown))
@@ -76,6 +79,9 @@ def notices_of(clients: Wiring, members: Sequence[Member]) -> Notices:
         """Return the address at which the member's agent listens."""
         if member.name == clients.me.instance:
             return clients.settings.http.listen.host
+
+        # The peer URL has etcd's address, which may be IPv6 while the agent listens on IPv4. If the agent's address
+        # cannot be read, try etcd's: a failure only makes the notice unknown.
         host = urlsplit(member.peer_urls[0]).hostname or ""
         return known_or(try_read(partial(clients.agent_address, host)), host)
 
