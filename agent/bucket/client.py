@@ -2,11 +2,17 @@
 
 `agent.interfaces.Bucket` documents the methods that the loop uses. The others are for commands and restore tests.
 
-- Records, claims and exclusions are written once, with `If-None-Match: *`, and never changed or deleted.
-- A method that writes such a document returns whether the bucket has this very one. After a lost reply, `put_once`
-  returns the stored document, which may be the caller's own. So these methods compare it with what they wrote.
-- Keys that no agent writes are ignored. An invalid document under a known key is an error.
-- See `agent.aws.objects` for lost responses, ages and prefixes.
+Records, claims and exclusions are written once, with `If-None-Match: *`, and never changed or deleted. A method that
+writes such a document returns whether the bucket has this very one. For that it uses `Objects.put_once`, which returns
+None if S3 confirms the write, and otherwise the stored document. After a lost reply, the stored document may be the
+caller's own, so the method compares the two.
+
+A record has two numbers. `record.number` is the one in its key, and `record.generation` is the one in the keys of its
+claims, reports and snapshots. They differ only if `recover --records` found the record's key taken: if `000003.json` is
+invalid, generation 3 is *filed* as `000004.json`, and *stands in* for the invalid record. `record.successor` is then 5.
+
+Keys that no agent writes are ignored. An invalid document under a known key raises Unavailable(MALFORMED), unless a
+method says otherwise. See `agent.aws.objects` for lost responses, ages and prefixes.
 """
 
 from __future__ import annotations
@@ -67,7 +73,12 @@ RESTART = "assembly/restart.json"
 HANDOVER = "generations/handover/"
 
 GUARDS = (f"/{kept_volumes.GUARD}", f"/{handover.GUARD}", f"/{sites.GUARD}")
-"""The ends of the keys that lie among the exclusions only to keep older agents from recovering. They are skipped."""
+"""The ends of the guards' keys.
+
+A guard is an object among a generation's exclusions that is deliberately no valid exclusion. An older agent, which
+would overlook a kept volume, a handover or a move, fails to parse the guard. So it cannot prove a loss, and starts no
+recovery. This release knows those features, so `exclusions` skips the guards.
+"""
 
 
 def numbered(generation: GenerationNumber) -> str:
@@ -141,6 +152,7 @@ class S3Bucket:
     # ---- generations -------------------------------------------------------------------------------------------------
 
     def head(self, after: GenerationRecord | None) -> GenerationRecord | None:
+        """Return the newest record, or None if there is none. With `after`, search only from that record onwards."""
         newest = self._newest_listed() if after is None else after
         while newest is not None:
             successor = self._successor(newest)
@@ -150,10 +162,10 @@ class S3Bucket:
         return None
 
     def _successor(self, record: GenerationRecord) -> GenerationRecord | None:
-        """Return the next record, or None if there is none.
+        """Return the record after this one, or None if there is none.
 
-        If the next one is invalid, `recover --records` may have filed another under a later number. Return the newest
-        record then.
+        If the next record is invalid, `recover --records` may have filed a valid one under a later number. So if any
+        later number is listed, skip to the newest record. Otherwise raise the error of the invalid record.
         """
         try:
             return self._record(record.successor)
@@ -194,6 +206,7 @@ class S3Bucket:
         return tuple(shown[generation] for generation in sorted(shown))
 
     def records(self, generations: Collection[GenerationNumber]) -> tuple[GenerationRecord, ...]:
+        """Return the records under these numbers, oldest first. Leave out any that is missing, invalid or denied."""
         listed = sorted({*generations} & {*self._numbers()}) if generations else []
         answers = self._read_each(self._permitted_record, listed)
         return tuple(record for record in answers if isinstance(record, GenerationRecord))
@@ -215,7 +228,8 @@ class S3Bucket:
     def used_numbers(self) -> tuple[set[int], set[int]]:
         """Return two sets of generation numbers: those that a record has or ever had, and those that have a folder.
 
-        It reads no document. It lists versions, which only an operator may do.
+        `recover --as-of` asks this of the live bucket. It reads no document, so a forged one cannot make it fail. It
+        finds deleted records by listing versions, which only an operator may do.
         """
         keys = {version.key for version in versions(self._objects, "generations/")}
         keys.update(folder for top in ("assembly/", LOG, SNAPSHOTS) for folder in self._objects.folders(top))
@@ -280,6 +294,7 @@ class S3Bucket:
         return RecordAges(*self._objects.in_parallel(self._age_seconds, keys))
 
     def _age_seconds(self, key: str) -> float:
+        """Return the object's age by S3's clock, or 0 if it does not exist, as `RecordAges` defines."""
         answer = self._objects.get(key)
         return 0.0 if answer is None else self._objects.age_seconds(key, answer, answer.get("LastModified"))
 
@@ -293,8 +308,9 @@ class S3Bucket:
     def guard_move(self, generation: GenerationNumber) -> None:
         """Write `sites.GUARD`, which keeps older agents from recovering at a fenced site.
 
-        Call this only after the record with this number is known to be the fence. If a real generation had won that
-        number, the guard would block the older agents' proof of its loss.
+        A fence is the last record of a site, which no agent starts. Call this only once the record with this number is
+        known to be the fence. If a real generation had taken the number first, the guard would keep older agents from
+        recovering that generation.
         """
         # With `str` as the parser, any text is accepted.
         self._objects.put_once(_exclusions_folder(generation) + sites.GUARD, sites.GUARD_TEXT, str)
@@ -310,7 +326,7 @@ class S3Bucket:
     # ---- reports -----------------------------------------------------------------------------------------------------
 
     def reports(self, generation: GenerationNumber) -> tuple[FiledReport, ...]:
-        """Return all reports about this generation. One invalid report makes the whole read fail."""
+        """Return all reports about this generation. An invalid one fails the read, so that no proof overlooks it."""
         answers = self._objects.in_parallel(self._report, self._report_keys(generation))
         return tuple(filed for filed in answers if filed is not None)
 
@@ -323,7 +339,7 @@ class S3Bucket:
         return self._read_each(self._report, self._report_keys(generation))
 
     def fresh_reports(self, generation: GenerationNumber, max_age: timedelta) -> tuple[FiledReport, ...]:
-        """Return the reports that describe the present. The older ones are not downloaded."""
+        """Return the reports that were written within `max_age`. The older ones are not downloaded."""
         listed = self._objects.listed(_reports_folder(generation))
         keys = [
             stored.key
@@ -374,7 +390,7 @@ class S3Bucket:
         return self._read_each(partial(snapshot_listing.restore_test, self._objects), listed[:most])
 
     def restore_tests_of(self, name: SnapshotName) -> tuple[RestoreTestRecord, ...]:
-        """Return this snapshot's valid records: the last one of each instance."""
+        """Return the results of this snapshot's restore tests: each instance's last one, unless that is invalid."""
         listed = list(self._objects.listed(RestoreTestRecord.prefix_of(name)))
         records = self._read_each(partial(snapshot_listing.restore_test, self._objects), listed)
         return tuple(record for record in records if isinstance(record, RestoreTestRecord))
@@ -389,6 +405,7 @@ class S3Bucket:
 
     def write_volume_entry(self, entry: VolumeEntry) -> bool:
         # The guard comes first, so that no volume is in use while an older agent could overlook it in a proof of loss.
+        # An entry that retires a volume begins no use, and so needs no guard.
         if not entry.retired:
             self._objects.put_once(
                 _exclusions_folder(entry.generation) + kept_volumes.GUARD, kept_volumes.GUARD_TEXT, str
@@ -419,7 +436,7 @@ class S3Bucket:
         # The guard comes first, so that no handover is open while an older agent could overlook it in a proof of loss.
         self._objects.put_once(_exclusions_folder(entry.generation) + handover.GUARD, handover.GUARD_TEXT, str)
         stored = self._objects.put_once(_handover_key(entry), entry.to_json(), Handover.from_json)
-        # Compare the JSON: `by` is clipped when it is stored, so the own entry may not be read back as equal.
+        # Compare the JSON: the field `by` is clipped when it is stored, so this very entry may be read back as unequal.
         return stored is None or stored.to_json() == entry.to_json()
 
     # ---- restarts ----------------------------------------------------------------------------------------------------
@@ -446,7 +463,8 @@ class S3Bucket:
         if answer is None:
             return StoredHold()
         stored = StoredHold.from_json(answer["Body"].decode(errors="replace"), answer.get("ETag"))
-        # Another cluster's record can never be written here, so it must not keep the hold from being released.
+        # `decided` is a new generation's record, which `recover` has put into the hold and has yet to write. Another
+        # cluster's record can never be written here. So it is dropped, or it would keep the hold from being released.
         is_of_another_cluster = stored.decided is not None and stored.decided.cluster != self._objects.cluster
         return replace(stored, decided=None) if is_of_another_cluster else stored
 
@@ -473,7 +491,7 @@ class S3Bucket:
     # ---- several objects at once -------------------------------------------------------------------------------------
 
     def _read_each(self, read: Callable[[Key], T | None], keys: Sequence[Key]) -> tuple[T | Unknown, ...]:
-        """Read listed objects in parallel. An invalid one hides no other; any other failure ends the reading."""
+        """Read the objects in parallel. A missing one is left out, an invalid one is Unknown, other errors raise."""
         answers = self._objects.in_parallel(partial(_unless_invalid, read), keys)
         return tuple(answer for answer in answers if answer is not None)
 

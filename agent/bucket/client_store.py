@@ -1,4 +1,9 @@
-"""Reads, replaces and deletes the records of etcd's clients' certificates (`agent.model.bucket.client_record`)."""
+"""Reads, replaces and deletes the records of the certificates that `tls issue` has made for etcd's clients.
+
+etcd does not tell which certificates its clients present, so only these records can show an expiry ahead of time.
+A *place* is a client's name together with the machine that uses its certificate. Each place has one record, of its last
+certificate. These records have nothing to do with a generation's record.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +15,8 @@ from agent.model.known import Unknown, UnknownReason
 SETTLED_SECONDS = 2
 """Only a record of at least this age is cached.
 
-S3's times are whole seconds, so a younger object could still be replaced by one with the same time.
+The cache recognises an unchanged record by its time of storing, and S3's times are whole seconds. A younger record
+could still be replaced within the same second, and the cache would then keep the old content.
 """
 
 
@@ -22,9 +28,11 @@ class ClientStore:
         self._cache: dict[tuple[str, object], ClientRecord] = {}  # by key and time of storing
 
     def records(self) -> ClientRecords:
-        """Return all records. It takes one listing, and a read of each that has changed since the last call."""
+        """Return each place's record, or Unknown if it is invalid or denied. Only uncached records are downloaded."""
         listed = self._listed()
         current = dict(zip(listed, self._objects.in_parallel(self._current, [*listed.values()]), strict=True))
+
+        # Build the cache anew, which drops replaced and deleted records. An Unknown is not cached, but read again.
         self._cache = {
             (stored.key, stored.stored_at): record
             for place, stored in listed.items()

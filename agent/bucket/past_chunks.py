@@ -8,7 +8,11 @@ higher block number means older chunks. A walk goes from newer blocks to older o
 - Retention deletes all chunks before the oldest one that it keeps. So once the walk reaches expired chunks, no further
   chunk is left.
 
-Neither holds if the chunks' numbers have begun at 1 again, as in an emptied bucket: see `_precedes_only_older`.
+Neither holds if the chunks' numbers have begun at 1 again, as in an emptied bucket. Low numbers then have new chunks,
+and the walk must go on to the end. `_precedes_only_older` tests for that.
+
+Each block is a `PastListing`. Its `objects` are the chunks that existed at the time of `--as-of`. Its `end` has the
+dates of its oldest chunks, deleted or not, and is None if the block was *unused*: it had no version or delete marker.
 """
 
 from __future__ import annotations
@@ -25,7 +29,10 @@ CHUNK_KEY = re.compile(rf"(?P<prefix>{FOLDER.pattern}(?P<block>\d{{9}}))\d{{3}}\
 LAST_BLOCK = LAST_NUMBER // 1000
 
 BETWEEN_EXPIRIES = timedelta(minutes=5)
-"""Deletions that are closer together may belong to one cleanup, which need not have reached the older chunks."""
+"""The least time between the deletions of two blocks for them to count as two cleanups of retention.
+
+Deletions that are closer together may belong to one cleanup, which need not have reached the older chunks.
+"""
 
 
 def block_prefix(key: str) -> str | None:
@@ -46,7 +53,7 @@ class PastChunks:
 
         The walk begins with the block that has the key `after`. If that is no chunk's key, it begins with the newest.
         """
-        newer: PastListing | None = None
+        newer: PastListing | None = None  # the block that was yielded last
         for block in self._blocks(folder, after):
             if newer is not None and _have_expired(newer, block) and self._precedes_only_older(folder, block):
                 return
@@ -70,7 +77,7 @@ class PastChunks:
             if block.end is not None:  # it had a version or a delete marker by the time of `--as-of`
                 yield block
                 number += 1
-            else:
+            else:  # let S3 find the next used block, instead of listing each unused one
                 number = self._next_used_block(folder, f"{prefix}999.zst")
 
     def _find_used_block(self, folder: str, after: str) -> int | None:
@@ -78,12 +85,13 @@ class PastChunks:
         return _block_number(self._listings.first_key(folder, after, block_prefix) or "")
 
     def _precedes_only_older(self, folder: str, block: PastListing) -> bool:
-        """Return whether all chunks with lower numbers than this block's were uploaded before it."""
-        # The dates of only a few keys prove nothing, because those may be strays.
+        """Return whether it is safe to end the walk here: all chunks in further blocks were uploaded before these."""
+        # The dates of only a few keys prove nothing, because those may be stray objects outside the shipper's sequence.
         if block.end is None or block.end.keys < DATED_KEYS:
             return False
 
-        # If the numbers have begun again since this block, chunk 1 was uploaded again, and has a later date.
+        # If the numbers have begun again since this block, chunk 1 was uploaded again, and has a later date. If chunk 1
+        # has left neither a version nor a delete marker, nothing shows such a new beginning.
         first_chunk = self._listings.of(folder + chunk_name(1)).end
         return first_chunk is None or first_chunk.latest < block.end.earliest
 

@@ -3,10 +3,15 @@
 The result must hold even if an instance was compromised later. The instance role can hide and overwrite objects, but it
 can neither delete a version nor choose a version's time. So:
 
-- Only what S3 has dated before the second of that time counts. Nothing shows an order within that second.
+- Only what S3 has dated before the second of that time counts. S3's dates are whole seconds, so nothing shows whether a
+  change within that second came before the time or after it.
 - Agents write these objects only once. So of several versions without a deletion between them, the oldest counts.
-- S3 dates an upload in parts by its start, so an upload that is completed later appears in the past. Agents upload only
-  a snapshot's data in parts, and its manifest has the digest. Any other version in parts is ignored.
+- S3 dates a multipart upload by its start. So an intruder could begin one early, complete it later, and have it appear
+  in the past. Such versions are therefore ignored, except for a snapshot's data. Agents do upload that in parts, and a
+  forgery would not match the digest in its manifest.
+
+A listing also notes when objects were uploaded and deleted. By those dates, `past_chunks` ends its walk through the log
+archive early, and `--as-of` warns if chunks had already been deleted at the chosen time.
 
 Memory use grows with the objects of that time, and with the seconds in which any were deleted, but not with versions.
 """
@@ -49,7 +54,7 @@ class PastObject(NamedTuple):
 
 
 class End(NamedTuple):
-    """The dates of a listing's last keys. In a block of chunks, these are its oldest chunks (see `past_chunks`).
+    """The range of dates of a listing's last keys. In a block of the log archive, those are its oldest chunks.
 
     A key's date is that of its last upload or, once its versions have expired, that of its deletion.
     """
@@ -74,8 +79,9 @@ class PastListing:
 
     def __init__(self, listed: Iterable[Version], time: datetime) -> None:
         self._time = time
-        self._newest_deleted: dict[_Deletion, datetime] = {}  # when the newest of its objects had been stored
-        self.last_deletion: datetime | None = None
+        # For each deletion: when the newest of the objects that it deleted had been stored.
+        self._newest_deleted: dict[_Deletion, datetime] = {}
+        self.last_deletion: datetime | None = None  # the date of the newest delete marker before `time`, if any
 
         # The versions may not fit into memory, not even those of one key. So a single pass serves two purposes: each
         # version goes through `_noting_dates`, which notes what it shows, on its way to `_as_of`.
@@ -85,7 +91,7 @@ class PastListing:
             past = _as_of(time, self._noting_dates(history, last_dates))
             if past is not None:
                 existing.append(past)
-        self.objects = sorted(existing, key=KEY)
+        self.objects = sorted(existing, key=KEY)  # those that existed at `time`; sorted for a search by bisection
 
         # None: the prefix had no version and no delete marker by that time.
         self.end = End(len(last_dates), min(last_dates), max(last_dates)) if last_dates else None
@@ -100,8 +106,8 @@ class PastListing:
 
     def _noting_dates(self, history: Iterable[Version], dates: deque[datetime]) -> Iterator[Version]:
         """Yield one key's versions unchanged, newest first. Note its deletions, and add its date to `dates`."""
-        deleted_at: datetime | None = None  # of the last marker so far, which has deleted the versions that follow
-        uploaded_at: datetime | None = None  # of the newest version
+        deleted_at: datetime | None = None  # of the last delete marker so far, which has deleted the older versions
+        uploaded_at: datetime | None = None  # of the newest version before the past time
         for version in history:
             yield version
             if version.stored_at >= self._time:
@@ -134,7 +140,7 @@ class PastListings:
     def of(self, prefix: str) -> PastListing:
         """Return the prefix's listing. The first thread that asks makes it, and other threads wait for that one."""
         own = Future[PastListing]()
-        listing = self._listings.setdefault(prefix, own)
+        listing = self._listings.setdefault(prefix, own)  # atomic, so exactly one thread gets its own future back
         if listing is own:
             try:
                 with self._watch(prefix) as on_count:
@@ -171,13 +177,14 @@ def _as_of(time: datetime, history: Iterable[Version]) -> PastObject | None:
 
     `history` has its newest entry first. It must be read to its end, because `PastListing` notes dates meanwhile.
     """
-    oldest: PastObject | None = None  # of the versions so far that count
+    oldest: PastObject | None = None  # the oldest version so far that counts
     next_change_at: datetime | None = None  # the time of the previous entry, which is the next newer one
-    is_behind_a_deletion = False
+    is_behind_a_deletion = False  # the loop has passed the last deletion before `time`, so no further version counts
     for version in history:
         if version.stored_at < time and not is_behind_a_deletion:
             if version.size_bytes is None:  # a delete marker: all older versions were gone by that time
                 is_behind_a_deletion = True
+            # A multipart upload may have been completed after `time`. It counts only as a snapshot's data.
             elif not version.in_parts or version.key.endswith(DATA):
                 # An older version replaces a newer one here, because no agent overwrites these objects.
                 oldest = PastObject(

@@ -37,7 +37,7 @@ class PastObjects(ReadOnlyObjects):
         name: str = "the bucket",
     ) -> None:
         super().__init__(live)
-        self.time = time.replace(microsecond=0)
+        self.time = time.replace(microsecond=0)  # S3's dates are whole seconds, and nothing in this second may count
         self._name = name
         self._listings = PastListings(live, self.time, watch)
         self._chunks = PastChunks(self._listings)
@@ -66,7 +66,11 @@ class PastObjects(ReadOnlyObjects):
         return None if entry is None else entry.changed_at
 
     def first_deletion(self, folder: str, stored_since: datetime) -> datetime | None:
-        """Return the first deletion of an object directly in this folder that was stored since a time, or None."""
+        """Return the earliest deletion before the view's time of an object directly in this folder, or None.
+
+        Only objects that were stored at or after `stored_since` count. With this, `--as-of` finds out whether chunks
+        that follow the newest snapshot were already deleted, and so which earlier time would still have them.
+        """
         is_chunk_folder = CHUNK_FOLDER.fullmatch(folder)
         listings = self._chunks.stored_since(folder, stored_since) if is_chunk_folder else [self._listing_with(folder)]
         return min((at for listing in listings for at in listing.deletions(folder, stored_since)), default=None)
@@ -80,10 +84,15 @@ class PastObjects(ReadOnlyObjects):
         return (stored.key for stored in self.listed(under) if "/" not in stored.key.removeprefix(under))
 
     def listed(self, under: str, after: str = "", page_size: int = 1000) -> Iterator[StoredObject]:  # noqa: ARG002
+        """Yield the objects of that time below `under` whose keys sort after `after`.
+
+        `page_size` is only there to match `Objects.listed`. A folder of chunks is listed block by block, as far as the
+        caller reads.
+        """
         is_chunk_folder = CHUNK_FOLDER.fullmatch(under)
         listings = self._chunks.unexpired(under, after) if is_chunk_folder else [self._listing_with(under)]
         for listing in listings:
-            # The listing is sorted, and may cover more than `under`.
+            # The listing is sorted, and may cover more than `under`. Begin after both `under` and `after`.
             first = bisect_right(listing.objects, max(under, after), key=KEY)
             for past in listing.objects[first:]:
                 if not past.key.startswith(under):
@@ -91,6 +100,7 @@ class PastObjects(ReadOnlyObjects):
                 yield StoredObject(past.key, past.size_bytes, past.age_seconds, past.storage_class, past.stored_at)
 
     def _entry(self, key: str) -> PastObject | None:
+        """Return the version that this key had at the view's time, or None if the object did not exist then."""
         entries = self._listing_with(key).objects
         position = bisect_left(entries, key, key=KEY)
         return entries[position] if position < len(entries) and entries[position].key == key else None

@@ -1,4 +1,8 @@
-"""Reads and appends to the published settings (`agent.model.bucket.publication`). The highest number counts."""
+"""Reads and appends to the published settings, from which a command with `--cluster` takes the cluster's settings.
+
+The settings are a series of numbered entries, and only the entry with the highest number counts. An entry also has the
+`authorities`: the CAs by which a command verifies etcd. No agent acts on an entry.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +16,7 @@ from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.known import UnknownReason
 
 FOLDER = "generations/settings/"
-ENTRY = re.compile(rf"{FOLDER}(\d{{6}}|[1-9]\d{{6,}})\.json")
+ENTRY = re.compile(rf"{FOLDER}(\d{{6}}|[1-9]\d{{6,}})\.json")  # only the spelling of `_key`: no extra leading zeros
 
 
 class Publications:
@@ -33,12 +37,13 @@ class Publications:
     def publish(self, publication: Publication, *, only_first: bool = False) -> bool:
         """Append the entry unless the newest says the same. Return whether it was written.
 
-        Every agent but the leader's passes `only_first`. The entry is then written in only two cases:
+        Only the leader's agent may replace published settings. Every other agent passes `only_first`, and then writes
+        in only two cases:
 
-        - There is none yet. So a cluster that cannot form can be examined too.
+        - There is no entry yet. So `--cluster` also works for a cluster that cannot form, and never has a leader.
         - The newest entry has the same settings, and lacks only the CAs.
         """
-        number = self._last_number()
+        number = self._last_number()  # 0: there is no entry
         if number and only_first and not self._adds_authorities(number, publication):
             return False
         if number and not only_first and self._says_the_same(number, publication):
@@ -50,7 +55,8 @@ class Publications:
             return True
 
         # The number is taken: by another agent, or by this very write, if its reply was lost. Only in the latter case
-        # is `stored` equal in all fields. If the leader's agent has lost to other settings, it must try again.
+        # is `stored` equal in all fields, which include the writer and the time. If another agent's different settings
+        # have taken the number, the leader's agent gets an error, so that it tries again.
         if only_first or stored.says_the_same(publication):
             return stored == publication
         raise Unavailable(UnknownReason.FAILED, "another agent has published other settings at the same time")
@@ -63,7 +69,8 @@ class Publications:
     def _says_the_same(self, number: int, publication: Publication) -> bool:
         """Return whether the entry with this number says the same as the publication.
 
-        One that is invalid, or encrypted with a key that was given up, does not. So the next entry supersedes it.
+        An entry that is invalid, or encrypted with a key that was given up, counts as different. So a readable entry
+        is written after it.
         """
         try:
             return self._entry(number).says_the_same(publication)
@@ -71,7 +78,8 @@ class Publications:
             if error.unknown.why is not UnknownReason.MALFORMED:
                 raise
         except Refused:
-            # Use this process's memory of its own entry. Otherwise a denied read would add an entry at every check.
+            # The entry cannot be read, but this process may have written it. If so, compare with the remembered copy.
+            # Otherwise an agent that may write but not read would add an entry at every check.
             return number in self._written and self._written[number].says_the_same(publication)
         return False
 

@@ -1,4 +1,7 @@
-"""Writes and reads the changes that agents and commands record (`agent.model.bucket.recorded_changes`).
+"""Writes and reads the changes that agents and commands record in the bucket, for the command `history`.
+
+Each object holds one *batch* of changes from one writer. Its key has the time of its newest change, as a countdown, so
+a listing begins with the newest objects (`agent.model.bucket.recorded_changes`). No decision reads these objects.
 
 A read is bounded in requests, bytes and time, however many objects there are. An invalid object hides no other.
 """
@@ -35,7 +38,7 @@ class Recorded:
 
     batches: tuple[Batch, ...] = ()  # newest first
     unread: tuple[Unknown, ...] = ()  # why objects were not read: one entry for each kind of failure
-    cut_off_at: datetime | None = None  # a bound was reached, so changes up to this time may be missing
+    cut_off_at: datetime | None = None  # `most` or `MOST_BYTES` was reached, so changes up to this time may be missing
 
 
 class RecordedChanges:
@@ -47,10 +50,14 @@ class RecordedChanges:
 
     def add(self, batch: Batch, writer: str) -> None:
         """Store the batch as a new object. `writer` is an instance ID, or `COMMAND`."""
+        # The nonce makes the key unique, so the write needs no condition.
         self._objects.put(batch.named(writer, self._clock.nonce()).key, batch.to_json(), once=False)
 
     def written_by(self, writer: str) -> list[tuple[BatchName, float]]:
-        """Return this writer's objects among the newest, with their ages in seconds. It takes one request."""
+        """Return this writer's objects among the newest `PAGE`, with their ages in seconds. It takes one request.
+
+        A restarted agent learns from them what it has uploaded already, and how often.
+        """
         named = ((_valid_name(stored), stored.age_seconds) for stored in self._listed(PAGE))
         return [(name, age_seconds) for name, age_seconds in named if name is not None and name.writer == writer]
 
@@ -78,6 +85,7 @@ class RecordedChanges:
             if count == MOST_LISTED:
                 failures.append(Unknown(UnknownReason.OURS, f"only {MOST_LISTED} objects of {FOLDER} are listed"))
 
+        # Read the chosen objects. One that has expired since the listing gives None, and is no failure.
         answers = self._objects.in_parallel(partial(self._read, deadline), chosen)
         failures += (answer for answer in answers if isinstance(answer, Unknown))
         batches = tuple(answer for answer in answers if isinstance(answer, Batch))
@@ -95,7 +103,7 @@ class RecordedChanges:
 
     def _batch(self, name: BatchName) -> Batch | None:
         """Return the object's batch, or None if the object has expired since the listing."""
-        answer = self._objects.get(name.key, trust_404=True)
+        answer = self._objects.get(name.key, trust_404=True)  # a false 404 only hides one batch from `history`
         if answer is None:
             return None
         return self._objects.parsed(name.key, answer["Body"], partial(Batch.from_json, name))

@@ -37,22 +37,27 @@ class S3Replication:
         self._objects = objects
 
     def destinations(self) -> Sequence[str]:
+        """Return the names of the buckets to which a rule copies the cluster's objects. Empty if there is no copy."""
         objects = self._objects
         try:
             answer = objects.aws.call(objects.bucket_request("GetBucketReplication"), Bucket=objects.bucket)
-        except (NotFound, NotSupported):
+        except (NotFound, NotSupported):  # the bucket has no replication rules, or the store has no replication
             return ()
         rules = answer.get("ReplicationConfiguration", {}).get("Rules", ())
         arns = (rule.get("Destination", {}).get("Bucket", "") for rule in rules if applies(rule, objects.root))
         return sorted({arn.rpartition(":")[2] for arn in arns})
 
     def documents(self, head: GenerationRecord) -> Sequence[str]:
-        """Return the keys that the copy needs besides the backups: the newest record and the newest settings."""
+        """Return the keys that a restore from the copy needs besides the backups.
+
+        They are those of the newest record, `head`, and of the newest published settings, if any were published.
+        """
         published = filter(publications.ENTRY.fullmatch, self._objects.keys(publications.FOLDER))
         by_number = sorted(published, key=lambda key: (len(key), key))  # a number may have more than six digits
         return [record_key(head.number), *by_number[-1:]]
 
     def state(self, key: str) -> SourceObject | None:
+        """Return whether the object has reached the copy, and its age. Return None if the object does not exist."""
         objects = self._objects
         try:
             answer = objects.aws.call(objects.request("HeadObject", key), **objects.address(key))
@@ -70,6 +75,8 @@ class S3Replication:
 
 def applies(rule: Mapping[str, Any], root: str) -> bool:
     """Return whether the replication rule copies any of the cluster's objects, whose keys begin with `root`."""
+    # S3 has three places for a rule's prefix: `Filter.And` with several conditions, `Filter` with one, and the rule
+    # itself in the older format.
     conditions = rule.get("Filter") or {}
     conditions = conditions.get("And") or conditions
     prefix = conditions.get("Prefix") or rule.get("Prefix") or ""

@@ -1,5 +1,8 @@
 """The steps of a snapshot's download, which `snapshot_store` chains: decompress, verify, and write to a file.
 
+A snapshot is etcd's database followed by a *trailer*: the database's sha256. It passes through these steps as an
+iterator of pieces, so it is never whole in memory.
+
 - The data is checked against the manifest (size, sha256) and etcd's trailer. A snapshot that passes may be restored
   with `--skip-hash-check`.
 - The file is either complete or absent. It is named `NAME.partial` until all checks pass. The next download overwrites
@@ -53,7 +56,7 @@ def unpacked(source: ReadAhead | BufferedReader, what: str, hint: str = RESTORE_
 
 
 def unpacked_by_magic(source: ReadAhead | BufferedReader, what: str) -> Iterator[bytes]:
-    """Decompress a zstd, gzip or uncompressed stream. The first bytes determine the format."""
+    """Decompress an operator's file, which may be zstd, gzip or uncompressed. The first bytes determine the format."""
     first = source.peek(len(ZSTD))
     if first.startswith(ZSTD):
         yield from unpacked(source, what, FILE_HINT)
@@ -69,6 +72,7 @@ def unpacked_by_magic(source: ReadAhead | BufferedReader, what: str) -> Iterator
 
 @contextmanager
 def _refusing_corrupt_data(what: str, hint: str) -> Iterator[None]:
+    """Turn an error of decompression into `Unusable`, or into `Unavailable` if memory ran out."""
     try:
         yield
     except (zstandard.ZstdError, gzip.BadGzipFile, zlib.error, EOFError) as error:
@@ -84,10 +88,14 @@ def _pieces(plain: Any) -> Iterator[bytes]:
 
 
 def verified(pieces: Iterator[bytes], wanted: Uploaded, what: str, on_bytes: OnBytes) -> Iterator[bytes]:
-    """Yield the pieces. Raise `Unusable` unless they match `wanted` and etcd's trailer, at the latest at their end."""
+    """Yield the pieces. Raise `Unusable` unless they match `wanted`, the manifest's values, and etcd's trailer.
+
+    Most checks are possible only after the last piece. So the caller must read to the end before it trusts any piece.
+    """
     digest = SnapshotDigest()
     for piece in pieces:
         digest.update(piece)
+        # Stop at once, so that data which unpacks to far too much cannot fill the disk.
         if digest.size_bytes > wanted.size_bytes:
             raise refused(what, f"it unpacks to more than the {wanted.size_bytes} bytes of its manifest")
         yield piece
@@ -102,7 +110,7 @@ def verified(pieces: Iterator[bytes], wanted: Uploaded, what: str, on_bytes: OnB
 
 
 def counted(pieces: Iterator[bytes], digest: SnapshotDigest, on_bytes: OnBytes) -> Iterator[bytes]:
-    """Yield the pieces, adding each to `digest` and reporting progress."""
+    """Yield the pieces of a file without a manifest, and report progress. The caller checks `digest` at the end."""
     for piece in pieces:
         digest.update(piece)
         yield piece
@@ -110,9 +118,11 @@ def counted(pieces: Iterator[bytes], digest: SnapshotDigest, on_bytes: OnBytes) 
 
 
 def no_trailer(what: str) -> Callable[[int], Refused]:
-    """Return the `cut_short` of `snapshot_stream.check` for an imported file: it builds the error from the file's size.
+    """Return a function that builds the error for an operator's file without etcd's trailer, from the file's size.
 
-    A file without etcd's trailer may be a member's database, and no truncated snapshot. The hint is about that case.
+    It is passed as `cut_short` to `snapshot_stream`. Such a file need not be truncated: a member's database has no
+    trailer either. `recover` can import one, but only through a local copy, and it streams a file only if TMPDIR has no
+    room for that copy. So the hint asks for room.
     """
     hint = "a member/snap/db file has no digest, so checking it needs twice its size in TMPDIR"
     return lambda size: refused(
@@ -142,7 +152,7 @@ def write_all(file: IO[bytes], pieces: Iterator[bytes]) -> None:
         writing: Future[None] | None = None
         for piece in pieces:
             if writing is not None:
-                writing.result()
+                writing.result()  # raises a failed write's error, and keeps pieces from piling up in memory
             writing = pool.submit(durable_files.write_fully, file, piece)
         if writing is not None:
             writing.result()

@@ -1,5 +1,9 @@
 """Lists the bucket's snapshots, and reads and writes their manifests, markers and restore test records.
 
+A snapshot consists of up to four objects, whose keys differ only in the suffix: the data, the manifest, and the markers
+`.bad` and `.undone`. `.bad` makes a snapshot invalid. `.undone` beside it says that the data is intact, but belongs to
+a history that a rollback has abandoned.
+
 - A key that does not exactly match the naming scheme (`agent.model.bucket.snapshot`) is ignored and never deleted.
 - Incomplete snapshots are listed too. `ListedSnapshot.sound` says whether a snapshot counts.
 - IAM: s3:ListBucket, s3:GetObject, s3:PutObject, and s3:DeleteObject below `snapshots/`.
@@ -35,6 +39,7 @@ def snapshots(objects: Objects) -> tuple[snapshot.ListedSnapshot, ...]:
             name, suffix = parsed
             parts_by_name.setdefault(name, {})[suffix] = stored
 
+    # Find the objects that S3 has moved to a storage class such as Glacier, and that cannot be read at once.
     in_archive = archived(objects, (part for parts in parts_by_name.values() for part in parts.values()))
     return tuple(_listed(name, parts, in_archive) for name, parts in sorted(parts_by_name.items()))
 
@@ -54,8 +59,9 @@ def _listed(
 ) -> snapshot.ListedSnapshot:
     """Return the snapshot that has these objects. `parts` has them by suffix, and `in_archive` is by key."""
     data = parts.get(snapshot.DATA)
-    # `.undone` has no effect until `.bad` follows. So it must not make a snapshot that is still valid look younger.
-    # It gives the age only if it is the snapshot's only object.
+
+    # A snapshot's age is that of its newest object. `.undone` is left out, unless it is the only object: it has no
+    # effect until `.bad` follows, and must not make a snapshot that is still valid look younger.
     dated = [part for suffix, part in parts.items() if suffix != snapshot.UNDONE]
     return snapshot.ListedSnapshot(
         name=name,
@@ -72,8 +78,8 @@ def _listed(
 def manifest(objects: Objects, name: snapshot.SnapshotName) -> snapshot.Manifest | None:
     """Return the manifest, or None if there is none. Raise Unavailable(MALFORMED) if it is invalid or misplaced.
 
-    Callers take MALFORMED as proof, and mark the snapshot as bad. So an answer that may be a proxy's, and not S3's,
-    raises Unavailable(FAILED) instead.
+    Callers take MALFORMED as proof, and mark the snapshot as bad. A proxy's error page must not cause that. So
+    `get_from_s3` raises Unavailable(FAILED) for an answer that may not be S3's own.
     """
     answer = objects.get_from_s3(name.manifest_key)
     stored = None if answer is None else objects.parsed(name.manifest_key, answer["Body"], snapshot.Manifest.from_json)
@@ -92,7 +98,8 @@ def mark_bad(objects: Objects, name: snapshot.SnapshotName, why: str) -> None:
 def mark_undone(objects: Objects, name: snapshot.SnapshotName, by: snapshot.SnapshotName) -> None:
     """Mark a snapshot of an abandoned history. `by` is a snapshot of the current history.
 
-    `.bad` is written last, and only then does the mark take effect: older agents know `.bad`, but not `.undone`.
+    Older agents know `.bad`, but not `.undone`. So only `.bad` makes the snapshot invalid, for agents of all releases.
+    It is written last, so that the snapshot never looks damaged for lack of `.undone`.
     """
     with suppress(AlreadyExists):
         objects.put(name.undone_key, dump(snapshot=str(name), by=str(by)), once=True)
@@ -107,7 +114,11 @@ def why_bad(objects: Objects, name: snapshot.SnapshotName) -> str | None:
 
 
 def expire(objects: Objects, names: Iterable[snapshot.SnapshotName]) -> None:
-    """Delete the snapshots, each manifest first, so that no manifest exists without its data. Idempotent."""
+    """Delete all objects of the snapshots. Idempotent.
+
+    `SUFFIXES` has the order: manifest, data, markers. So an interrupted deletion leaves no manifest without its data,
+    and no bad snapshot that looks valid because its marker is gone.
+    """
     for name in names:
         for key in (f"{name}{suffix}" for suffix in snapshot.SUFFIXES):
             assert key.startswith(SNAPSHOTS)
@@ -115,7 +126,7 @@ def expire(objects: Objects, names: Iterable[snapshot.SnapshotName]) -> None:
 
 
 def last_restore_test(objects: Objects) -> snapshot.RestoreTestRecord | None:
-    """Return the most recently written restore test record, with its age."""
+    """Return the most recently written restore test record, with its age, or None if there is none."""
     newest = min(objects.listed(RESTORE_TESTS_PREFIX), key=lambda stored: stored.age_seconds, default=None)
     return None if newest is None else restore_test(objects, newest)
 

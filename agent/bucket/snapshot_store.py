@@ -1,5 +1,8 @@
 """Uploads, downloads and deletes snapshots. An upload streams the data, verifies it and writes the manifest last.
 
+A new snapshot takes two calls. `upload` stores its data, and `commit` writes the manifest that makes it count. The data
+is etcd's database followed by a *trailer*, the database's sha256, and is compressed with zstd.
+
 - A manifest never exists without its data: `commit` checks the data first, and `delete` removes the manifest first.
 - etcd's trailer is checked before an upload is completed. The stored object is verified before `upload` returns.
 - Data is written once, with `If-None-Match: *` on the put or the completion. botocore may resend a part, with the same
@@ -108,24 +111,26 @@ class SnapshotStore:
             with heap.trimming(), translating_errors(self._objects.request("PutObject", name.data_key)):
                 self._send(name.data_key, stream)
         except CallError:
-            # `passed` is set once the whole stream was read. The upload may then have succeeded, with its reply lost.
+            # The upload may have succeeded, with its reply lost. That is possible only if the whole stream was read.
+            # `stream.passed` then has the sizes and the digest of what was sent. Until then it is None.
             sent = stream.passed
             if sent is None or not self._is_stored(name.data_key, sent, stream.stored.checksum):
                 raise  # the object is missing or has other content
         else:
             sent = stream.passed
-            assert sent is not None
+            assert sent is not None  # the transfer manager completes an upload only at the stream's end
             self._verify(name.data_key, sent, stream.stored.checksum)
         return sent
 
     def _send(self, key: str, stream: CompressedSnapshot) -> None:
+        """Let boto3's transfer manager read the stream and upload it, in parts if it is large. Wait for the result."""
         extra_args = {"ChecksumAlgorithm": "CRC32", "ContentType": "application/zstd", **self._objects.encryption}
         client = self._client(self._objects.request("PutObject", key))
         with create_transfer_manager(client, _transfer_config(self._transfers)) as manager:
             sending = manager.upload(
                 cast(IO[bytes], stream), self._objects.bucket, self._objects.root + key, extra_args
             )
-            # Stop reading the source as soon as the transfer is done. If that happens before the end, it has failed.
+            # A transfer that is done before the stream's end has failed. The stream then stops reading its source.
             stream.cancelled = sending.done
             sending.result()
 
@@ -138,7 +143,7 @@ class SnapshotStore:
         return True
 
     def _verify(self, key: str, sent: Uploaded, checksum: str) -> None:
-        """Raise unless S3 holds exactly what was sent."""
+        """Raise unless S3 holds exactly what was sent. `checksum` is the CRC32 that S3 should have computed for it."""
         objects = self._objects
         request = objects.request("HeadObject", key)
         answer = objects.aws.call(request, ChecksumMode="ENABLED", **objects.address(key))
@@ -160,9 +165,13 @@ class SnapshotStore:
         """Write the manifest, which makes the snapshot usable. Refuse if data is missing or another manifest exists."""
         assert manifest.cluster == self._objects.cluster
         name = manifest.name
+
+        # `upload` has verified the content. So it is enough to see that the data is still there, with the right size.
         stored, _ = self._source(name.data_key).size_and_etag()
         if stored != manifest.stored_bytes:
             raise Refused(f"{name.data_key} has {stored} bytes, not {manifest.stored_bytes}", UnknownReason.MALFORMED)
+
+        # An equal manifest is no conflict: it is this very one, whose reply was lost.
         existing = self._objects.put_once(name.manifest_key, manifest.to_json(), Manifest.from_json)
         if existing is not None and existing != manifest:
             raise Refused(
@@ -180,7 +189,7 @@ class SnapshotStore:
     def adopt(self, url: str, name: SnapshotName, on_bytes: OnBytes = lambda _: None) -> Uploaded:
         """Import a file as a snapshot: the output of `etcdctl snapshot save` at `s3://BUCKET/KEY`.
 
-        The file may be uncompressed, zstd or gzip. This has nothing to do with the command `adopt`.
+        The file may be uncompressed, zstd or gzip. As with `upload`, the caller must then `commit` a manifest.
 
         Raise `Refused` if the file does not exist, or if etcd's trailing digest is missing or wrong.
         """
@@ -197,6 +206,7 @@ class SnapshotStore:
         if match is None:
             raise Refused(f"{url}: expected s3://BUCKET/KEY", UnknownReason.OURS)
         arn = f"arn:aws:s3:::{match[1]}/{match[2]}"
+        # `is_foreign`: the object need not be in the cluster's bucket.
         request = ApiCall("s3", "GetObject", url, arn, is_foreign=True, by_a_person=self._objects.aws.by_a_person)
         source = Source(self._client(request), request, match[1], match[2])
         size, etag = source.size_and_etag()
@@ -233,12 +243,15 @@ class SnapshotStore:
             check(digest, download.no_trailer(url))
 
     def inspect(self, backup: Manifest | str, on_bytes: OnBytes = lambda _: None) -> BackupInspection:
-        """Inspect a stored snapshot, or a file at a URL.
+        """Return what a backup contains. `backup` is a stored snapshot's manifest, or the URL of an operator's file.
 
-        Only a snapshot's KMS key is reported. The instances never read a file itself, but the copy that `adopt` makes.
+        The result names the KMS key that the instance role needs for a restore. A file's key does not matter, and is
+        left out: the instances never read the file, but only the snapshot that `adopt` imports from it.
         """
         if isinstance(backup, str):
             return inspect_file(backup, BackupInspection(), lambda file: self.fetch_url(backup, file, on_bytes))
+
+        # What the manifest tells is reported even if the download cannot be inspected on this machine.
         known = BackupInspection(backup.size_bytes, backup.name.revision)
         inspection = inspect_file(str(backup.name), known, lambda file: self.fetch(backup, file, on_bytes))
 
@@ -292,7 +305,10 @@ class SnapshotStore:
         return Source(self._client(request), request, objects.bucket, objects.root + key, version, confirming_absence)
 
     def _client(self, request: ApiCall) -> Any:
-        """Return the bulk client, created on first use: most agents transfer no snapshot. Errors name `request`."""
+        """Return the S3 client for large transfers, created on first use because most agents transfer no snapshot.
+
+        `request` serves only to name the call in an error message, if the client cannot be created.
+        """
         with translating_errors(request), self._client_lock:
             if self._bulk_client is None:
                 threads = self._transfers.uploads + self._transfers.downloads  # a restore test may overlap an upload
@@ -320,9 +336,13 @@ def _transfer_config(transfers: Transfers) -> Any:
 
 
 def _comparable_checksum(answer: Mapping[str, Any]) -> str | None:
-    """Return S3's CRC32 of the object (composite if multipart), or None if `MultipartChecksum` cannot match it."""
+    """Return the CRC32 in an answer to HeadObject, or None if it cannot be compared with the one computed here.
+
+    For a multipart upload, `MultipartChecksum` computes only the composite of the parts' CRC32s. So a CRC32 over the
+    full object is of no use then.
+    """
     checksum = answer.get("ChecksumCRC32")
-    in_parts = "-" in str(answer.get("ETag", ""))
+    in_parts = "-" in str(answer.get("ETag", ""))  # a multipart ETag ends in `-N`, the number of parts
     if checksum is None or (in_parts and answer.get("ChecksumType") == "FULL_OBJECT"):
         return None
     return str(checksum).partition("-")[0]

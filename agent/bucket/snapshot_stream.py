@@ -1,7 +1,8 @@
 """Hashes and compresses an etcd snapshot as a stream, without holding it in memory. Makes no network calls.
 
-The transfer manager reads the stream as a file, and uploads it. A read that reaches the end proves that etcd's digest
-matched. Otherwise `read` raises before it returns the last bytes, so a damaged snapshot's upload is never completed.
+A snapshot is etcd's database followed by a *trailer*: the database's sha256. boto3's transfer manager reads the stream
+as a file, and uploads it. If the trailer is missing or wrong, `read` raises before it returns the last bytes. So a
+damaged snapshot's upload is never completed.
 """
 
 from __future__ import annotations
@@ -34,9 +35,9 @@ OnBytes = Callable[[int], None]
 class Uploaded:
     """The sizes and the digest that a manifest records."""
 
-    size_bytes: int  # with etcd's trailer, uncompressed
-    sha256: str  # of the database without it, in hex
-    stored_bytes: int  # compressed
+    size_bytes: int  # uncompressed, with etcd's trailer
+    sha256: str  # of the database without the trailer, in hex
+    stored_bytes: int  # compressed, as the bucket has it
 
 
 class MultipartChecksum:
@@ -65,6 +66,7 @@ class MultipartChecksum:
     def checksum(self) -> str:
         """The checksum in base64, without the `-N` part count that S3 appends."""
         part_sums = [part.to_bytes(4, "big") for part in self._parts]
+        # The transfer manager uses parts from a size of `part_bytes` on, so exactly one full part is multipart too.
         is_one_request = 0 < self.size_bytes < self._part_bytes
         whole = part_sums[0] if is_one_request else zlib.crc32(b"".join(part_sums)).to_bytes(4, "big")
         return base64.b64encode(whole).decode()
@@ -78,7 +80,9 @@ def _truncated(size_bytes: int) -> CallError:
 class CompressedSnapshot:
     """A snapshot's pieces as a readable zstd file. Not seekable, and read by one thread.
 
-    `cut_short` builds the error for a source that ends without etcd's trailer, from the number of bytes read.
+    `blobs`, the *source*, are the uncompressed pieces. `part_bytes` must be the upload's part size, because S3's
+    checksum depends on it. `cut_short` builds the error for a source that ends without etcd's trailer, from the number
+    of bytes read.
     """
 
     def __init__(
@@ -137,6 +141,7 @@ class CompressedSnapshot:
             self._report()
 
     def _end(self) -> None:
+        """Verify the source, which has ended. Only then release the last compressed bytes."""
         check(self.plain, self._cut_short)
         self._buffer(self._compressor.flush())
         self._ended = True

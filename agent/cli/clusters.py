@@ -1,4 +1,8 @@
-"""`etcd-asg-agent clusters`: prints one line for each cluster of an account and region, as soon as it is known."""
+"""`etcd-asg-agent clusters`: prints one line for each cluster of an account and region, as soon as it is known.
+
+The tags of the Auto Scaling groups name each cluster and its bucket. The bucket has the settings that the agents have
+published, and with those the command asks the agents, as `status --cluster` does. An `Overview` is one cluster's line.
+"""
 
 from __future__ import annotations
 
@@ -65,7 +69,7 @@ def show_clusters(args: argparse.Namespace) -> int:
     # name their cluster but not its bucket. Such a cluster cannot be read, and its line says how to fix that.
     groups = tagged_groups.described(aws, CLUSTER_TAG, MODULES_TAG)
     tagged = tagged_groups.clusters_in(groups)
-    without_bucket = tagged_groups.without_tags(groups)
+    without_bucket = tagged_groups.without_tags(groups)  # the names of such groups, by cluster
 
     # Clusters that share a name are shown by their URLs.
     same_name = Counter(cluster.name for cluster in tagged)
@@ -95,14 +99,17 @@ def _overviews(aws: Aws, names: Mapping[str, TaggedCluster], groups: tagged_grou
     """Start to read the clusters, and return an iterator that yields each one's overview as soon as it is known."""
     _allow_open_files()
 
-    # All clusters share one listing. With a listing each, AWS would throttle the account, and so their agents too.
+    # All clusters share one listing of EC2. With a listing each, AWS would throttle the account, and so their agents
+    # too. If the listing fails, each cluster gets that Unknown as its fleet.
     fleets = try_read(partial(tagged_groups.fleets, aws, list(names.values()), groups))
-    turn = Semaphore(AT_ONCE)
+    turn = Semaphore(AT_ONCE)  # each cluster has a thread, but only so many of them read at a time
 
     def read_one(name: str, tagged: TaggedCluster) -> Overview:
+        """Return the cluster's overview. Any failure becomes its line, and is not raised."""
         try:
             with turn:
                 settings = loading.load(path=None, named=read_named(aws, tagged))
+                # A needed setting that was not published would have this version's default, which may be wrong.
                 if lacking := tuple(published.lacking(settings)):
                     raise SettingsError(lacking)
                 fleet = fleets if isinstance(fleets, Unknown) else fleets[tagged]
@@ -119,7 +126,7 @@ def _overviews(aws: Aws, names: Mapping[str, TaggedCluster], groups: tagged_grou
 
 
 def _overview(name: str, url: str, wiring: Wiring, fleet: Fleet | Unknown) -> Overview:
-    """Return one cluster's overview: from its deciding agent or, if no agent answers, from what AWS knows."""
+    """Return one cluster's overview: from its best informed agent or, if no agent answers, from what AWS knows."""
     sight = look(wiring, fleet)
     if (status := sight.agents.deciding) is not None:
         return overview.of_agent(name, url, status)

@@ -32,8 +32,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def config_check(args: argparse.Namespace) -> int:
-    """Report all problems with the settings, or confirm that there are none."""
-    # Go on with the valid settings even if others are invalid, so that one run reports every problem.
+    """Report all problems with the settings, or confirm that there are none.
+
+    A *problem* fails the check: it is raised in a SettingsError, which gives exit code 2. A *warning* does not. Nor
+    does a flag of `etcd.extra` that is *unchecked*, because this machine cannot try it.
+    """
+    # Go on even if some settings are invalid, so that one run reports every problem. `error.rest` has the defaults in
+    # place of the invalid values.
     invalid: tuple[Problem, ...] = ()
     try:
         settings = load_settings(args)
@@ -46,13 +51,14 @@ def config_check(args: argparse.Namespace) -> int:
             console.note(f"etcd.extra was not fully checked: {reason}. Run this check on an instance.")
 
     warnings = _risks(settings)
-    # `load_settings` accepts a reserved name, because an older bucket may have it. Only this command reports it.
+    # `load_settings` accepts a bucket name that S3 has since reserved, because an older bucket may have it and its
+    # agents must start. So only this command reports such a name.
     if problems := (*invalid, *reserved_names(settings), *flag_problems):
         _warn(warnings)
         raise SettingsError(problems)
 
     given_count = sum(source != "default" for source in settings.origins.values())
-    warnings += map(str, settings.doubts)
+    warnings += map(str, settings.doubts)  # settings that are ignored, or were probably meant otherwise
     if args.json:
         notes = {name: texts for name, texts in (("unchecked", unchecked), ("warnings", warnings)) if texts}
         console.result({"ok": True, "problems": [], **notes})
@@ -66,12 +72,13 @@ def config_check(args: argparse.Namespace) -> int:
 
 
 def _risks(settings: Settings) -> list[str]:
-    """Return a warning for each flag of `etcd.extra` that voids a guarantee."""
+    """Return a warning for each flag of `etcd.extra` that voids one of the agent's guarantees."""
     if not settings.etcd.extra:
         return []
     from agent.wiring.tls_files import key_kinds  # late, because only `etcd.extra` needs it
 
-    # Judge the flags for any version of etcd. If the installed one ignores a flag, `_check_etcd_flags` reports that.
+    # With `line=None`, the flags are judged for any version of etcd. If the installed one ignores a flag,
+    # `_check_etcd_flags` reports that. The kinds of key in the certificates show whether given cipher suites fit them.
     risks = risky_flags(dict(settings.etcd.extra), line=None, keys=key_kinds(settings))
     return [f"etcd.extra has {flag}: {risk.impact}; {risk.fix}" for flag, risk in risks.items()]
 
@@ -104,7 +111,8 @@ def _check_etcd_flags(settings: Settings) -> tuple[list[Problem], list[str]]:
     except CallError as trouble:
         return [], [str(trouble)]
 
-    # NO_ACCESS says nothing against the flag: etcd cannot open a file here, and may succeed in its own unit.
+    # There is a verdict only for a flag that did not simply work. Each is a problem, except NO_ACCESS: etcd could not
+    # open a file when this command ran it, but may succeed in its own systemd unit. Such a flag counts as unchecked.
     problems = [
         Problem(
             "etcd.extra",

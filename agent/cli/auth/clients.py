@@ -1,10 +1,14 @@
 """Warns which applications etcd's authentication would lock out, and says what each kind needs.
 
+There are two kinds: users of etcd's Go client, such as Kubernetes, and users of etcd's HTTP gateway, such as Patroni.
+The gateway passes each request on with the server's own certificate. So its clients cannot log in by their certificate,
+and need a password.
+
 The only evidence is the members' metrics. They count the requests of etcd's Go client apart from all others, but name
 no client, and show neither a certificate nor the HTTP gateway. Failed logins prove nothing either: a client tries only
 at its start, and this command's own test of whether authentication is on is a failed login too.
 
-So these lines only warn. They never say that a client is prepared.
+So this module only warns. It never says that a client is prepared.
 """
 
 from __future__ import annotations
@@ -41,6 +45,8 @@ GATEWAY_CLIENTS = (
 UNSEEN_GATEWAY_CLIENTS = (
     "the metrics can miss a client of the HTTP gateway, such as Patroni. It is locked out unless it has {needs}"
 )
+
+# What a client of the gateway needs: without TLS, with the cluster's own CA, and with `tls.mode = "files"`.
 LOGIN = "a user and a password"
 LOGIN_AND_CERTIFICATE = (
     f"{LOGIN}, and a certificate without a common name (`etcd-asg-agent tls issue --no-common-name`)"
@@ -49,6 +55,8 @@ LOGIN_AND_OWN_CERTIFICATE = (
     f"{LOGIN}, and a certificate without a common name from your own CA. Such a certificate can act as the "
     "common name of tls.cert with no password, so first give tls.cert a name that is no user, and the agents a password"
 )
+
+# The warning of `open_gateway`.
 GATEWAY_USER = (
     "with authentication on, any certificate without a common name can act as the user {user!r} through the HTTP "
     "gateway, with no password, because that is the common name of tls.cert. Issue no such certificate, or give "
@@ -57,7 +65,7 @@ GATEWAY_USER = (
 
 
 def read_usage(membership: Membership, tls: TlsFiles | None, timeout: timedelta = METRICS_TIMEOUT) -> UsageByMember:
-    """Return what each member's metrics show, by its name."""
+    """Return what each member's metrics show, by the member's name. All members are read at once."""
 
     def read(url: str) -> Usage:
         return usage_of(calls_in(metrics_page(url, timeout, tls).decode(errors="replace")))
@@ -95,7 +103,10 @@ def document(usage: UsageByMember) -> dict[str, object]:
 
 
 def lockouts(facts: AuthFacts, usage: UsageByMember, tls_mode: str = "ca") -> Iterator[str]:
-    """Yield a warning for each kind of client that may be in use. A member that was not read may have every kind."""
+    """Yield a warning for each kind of client that may be in use.
+
+    A member whose metrics could not be read may have every kind. `tls_mode` only chooses the wording of the advice.
+    """
     known = [of_member for of_member in usage.values() if isinstance(of_member, Usage)]
     seen = total(known)
     all_read = len(known) == len(usage)
@@ -108,8 +119,8 @@ def lockouts(facts: AuthFacts, usage: UsageByMember, tls_mode: str = "ca") -> It
     if seen.go_requests or not all_read:
         yield GO_CLIENTS
 
-    # Always warn about clients of the gateway, because the metrics can miss them. Their requests are estimated as all
-    # writes minus the unary calls of Go clients. Those calls include reads, so the estimate may be too low.
+    # Always warn about clients of the gateway, because the metrics can miss them. `other_requests` estimates their
+    # writes as all writes minus the calls of Go clients. Those calls include reads, so the estimate may be too low.
     has_tls = any(url.startswith("https://") for member in facts.membership.members for url in member.client_urls)
     gateway = GATEWAY_CLIENTS if seen.other_requests or not all_read else UNSEEN_GATEWAY_CLIENTS
     with_tls = LOGIN_AND_OWN_CERTIFICATE if tls_mode == "files" else LOGIN_AND_CERTIFICATE
@@ -121,7 +132,8 @@ def open_gateway(facts: AuthFacts, server_name: str | None, risks: Sequence[str]
 
     The gateway passes requests on with the server's certificate, whose common name is `server_name`. That matters if
     this name is a user with a role. The user root always counts, because `auth enable` gives it the role root.
-    If the name is not known here, yield the `risks` that the settings alone show.
+
+    `server_name` is None if this machine does not know it. Then yield `risks`: the general warnings for the TLS mode.
     """
     if server_name is None:
         yield from risks

@@ -2,6 +2,9 @@
 
 etcd checks no password while authentication is off, so only the switch itself shows whether the agents can log in.
 `enable` therefore checks what it can (`plan.py`), switches on, waits for every agent, and switches off if one fails.
+
+A user logs in by a certificate, whose common name is the user's name, or by a password. "root" is the name of both a
+user and a role. Every agent needs a user with the role root, and so does this command.
 """
 
 from __future__ import annotations
@@ -42,7 +45,8 @@ from agent.wiring.status_client import ask_for_auth
 FALLBACK_USER = "etcd-asg-agent-spare"
 """A temporary user with the role root and this command's password, which exists only during the switch.
 
-etcd may hold another password for the agents' user. Without this user, nothing could then undo the switch.
+Only the switch shows whether etcd has this command's password for the command's usual user. If it has another, that
+user cannot log in to undo the switch. This one can, because the command has just set its password.
 """
 
 PAUSE = timedelta(milliseconds=500)
@@ -120,7 +124,9 @@ def _new_switch(settings: Settings) -> AuthSwitch:
     """Build the switch for the running instances that have an agent, as EC2 lists them."""
     clients = Wiring(settings).require_discovery()
     require_members(clients, "`auth`")
-    fleet = clients.cloud.fleet(frozenset(), desired_capacity_too=False)
+    fleet = clients.cloud.fleet(
+        frozenset(), desired_capacity_too=False
+    )  # the empty set: no instance beyond the listing
     addresses = {str(instance.id): instance.private_ip for instance in fleet.up_with_agent if instance.private_ip}
 
     def ask(instance: str) -> AgentAuth:
@@ -129,7 +135,8 @@ def _new_switch(settings: Settings) -> AuthSwitch:
         try:
             return ask_for_auth(settings, instance, address)
         except Unavailable:
-            # On a dual-stack instance, etcd may use IPv6 while the agent listens only on IPv4. Try the other address.
+            # On a dual-stack instance, etcd may use IPv6 while the agent listens only on IPv4. So try the instance's
+            # address of the other family, which `others` has.
             if address not in clients.cloud.others:
                 raise
             return ask_for_auth(settings, instance, clients.cloud.others[address])
@@ -144,8 +151,8 @@ def _new_switch(settings: Settings) -> AuthSwitch:
         instances=list(addresses),
         ask=ask,
         clock=clients.clock,
-        # On an instance with the mode `files`, the agent's certificate is the server's. With --cluster it is the
-        # operator's, which says nothing about the server's.
+        # On an instance with the mode `files`, this command's certificate is the server's, so its name is known. With
+        # --cluster (`settings.named`), the certificate is the operator's, and says nothing about the server's.
         server_name=own.certificate_user if settings.tls.mode == "files" and settings.named is None else None,
         gateway_risks=gateway_risks(settings.tls.mode, settings.tls.also),
         tls_mode=settings.tls.mode,
@@ -158,16 +165,16 @@ class AuthSwitch:
 
     etcd: EtcdClient  # it uses `tls` and `login`
     tls: TlsFiles | None
-    login: Login | None  # this command's user and password
-    own: Credentials  # the users as which this command acts
-    endpoints: Sequence[ClientUrl]
-    instances: Sequence[str]
+    login: Login | None  # this command's user and password; None: it has no password
+    own: Credentials  # only the names of this command's users: that of its certificate, and that of `login`
+    endpoints: Sequence[ClientUrl]  # etcd's client URL on each of the `instances`
+    instances: Sequence[str]  # the IDs of the running instances that have an agent
     ask: Callable[[str], AgentAuth]  # asks the agent of an instance
     clock: Clock
 
     # Only for the warnings about etcd's HTTP gateway.
     server_name: str | None = None  # the common name of the operator's server certificate, if this instance has it
-    gateway_risks: Sequence[str] = ()
+    gateway_risks: Sequence[str] = ()  # the general warnings for the TLS mode, shown if `server_name` is None
     tls_mode: str = "ca"
 
     # ---- reading -----------------------------------------------------------------------------------------------------
@@ -175,7 +182,7 @@ class AuthSwitch:
     def read(self) -> AuthFacts:
         """Read the facts. Raise a CallError without a quorum, or if etcd rejects this command's credentials."""
         membership = self._membership()
-        via = membership.via
+        via = membership.via  # the endpoint that has answered with a quorum
         members = membership.members
         statuses = self.etcd.statuses([url for member in members for url in member.client_urls])
         return AuthFacts(
@@ -206,7 +213,11 @@ class AuthSwitch:
     # ---- switching ---------------------------------------------------------------------------------------------------
 
     def enable(self, ask_operator: Callable[[], None], timeout: timedelta) -> None:
-        """Switch authentication on, and return once every agent works with it. Raise a CallError otherwise."""
+        """Switch authentication on, and return once every agent works with it. Raise a CallError otherwise.
+
+        `ask_operator` raises unless the operator agrees. If authentication is on already, the agents are only verified,
+        and a failure does not switch it off.
+        """
         facts = self.read()
         console.say(*self.described(facts))
         if not facts.enabled:
@@ -221,7 +232,7 @@ class AuthSwitch:
             self._prepare_root(facts)
             self._switch_on(facts, timeout)
 
-        # Delete the temporary user in any case: a run that was killed may have left it behind.
+        # Delete the temporary user even if this run has not created it: a run that was killed may have left it behind.
         self.etcd.delete_user(facts.membership.via, FALLBACK_USER)
         console.record(enabled=True)
         console.say("Authentication is on, and every agent reaches a quorum.")
@@ -230,15 +241,16 @@ class AuthSwitch:
         """Switch authentication off."""
         via = self._membership().via
         if self.etcd.authenticates(via):
+            # The operator may take long to answer. So look again for an endpoint with a quorum afterwards.
             via = confirmed(via, ask=ask_operator, plan_again=lambda _: self._membership().via)
             self.etcd.set_authentication(via, enabled=False)
             changed("auth", "`auth disable` switched authentication off")
-        self.etcd.delete_user(via, FALLBACK_USER)
+        self.etcd.delete_user(via, FALLBACK_USER)  # an `enable` that failed or was killed may have left it behind
         console.record(enabled=False)
         console.say("Authentication is off. Users and roles are kept.")
 
     def _concerns(self, facts: AuthFacts) -> list[Concern]:
-        """Return the warnings that the operator accepts. Those that depend on the metrics are left out.
+        """Return the warnings that the operator accepts. `confirmed` refuses if a new one appears after the question.
 
         The clients' requests change all the time, and such a change must not void the confirmation. So the warnings
         are made for an empty `usage`, as if no client had been seen.
@@ -287,7 +299,7 @@ class AuthSwitch:
             # The command must be able to undo the switch even if its password is wrong. An administrator's certificate
             # is enough if all members use TLS. Otherwise create a user whose password is certain to be this command's.
             if self.login is not None and not facts.certificate_suffices(self.own):
-                self.etcd.delete_user(via, FALLBACK_USER)
+                self.etcd.delete_user(via, FALLBACK_USER)  # a leftover of an earlier run may have another password
                 self.etcd.add_user(via, FALLBACK_USER, self.login.password())
                 self.etcd.grant_role(via, FALLBACK_USER, ROOT)
                 undo_client = stack.enter_context(
@@ -322,7 +334,7 @@ class AuthSwitch:
         raise Unavailable(UnknownReason.FAILED, message)
 
     def _verify(self, facts: AuthFacts, timeout: timedelta, hint: str) -> None:
-        """Wait until each agent has reached a quorum in a round that began after this call.
+        """Wait until each agent of `facts.to_verify` has reached a quorum in a round that began after this call.
 
         After `timeout`, raise Unavailable with the `hint`.
         """
@@ -360,7 +372,7 @@ def _checked(facts: AuthFacts) -> AuthFacts:
 
 
 def _status_of(member: Member, statuses: Mapping[ClientUrl, MemberStatus | Unknown]) -> MemberStatus | Unknown:
-    """Return the member's answer at any of its URLs. An answer from another member does not count."""
+    """Return the member's status from any of its URLs, or else why there is none. Another member's does not count."""
     answers = [statuses[url] for url in member.client_urls]
     own = (status for status in answers if isinstance(status, MemberStatus) and status.member_id == member.id)
     failures = (status for status in answers if isinstance(status, Unknown))
@@ -386,6 +398,7 @@ def _agent_document(answer: AgentAuth | Unknown) -> object:
 
 
 def _confirm(settings: Settings, word: str, warning: str, *, yes: bool) -> None:
+    """Show the warning and the cluster's name, and raise unless the operator types `word` or has passed --yes."""
     console.say(*warning.splitlines())
     name_subject(settings)
     require_word(word, yes=yes)

@@ -2,6 +2,9 @@
 
 etcd checks no password while authentication is off. So these checks show that each agent names a user with the role
 root and can read a password. Only the switch itself shows that the password is right.
+
+An *administrator* is a user with the role root. An agent's `Credentials` name up to two users: `certificate_user`, the
+common name of its certificate, and `login_user`, for which it has a password. A member's name is its instance's ID.
 """
 
 from __future__ import annotations
@@ -28,7 +31,7 @@ class AuthFacts:
     roles: tuple[str, ...]
     membership: Membership
     statuses: Mapping[MemberId, MemberStatus | Unknown]
-    agents: Mapping[str, AgentAuth | Unknown]  # by instance
+    agents: Mapping[str, AgentAuth | Unknown]  # each running agent's answer about its credentials, by instance ID
     own: Credentials  # of the command, which must be able to switch authentication off again
 
     def is_administrator(self, user: str | None) -> bool:
@@ -47,12 +50,18 @@ class AuthFacts:
 
     @property
     def root_gets_password(self) -> bool:
-        """Whether root, if it has to be created, gets this command's password. Otherwise it gets none."""
+        """Whether the user root, if it has to be created, gets this command's password. Otherwise it gets none.
+
+        The command has root's password only if it logs in as root itself.
+        """
         return self.own.login_user == ROOT
 
     @property
     def to_verify(self) -> list[str]:
-        """The instances whose agents must reach a quorum afterwards: the members, and others that reach one now."""
+        """The instances whose agents must reach a quorum after the switch.
+
+        They are the members, and any other instance whose agent reaches a quorum before the switch.
+        """
         members = {member.name for member in self.membership.members}
         return [name for name, answer in self.agents.items() if name in members or _has_quorum(answer)]
 
@@ -66,12 +75,13 @@ def auth_blockers(facts: AuthFacts) -> Iterator[str]:
         if isinstance(status, Unknown):
             yield f"member {member} does not answer ({status.detail}): wait until `status` shows a healthy cluster"
         elif agent is None and (conflict := clash({Feature.AUTH_STEP}, {Feature.HANDOVER})):
-            # A member without an agent means a handover. That always clashes, so `clash` only looks up the reason.
+            # Only a handover has members without an agent, and the switch is never allowed during one. So `clash`,
+            # which looks up forbidden combinations of features, always finds this pair. It only supplies the message.
             yield f"member {member} has no agent in the fleet, and {conflict}"
         elif isinstance(agent, AgentAuth) and agent.quorum_at is None:
             yield f"{member.name}: its agent reaches no quorum: see `status` there"
 
-    # Every agent must keep the role root. So must this command, which may have to switch off again.
+    # Every agent must still be an administrator after the switch. So must this command, which may have to undo it.
     for name, agent in facts.agents.items():
         if isinstance(agent, Unknown):
             yield f"{name}: its agent's credentials are unknown: {agent.detail}"
@@ -92,14 +102,15 @@ def _why_locked_out(credentials: Credentials, facts: AuthFacts) -> str | None:
     if facts.is_administrator(certificate):
         return _why_plain_text_blocks(credentials, facts)
 
-    # Otherwise a password must do. If the agent logs in as root and that user is missing, this command creates it. It
-    # can give root the password only if it logs in as root too, as it does on that agent's instance.
+    # Otherwise the password's user must be an administrator. If that user is root and is missing, this command creates
+    # it, and must know its password. Run on that agent's instance, the command has the agent's password file.
     if login == ROOT and ROOT not in facts.users and not facts.root_gets_password:
         return "it needs root's password, which this command lacks: run the command there"
     if login is not None:
         return None if facts.is_administrator(login) else _how_to_grant_root(login, facts.users)
 
-    # There is no password. A file cannot be read, nothing is configured, or the certificate's user lacks the role root.
+    # There is no password, and no administrator's certificate. Either a file cannot be read, or nothing is configured,
+    # or the certificate's user lacks the role root.
     if credentials.problem:
         return credentials.problem
     if certificate is None:
@@ -114,8 +125,9 @@ def _why_plain_text_blocks(credentials: Credentials, facts: AuthFacts) -> str:
     """
     fact = f"it logs in by its certificate, but plain text is still served by {', '.join(facts.plain_members)}"
 
-    # Only the reason differs. An agent without a password could not log in without TLS, and `clash` has the words for
-    # that. An agent with one could, but the switch would not test it: the agent tries its certificate first.
+    # The switch is refused with or without a password, and only the reason differs:
+    # - Without one, the agent could not log in once TLS is off. `clash` returns that forbidden pair, with its reason.
+    # - With one, `clash` returns None. The switch would not test the password, because the certificate is tried first.
     conflict = clash(those({Feature.AUTH_WITHOUT_PASSWORD: credentials.login_user is None}), {Feature.NO_TLS})
     why = "the certificate would hide a wrong password, which plain text needs" if conflict is None else conflict.why
     return f"{fact}: finish the change to TLS ({why})"
@@ -133,5 +145,9 @@ def _has_quorum(answer: AgentAuth | Unknown) -> bool:
 
 
 def has_quorum_since(earlier: AgentAuth, later: AgentAuth) -> bool:
-    """Return whether a quorum answered the agent in a round that began after its earlier answer."""
+    """Return whether a quorum answered the agent in a round that began after its earlier answer.
+
+    `quorum_at` is the start of the agent's last round, or None if no quorum answered in it. Like `now`, it is from the
+    agent's own clock.
+    """
     return later.quorum_at is not None and later.quorum_at > earlier.now

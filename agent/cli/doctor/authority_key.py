@@ -2,6 +2,9 @@
 
 With `tls.mode = "ca"`, each CA's private key is a parameter in SSM. AWS's default key for parameters, aws/ssm, does
 not keep other principals of the account from reading it. So `tls.kms_key_id` should name a key of the cluster's own.
+
+A rotation adds a CA with the next number, so several CAs may be trusted at once. Each keeps the KMS key with which it
+was stored. So a new `tls.kms_key_id` protects the cluster only once a rotation has ended the trust in the older CAs.
 """
 
 from __future__ import annotations
@@ -42,6 +45,7 @@ def examine(clients: Wiring) -> Iterator[Finding]:
 
 
 def read(store: AuthorityStore, kms_key_id: str) -> KeyFacts:
+    """Return with which KMS keys the trusted CAs are stored, and whether these credentials may decrypt them."""
     authorities = store.authorities()
     if authorities is None:  # no CA has been created yet
         return KeyFacts()
@@ -62,11 +66,13 @@ def read(store: AuthorityStore, kms_key_id: str) -> KeyFacts:
 
 def check(kms_key_id: str, facts: KeyFacts | Unknown, *, by_a_person: bool) -> Finding:
     """Return the most serious finding. `by_a_person`: doctor runs with an operator's credentials, not the role's."""
-    # If KMS refuses an operator, that says nothing about the instance role, with which the agent reads the CAs.
+    # If KMS refuses the instance role, the agent cannot read the CAs. A refusal of an operator says nothing about that
+    # role, and is not reported.
     if isinstance(facts, KeyFacts) and facts.refusal and not by_a_person:
         impact = "no certificate is renewed, and a new instance gets none"
         return failure(CHECK, facts.refusal, impact, "let the role use the key, and run doctor again")
 
+    # The setting alone shows this risk, also if it is empty. So report it even if the facts could not be read.
     if is_ssm_key(kms_key_id):
         fix = f"set tls.kms_key_id to a key that only the role and the operators may use, then {ROTATE}"
         what = "tls.kms_key_id names no key of your own, so a CA is created with AWS's key aws/ssm"

@@ -1,4 +1,8 @@
-"""Checks that the bucket keeps the cluster's records and snapshots, and keeps them private."""
+"""Checks that the bucket keeps the cluster's records and snapshots, and keeps them private.
+
+`read` gathers the bucket's settings, each as an Unknown if its read fails. `check` turns them into findings. In a
+finding, `check` is the name that doctor shows, `found` is what it saw, and `impact` is what can go wrong as a result.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +31,7 @@ class Precondition(StrEnum):
     """How the store answered `If-None-Match: *` for an object that exists."""
 
     HONOURED = "honoured"
-    IGNORED = "ignored"
+    IGNORED = "ignored"  # it overwrote the object, or rejected the header as unsupported
     UNTRIED = "untried"  # probe.json does not exist before the agent's first start
 
 
@@ -46,7 +50,7 @@ class BucketFacts:
     blocks: Mapping[str, bool] | Unknown
     """The bucket's four Block Public Access settings, by name."""
     owner: str
-    """The account that every request has named as the bucket's owner. Empty if none."""
+    """`storage.owner`: the account that every request has named as the bucket's owner. Empty if it is not set."""
     copies: Sequence[str] | Unknown = ()
     """The buckets that S3 replicates the cluster's objects to."""
 
@@ -136,7 +140,7 @@ def check(facts: BucketFacts) -> Iterator[Finding]:
 
 
 def _replication(facts: BucketFacts) -> Iterator[Finding]:
-    """Report the bucket's copies. Having none is no warning, and nor is lacking the permission to read about them."""
+    """Report the bucket's copies. A copy and the permission to read about it are optional, so may be missing."""
     check = "bucket-replication"
     if not isinstance(facts.copies, Unknown):
         if facts.copies:
@@ -201,6 +205,7 @@ def _lifecycle(facts: BucketFacts) -> Iterator[Finding]:
     rules = harmful_rules(facts.lifecycle, facts.bucket, facts.root)
     if rules.records is None and rules.old_records is None:  # no rule endangers the records, or their old versions
         yield ok(check, f"{counted(len(facts.lifecycle), 'rule')}; none matches {generations}")
+    # This gives one finding for each kind of object that a rule endangers, snapshots and the log archive included.
     yield from map(as_finding, of_bucket_rules(rules))
 
 
@@ -211,7 +216,7 @@ def _versioning(facts: BucketFacts) -> Iterator[Finding]:
         yield _unreadable(check, "GetBucketVersioning", facts.versioning, impact)
     elif facts.versioning != "Enabled":
         found = f"versioning of {facts.bucket} is {facts.versioning.lower() or 'off'}"
-        if not facts.versioning:
+        if not facts.versioning:  # the delay arises only when versioning is enabled for the first time
             impact += (
                 ". Enable it while the cluster is healthy: for 15 minutes S3 may then answer 404 for new objects, "
                 "which can delay a recovery"
