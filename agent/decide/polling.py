@@ -565,8 +565,8 @@ def growing_interval(since: datetime | None, now: datetime, least: timedelta, mo
 def may_prove_a_loss(observed: Observation, memory: Memory, policy: Policy) -> bool:
     """Return whether a proof of loss could succeed now, as far as timing goes.
 
-    No quorum may answer. In addition, either no leader has been seen for `leaderless_grace`, or a roll call runs, which
-    can prove the loss sooner.
+    That is never so while a quorum answers. It also requires that no leader has been seen for `leaderless_grace`, or
+    that a roll call runs, which can prove the loss sooner.
     """
     since = memory.recovery.leaderless_since
     grace_is_over = since is not None and observed.now - since >= policy.leaderless_grace

@@ -53,7 +53,7 @@ def with_others(clients: Clients, observed: Observation, memory: Memory, policy:
         membership = _membership_through(clients, observed, memory, statuses, policy)
 
     # The bucket has no record of this disk's generation, as after it was emptied. So it cannot say whether that
-    # generation was replaced. An answer from another cluster shows that it was, and keeps the local etcd from starting.
+    # generation was replaced. An answer from another cluster is a sign of that, and keeps the local etcd down.
     if lacks_own_generation(observed, memory):
         observed = replace(observed, other_clusters=_other_clusters(statuses, _cluster_id(observed, memory)))
 

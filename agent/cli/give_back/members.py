@@ -104,8 +104,8 @@ class Members:
                 # If a member that serves has refused the call, any other member would refuse it too.
                 if had_no_effect(trouble) and self._why_not(self.endpoint) is None:
                     raise
-                # A call may keep failing although members serve, so the attempts have a time limit too. The call is
-                # always tried a second time, even after Ctrl-C: it may be the read that finds a write's outcome.
+                # A call may keep failing although members serve, so the attempts have a time limit too. If a member
+                # serves, the call gets a second try even after Ctrl-C: it may be the read that finds a write's outcome.
                 if has_moved and self._gives_up(began):
                     raise
                 self.move(trouble, began)

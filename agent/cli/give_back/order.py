@@ -157,7 +157,7 @@ class Item(NamedTuple):
 
 
 def rank_of(item: Item) -> Rank:
-    """Return the object's rank. It can be told from the key alone, so an encrypted object has one too."""
+    """Return the object's rank. It follows mainly from the key, so an encrypted object has one too."""
     # An object with owners must follow them, so it cannot be written together with the Namespace.
     if item.name in AUTOMATIC and not (item.content and item.content.owners):
         return Rank.AUTOMATIC

@@ -34,7 +34,7 @@ class Target:
     """The running cluster that gets the keys."""
 
     members: Members  # the connection, which moves to another member if the one in use fails
-    quota_bytes: int  # the lowest quota that a member's agent reports, or else the setting
+    quota_bytes: int  # the quota of `--set`, or else the lowest that a member's agent reports, or else the setting
     is_own: bool  # the bucket shows that this cluster is the newest generation
 
     def check(self, stored_bytes: int) -> list[str]:

@@ -417,7 +417,7 @@ def sign_of_life(observed: Observation, fleet: Fleet, generation: GenerationNumb
 
     EC2 lists a terminated instance for about an hour. So an unknown one that wrote to the bucket in that time probably
     runs in another account or region. If the bucket names a location, only a write of the last five minutes counts:
-    `judge_loss` has then already checked that this location is not foreign. A failed read counts as evidence too.
+    the caller must have checked that this location is not foreign. A failed read counts as evidence too.
     """
     if (
         isinstance(observed.location, Unknown)
@@ -558,7 +558,7 @@ def _has_lost_data_on_a_live_instance(facts: _Facts) -> bool:
     """
     named = {*facts.record.founders, *(member.name for member in _known_members(facts))}
     empty = (report for report in facts.fresh.values() if report.data is ReportedData.NONE)
-    # A report without data has a member ID if the instance was about to start as that member.
+    # A report without data has a member ID if the identity file still names one, as after its data was lost or fenced.
     return any(report.instance in named or report.member_id is not None for report in empty)
 
 

@@ -162,7 +162,7 @@ def _steps_for_damage(damaged: Sequence[Report], with_data: Sequence[Report]) ->
 
     # The longest log has every write only if a majority of the voters' logs was compared. Only complete reports count
     # for that. A member with a bad database counts too, because its raft log is still readable. Damaged files were not
-    # compared and may have the longest log, so no loss is ruled out unless each damage is a bad database.
+    # compared and may have the longest log, so a loss is ruled out only if each damage is a bad database.
     majority_was_compared = has_every_write([report for report in with_data if _is_complete(report)])
     if best and majority_was_compared and all(report.bad_database for report in damaged):
         effect = f"the agents then recover from {best[0]}, whose raft log has every acknowledged write"

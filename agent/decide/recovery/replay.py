@@ -43,7 +43,7 @@ WAY_OUT = Step(
     only_if="the recovery must do without the log archive",
     may_lose_writes=True,
 )
-"""The last step of each alert here. With the log archive turned off, the recovery goes on without its writes."""
+"""The last step of the alerts about the log archive. With that turned off, the recovery goes on without its writes."""
 
 
 def replay_needed(

@@ -341,7 +341,7 @@ def _initial_slot(s: Situation, record: GenerationRecord) -> InitialSlot:
 
 
 def _leader_view(s: Situation) -> LeaderView:
-    """Return whether the local etcd, or any member that answers, sees a leader, and else how long none has.
+    """Return whether the local etcd, or any voter that answers, sees a leader, and else how long none has.
 
     The view is UNKNOWN if that could not be read, or if etcd runs without data, which means that it is still starting.
     """

@@ -259,7 +259,7 @@ class _Search:
 
     def _on(self, entry: VolumeEntry, holder: Instance) -> _Place:
         """Return the place of a volume on a live instance that does not report it."""
-        # No agent completes a dead instance's terminating hook, so it keeps the volume until the hook times out.
+        # Without a quorum no agent completes another's hook, so a dead instance keeps the volume until that times out.
         is_dead = holder.healthy is False or holder.state not in UP
         if is_dead and holder.group_terminates:
             release = terminate(holder.id, effect=f"that releases {entry.volume}, with its data")
