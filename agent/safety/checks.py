@@ -83,7 +83,7 @@ def _check_action(action: actions.Action, observed: Observation, memory: Memory)
         # This instance's disk and etcd process
         case actions.StampIdentity():
             return fencing.check_stamp_identity(action, observed, memory)
-        # `new` is the first start of an initial member. Any other start is a learner's first start, or a restart.
+        # `new` is an initial member's start on an empty disk. Any other start is a new learner's, or on existing data.
         case actions.StartEtcd() if action.launch.state == "new":
             return first_start.check_start_new(observed) or takeover.check_volume_before_start(observed)
         case actions.StartEtcd():

@@ -26,7 +26,7 @@ def check_first(
     """Require that no snapshot, report, disk or running etcd shows a cluster, and that none could be overlooked.
 
     `record` is the record that the agent is about to write. The caller, `check_create_generation`, has read in this
-    round that the bucket has none, and has checked that the initial members have reported.
+    round that the bucket has none, and itself checks that the initial members have reported.
     """
     # `fleet` is None if EC2 has never answered. Two conditions below then pass, and every report with data counts.
     # Only the rule refuses to form a cluster without any listing.

@@ -14,7 +14,7 @@ The safeguards:
 - The plan is made again from fresh facts before it is carried out, and refused if its loss or risk has grown.
 - Replacing a cluster that may be alive requires typing its name, or `--replace-living-cluster`.
 - If a quorum answers, its writes are stopped first (`write_stop`). `--from` does without that stop if the log archive
-  does not work and no keys are kept. `--as-of` never stops a cluster.
+  does not work and no keys are kept. `--as-of` and `--from-copy` stop no cluster at this site.
 - Locks can stay as they are while all other data goes back (`locks/`).
 - Nothing is deleted, except that `--as-of` deletes snapshots that must be forged.
 """

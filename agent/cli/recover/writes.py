@@ -62,7 +62,7 @@ def write_record(
         _require_source_in_time(bucket, record)
         return () if plan.undo is None else plan.undo.notes(record.created_at)
 
-    # A stop replaces a running generation, so that generation has a record, and the plan has a way back to it.
+    # A stop replaces a running generation, so that generation has a record, and the plan has an `undo`.
     assert report.head is not None
     assert plan.undo is not None
 

@@ -43,7 +43,7 @@ class Holding:
 
     place: Place
     what: str  # its name in a message
-    option: str | None  # the option of `recover` that restores it; None: a log archive that `recover` may refuse
+    option: str | None  # the option of `recover` that restores it; None: no option is known to work
     revision: int
     end: LogEnd | None = None  # its last raft entry; None: it is compared only by its revision
     condition: str = ""  # what the option needs first, to append to a message, such as ", after an S3 restore"

@@ -123,7 +123,7 @@ def of_a_replacement(facts: RecoveryReport, source: SnapshotName | None, exclude
         why_not = "no usable disk or backup is known to have more of the data that this replaces"
         return Undo(archived_at, way=_from_a_snapshot(facts, source), why_not=why_not, unread=_unread(facts))
 
-    # Otherwise it is the disk's quarantine. The log archive comes first only if it is known to have more.
+    # Otherwise it is the disk's quarantine. Without a stop, the log archive comes first only if it has more.
     way = f"on {disk.what}, {FROM_QUARANTINE}"
     unread = "" if _serves(facts) else _unread(facts)  # no archive is ahead of a serving member
     if Place.ARCHIVE in backups_ahead:

@@ -4,7 +4,8 @@ It only *settles* the old site, if the first run has not: it fences that site, o
 bucket. An exclusion (`--exclude old-site`) is the operator's statement that the old site will never serve again.
 
 If both sites have served, the operator must choose whose writes are lost. `--give-up old-site` fences the old site
-even after an exclusion. `--give-up generation-N` restores again, so that run is no repeat, and does not get here.
+even after an exclusion. `--give-up generation-N` restores again if N is the generation that last began from the copy.
+That run is no repeat, and does not get here.
 
 In this file, `sites` has the clients of both sites and the arguments. `site` is what this site's record says of the
 first run: its `generation` is the one that began here from the copy. `sites.settling` has the writes.

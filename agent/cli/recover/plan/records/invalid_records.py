@@ -108,7 +108,7 @@ def plan_superseding(
         "if a newer agent wrote that record, upgrade this one instead",
         "agents of release 0.2.0 or older still alert and start no etcd: upgrade them, or use `recover --from`",
     )
-    # The generation that goes on has lost no other document, so it gets no claim, formed.json, ledger or handover.
+    # This plan mends only the record. The generation that goes on gets no claim, formed.json, ledger or handover.
     return with_quorum.Records(
         record=record,
         claims=(),

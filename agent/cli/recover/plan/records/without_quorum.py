@@ -220,9 +220,9 @@ def _unaccounted(
 
 def _unknown_name(facts: RecoveryReport, remains: Remains, exclude: Collection[str]) -> Refusal | None:
     """Return a refusal if `--exclude` has a name that nothing knows, such as a mistyped one."""
+    # A volume can be excluded too. `unlisted` are instances that a group or a report names, but EC2 does not list.
     known = {
         *(volume.id for volume in remains.volumes),
-        # A volume can be excluded too. `unlisted` are instances that a group or a report names, but EC2 does not list.
         *(filed.report.instance for filed in facts.filed),
         *facts.unlisted,
     }
