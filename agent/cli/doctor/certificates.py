@@ -1,4 +1,7 @@
-"""Checks that the TLS files match each other and this instance, and do not expire soon.
+"""Checks that the TLS files match each other and this instance, and do not expire soon. Checks the password file too.
+
+`tls.mode` says where the files come from: the operator installs them ("files"), the agent issues them ("ca"), or there
+are none ("off"). A *pair* is a certificate with its key. An instance has a client pair and a peer pair.
 
 Each pair must work as a server and as a client certificate: peers connect with the pair that they listen with, and the
 agent connects to etcd with the client pair. Connections use IP addresses, so the certificate must name the address.
@@ -57,7 +60,11 @@ class Pair:
 
 
 def examine(machine: Machine) -> Iterator[Finding]:
-    """Check the certificates, a change of mode that is under way, and the password file."""
+    """Check the certificates, a change of mode that is under way, and the password file.
+
+    `account` is the user that runs the agent and etcd. It is None if that user does not exist, or if systemd does not
+    run etcd. The files' owners are then not checked.
+    """
     settings = machine.settings
     account = machine.account
     yield from check(settings.tls.mode, read(_files(settings), machine.address), account, machine.clock.wall())
@@ -71,7 +78,10 @@ def examine(machine: Machine) -> Iterator[Finding]:
 
 
 def read(files: Mapping[str, Files], address: str) -> tuple[Pair, ...]:
-    """Test each pair for which all three files are configured."""
+    """Run each pair's handshake for this instance's `address`, and read the owner and mode of its key.
+
+    A pair is left out unless all three files are configured. With `tls.mode = "off"`, none are.
+    """
     pairs = []
     for label, (cert, key, authority) in files.items():
         if cert is not None and key is not None and authority is not None:
@@ -92,6 +102,7 @@ def _files(settings: Settings) -> Mapping[str, Files]:
     from agent.tls.certificates import server_tls  # only this mode needs the library cryptography
 
     issued = server_tls(settings.etcd.data_root)
+    # Only a file that is known to be missing means "not issued yet". An unreadable one goes on to become a finding.
     if known(lambda: entry(issued.cert)) is None:
         return {}
     return {
@@ -159,7 +170,7 @@ def _from_certificate(certificate: dict[str, Any]) -> Handshake:
 
 
 def check(mode: str, pairs: Sequence[Pair], account: Account | None, now: datetime) -> Iterator[Finding]:
-    """Check the client and peer `pairs`. There are none if tls.mode is `off`, or `ca` before the first are issued."""
+    """Check the client and peer `pairs`. There are none if `mode` is "off", or "ca" before the first are issued."""
     if mode == "off":
         summary = "off: traffic is unencrypted, and any client that reaches etcd's ports can read and write"
         yield ok("tls", summary)
@@ -175,7 +186,10 @@ def check(mode: str, pairs: Sequence[Pair], account: Account | None, now: dateti
 
 
 def check_change(also: str) -> Iterator[Finding]:
-    """Warn while `tls.also` is set: a change of mode that is left half done protects less than either mode seems to."""
+    """Warn while a change of `tls.mode` is unfinished.
+
+    During such a change, `tls.also` names a second mode that etcd accepts too. It is empty at all other times.
+    """
     if also:
         impact = (
             "any client that reaches etcd's ports needs no certificate, and traffic between members is unencrypted"
@@ -203,10 +217,12 @@ def _pair(pair: Pair, now: datetime) -> Iterator[Finding]:
             "this instance's private address as a subjectAltName"
         )
         yield failure(check, f"{pair.settings}: {handshake.refused}", impact, fix)
+    # From here on the handshake has succeeded. `try_handshake` then gives both dates, but their type allows None.
     elif handshake.valid_until is None or handshake.valid_from is None:
         yield unknown(check, f"{pair.settings}: no expiry date", "it may expire soon", "openssl x509 -enddate")
     else:
         summary = f"{pair.settings}: for {', '.join(handshake.names)} until {timestamp(handshake.valid_until)}"
+        # The warning begins 30 days before the expiry, or with the last fifth of the lifetime if that is later.
         if now > warning_begins(handshake.valid_from, handshake.valid_until):
             impact = "members and clients will refuse this instance; if all expire at once, the cluster is down"
             yield warning(check, summary, impact, "install renewed files: etcd and the agent reload them automatically")
@@ -219,7 +235,7 @@ def _key(pair: Pair, account: Account | None) -> Iterator[Finding]:
     check = "tls-key"
     key = pair.key
     if key is None or isinstance(key, Unknown):
-        return  # the `tls` check reports it
+        return  # such a key cannot be loaded for the handshake either, so `_pair` has reported it
 
     if key.mode & stat.S_IRWXO:
         impact = "any local user can impersonate this member"
@@ -233,7 +249,7 @@ def _key(pair: Pair, account: Account | None) -> Iterator[Finding]:
 
 
 def check_password(file: FileInfo | Unknown | None, path: Path, account: Account | None) -> Iterator[Finding]:
-    """Check auth.password_file. `agent.etcd.auth` refuses a file that other users can read."""
+    """Check that the file of `auth.password_file` exists, belongs to the agent's user, and is closed to all others."""
     check = "auth-password"
     impact = "if etcd's authentication is enabled, etcd rejects the agent's requests"
     fix = f"write the password to {path}, with mode 0600 and owned by the agent's user"

@@ -1,7 +1,9 @@
 """Checks the local clock against AWS's clock, and checks the time service.
 
-AWS refuses requests that are signed more than 5 minutes off (Signature Version 4; 15 for S3). The agent takes ages from
-S3's clock and durations from a monotonic clock. Certificates, logs and records use the wall clock.
+A wrong clock does two kinds of harm:
+- AWS refuses requests that are signed more than 5 minutes off (Signature Version 4; 15 for S3). That is a failure.
+- A smaller offset falsifies the times in certificates, logs and records. That is only a warning, because the agent
+  takes the ages of objects from S3's clock, and durations from a monotonic clock.
 """
 
 from __future__ import annotations
@@ -50,7 +52,11 @@ class ClockComparison:
 
     @property
     def bounds(self) -> tuple[timedelta, timedelta]:
-        """The least and the most that the local clock can be ahead of the source."""
+        """The least and the most that the local clock can be ahead of the source. A negative value means behind.
+
+        The source read its clock at some moment between `asked_at` and `answered_at`. That clock then showed `date`,
+        plus up to one second that the header drops.
+        """
         return self.asked_at - self.date - DATE_RESOLUTION, self.answered_at - self.date
 
 
@@ -61,7 +67,7 @@ class TimeService:
     by: str  # the service's name
     synchronised: bool
     bound: timedelta | None = None
-    """The maximum error of the clock, as the service estimates it."""
+    """The maximum error of the clock, as chronyd estimates it. None for timedatectl, which gives no estimate."""
 
 
 def examine(machine: Machine, region: str | Unknown) -> Iterator[Finding]:
@@ -134,6 +140,8 @@ def parse_chrony(output: str) -> TimeService:
     """
     fields = output.strip().split(",")
     try:
+        # Counted from 0, the fields are: 4 the system time's offset, 10 the root delay, 11 the root dispersion (all in
+        # seconds), and 13 the leap status.
         offset, delay, dispersion, leap = float(fields[4]), float(fields[10]), float(fields[11]), fields[13]
     except (IndexError, ValueError) as error:
         raise Refused(f"chronyc printed {output.strip()[:80]!r}", UnknownReason.MALFORMED) from error
@@ -141,6 +149,7 @@ def parse_chrony(output: str) -> TimeService:
 
 
 def _output_of(command: list[str]) -> str:
+    """Run the command and return its standard output. Raise Refused if it cannot start, times out or fails."""
     try:
         done = subprocess.run(
             command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=TIMEOUT_SECONDS, check=False
@@ -162,7 +171,7 @@ def check(comparison: ClockComparison | Unknown, service: TimeService | Unknown)
 
 
 def _against_aws(comparison: ClockComparison | Unknown) -> Iterator[Finding]:
-    """Check the clock by the smallest offset that the measurement allows."""
+    """Check the clock by the smallest offset that the measurement allows, so that a slow reply is no false alarm."""
     check = "clock"
     if isinstance(comparison, Unknown):
         impact = "AWS refuses requests if the clock is more than 5 minutes off"

@@ -27,10 +27,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _doctor(args: argparse.Namespace) -> int:
-    """Run the checks, print the findings, and return the exit code."""
+    """Run the checks, print the findings, and return 0 or 1. `main.py` turns a SettingsError into exit code 2."""
     from agent.cli.doctor import examination, finding  # late, so that `--help` starts quickly
 
     settings, missing = _image_settings(args) if args.image else (load_settings(args), ())
+
+    # Refuse `--cluster NAME`, which names no machine. The message goes on: "… must run on an instance of the cluster".
     refuse_by_name(settings, "`doctor` checks the machine that it runs on, so it")
 
     if args.image:
@@ -54,6 +56,7 @@ def _image_settings(args: argparse.Namespace) -> tuple[Settings, Sequence[Proble
     try:
         return load_settings(args), ()
     except SettingsError as error:
+        # A problem's `source` says where the wrong value came from. It is "required" if there was no value at all.
         if any(problem.source != "required" for problem in error.problems):
             raise
 

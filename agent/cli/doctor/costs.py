@@ -1,7 +1,10 @@
 """Estimates what this cluster's backups cost in a month, if it goes on as it has lately.
 
-The newest snapshots, and a sample of the log archive's chunks, show how often and how much the agents upload.
-`prices.py` turns that into dollars.
+There are two kinds of backup: snapshots, and the chunks of the log archive. The newest snapshots, and a sample of the
+chunks, show how often and how much the agents upload. `prices.py` turns that into dollars.
+
+In a versioned bucket, a deleted backup is still billed as an *old version*. For how long is given in days. None means
+that old versions never expire, and Unknown that the bucket's versioning or lifecycle rules could not be read.
 """
 
 from __future__ import annotations
@@ -38,7 +41,11 @@ SAMPLE = 300
 def read(
     objects: Objects, settings: Snapshots, snapshots: Sequence[ListedSnapshot] | Unknown
 ) -> Sequence[StoredObject] | Unknown:
-    """Return a sample of the log archive: the newest chunks of the newest generation that has a valid snapshot."""
+    """Return a sample of the log archive: the newest chunks of the newest generation that has a valid snapshot.
+
+    The sample is empty if the archive is off (`archive_interval` is 0), or no valid (`sound`) snapshot is known. In the
+    second case, `check` makes no estimate at all.
+    """
     generation = max((snapshot.name.generation for snapshot in known_or(snapshots, ()) if snapshot.sound), default=None)
     if generation is None or not settings.archive_interval:
         return ()
@@ -55,9 +62,10 @@ def _sample(objects: Objects, generation: GenerationNumber) -> Sequence[StoredOb
     def is_kept(number: int) -> bool:
         return store.header(generation, number, trust_404=True) is not None  # a false 404 only shrinks the sample
 
-    # A listing that runs past the oldest chunk crosses the delete markers of all expired chunks, which is slow. So
-    # halve the sample until the chunk just beyond it exists. That is needless if at most `SAMPLE` chunks were ever
-    # written, because there are then only few markers.
+    # The newest chunk has the highest number. Expiry deletes the oldest chunks, and may leave a delete marker for each.
+    # A listing that runs past the oldest kept chunk has to cross all those markers, which is slow. So halve the sample
+    # until the chunk just beyond it exists. If at most `SAMPLE` chunks were ever written, there are too few markers to
+    # matter.
     count = SAMPLE
     if newest.number > SAMPLE:
         while count > 1 and not is_kept(newest.number - count):
@@ -95,6 +103,7 @@ def check(
 
         total = f"about {of_snapshots.in_s3 + of_log.in_s3:.2f} USD a month in S3"
         nat = f"{of_snapshots.nat + of_log.nat:.2f} more if the uploads pass a NAT gateway"
+        # Old versions of an unknown lifetime were counted as 0, so the finding must say that they are left out.
         left_out = f"old versions, {LEFT_OUT}" if isinstance(snapshot_days, Unknown) else LEFT_OUT
         yield ok(CHECK, f"{total}, and {nat} ({prices.BASIS}; without {left_out}: docs/reference/costs.md)")
         yield ok("costs-snapshots", _described(snapshot_uploads, of_snapshots, snapshot_days, versions.lock_days))
@@ -111,6 +120,7 @@ def _estimate_snapshots(settings: Snapshots, snapshots: Sequence[ListedSnapshot]
     """Return the rate and the sizes of the snapshots. At least one of them must be valid."""
     # Retention thins out the older snapshots, but keeps all of the newest `keep_newest`. So those show the real
     # interval, which in an idle cluster is longer than the setting. If the oldest of 24 is two days old, it is 2 h.
+    # The setting is the lower limit: otherwise a single snapshot that is 10 s old would suggest one every 10 s.
     recent = sorted((snapshot for snapshot in snapshots if snapshot.sound), key=lambda valid: valid.age_seconds)
     recent = recent[: settings.keep_newest]
     interval = max(settings.interval, timedelta(seconds=recent[-1].age_seconds) / len(recent))
@@ -124,6 +134,7 @@ def _estimate_log(settings: Snapshots, chunks: Sequence[StoredObject], version_d
     if not chunks:
         return Uploads()
 
+    # The sample covers the time from its oldest chunk until now, so a recent pause in the writes lowers the rate.
     sampled_for = max(settings.archive_interval, timedelta(seconds=max(stored.age_seconds for stored in chunks)))
     sample_bytes = sum(stored.size_bytes for stored in chunks)
 
@@ -136,7 +147,11 @@ def _estimate_log(settings: Snapshots, chunks: Sequence[StoredObject], version_d
 
 
 def _described(uploads: Uploads, costs: Costs, days: int | Unknown | None, lock_days: int | None) -> str:
-    """Return the line for one kind of backup. `days` is for how long an old version is billed, or None for ever."""
+    """Return the line for one kind of backup.
+
+    `days` is for how long an old version is billed, or None for ever. `lock_days` is the length of the newest
+    snapshot's Object Lock. None means that there is no lock, or that these credentials may not see it.
+    """
     if isinstance(days, Unknown):
         old = "old versions unknown, and not counted"
     elif days is None:

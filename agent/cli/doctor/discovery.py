@@ -1,4 +1,12 @@
-"""Checks that the agent can discover this instance and its peers: IMDS, tags, groups and peer ports."""
+"""Checks that the agent can discover this instance and its peers: IMDS, tags, groups and peer ports.
+
+The agent needs three steps, and the checks follow them:
+1. IMDS says which instance this is (`me`).
+2. EC2 lists the fleet. The desired capacity of the fleet's groups sets the number of voters.
+3. The other instances can be reached on etcd's peer port.
+
+If a step fails, it gets a finding, and the checks that need its result yield nothing.
+"""
 
 from __future__ import annotations
 
@@ -43,10 +51,10 @@ class DiscoveryFacts:
     needs_token: bool | Unknown
     """Whether IMDS demands a session token, which means that IMDSv1 is off."""
     tags: tuple[tuple[str, str], ...]
-    """The setting `discovery.tags`."""
+    """The setting `discovery.tags`, as keys and values. If it is empty, the fleet is this instance's own group."""
     fleet: Fleet | Unknown
     peers: Mapping[str, Reachability]
-    """The peer port of every other instance that is up, by instance ID."""
+    """The peer port of every other instance that is up (pending or running, and in no warm pool), by instance ID."""
 
     @property
     def groups(self) -> tuple[Group, ...]:
@@ -75,7 +83,9 @@ def read(machine: Machine, clients: Wiring) -> DiscoveryFacts:
     # The fleet is found by its tags, or else by this instance's group. So without tags, IMDS must have answered.
     fleet: Fleet | Unknown
     if tags or not isinstance(me, Unknown):
-        cloud = clients.new_cloud(OPERATOR if isinstance(me, Unknown) else me)  # OPERATOR: as from outside the fleet
+        # `OPERATOR` is the identity of a machine outside the fleet, which need not appear in the listing.
+        cloud = clients.new_cloud(OPERATOR if isinstance(me, Unknown) else me)
+        # The empty set asks for no instance beyond the fleet. The flag makes the client read the groups afresh.
         fleet = known(lambda: cloud.fleet(frozenset(), desired_capacity_too=True))
     else:
         fleet = Unknown(UnknownReason.OURS, "no instance ID and no tags")
@@ -91,6 +101,7 @@ def read(machine: Machine, clients: Wiring) -> DiscoveryFacts:
 
 
 def _reach_peers(fleet: Fleet, me: Me | Unknown, port: int) -> Mapping[str, Reachability]:
+    """Connect to the peer port of each other instance that is up, and return the results by instance ID."""
     own_id = None if isinstance(me, Unknown) else me.instance
     others = {
         instance.id: instance.private_ip for instance in fleet.up if instance.private_ip and instance.id != own_id
@@ -156,7 +167,8 @@ def _fleet(facts: DiscoveryFacts) -> Iterator[Finding]:
     check = "discovery"
     by = " and ".join(f"{key}={value}" for key, value in facts.tags) or "this instance's own Auto Scaling group"
 
-    # While a zone is impaired, EC2 gives no listing, and describes only some instances by ID.
+    # While a zone is impaired, EC2 gives no listing, and describes only some instances by ID. `Unlisted` stands for
+    # that. It is a subclass of Unknown, so it must be tested first.
     if isinstance(facts.fleet, Unlisted):
         impact = "dead members that EC2 describes are replaced; no first cluster is formed, and no loss is proven"
         yield unknown(check, facts.fleet, impact, "wait until the zone has recovered (AWS Health Dashboard)")
@@ -168,9 +180,10 @@ def _fleet(facts: DiscoveryFacts) -> Iterator[Finding]:
         impact = "the agent sees no fleet: it cannot form or join a cluster, or remove a member"
         if error.why is UnknownReason.DENIED:
             fix = "allow the statements SeeInstances and SeeGroups of `iam-policy`"
-            if error.denial and not error.denial.role_can_help:  # as with an explicit Deny
+            if error.denial and not error.denial.role_can_help:  # as with an explicit Deny, which no Allow overrides
                 fix = remedy_for(error)
             yield failure(check, f"by {by}: {error.detail}", impact, fix)
+        # `MALFORMED` is also the reason if the listing lacks this instance, as it does when the tags do not match.
         elif error.why in (UnknownReason.MALFORMED, UnknownReason.OURS):
             fix = "correct discovery.tags, or give this instance those tags through its group (PropagateAtLaunch)"
             yield failure(check, f"by {by}: {error.detail}", impact, fix)
@@ -181,6 +194,7 @@ def _fleet(facts: DiscoveryFacts) -> Iterator[Finding]:
     fleet = facts.fleet
     wanted = fleet.desired_capacity
     groups = ", ".join(map(_describe_group, fleet.groups)) or "no group"
+    # `live` has every instance that can come back with its disk, so unlike `up` it includes stopped ones.
     yield ok(check, f"by {by}: {', '.join(instance.id for instance in fleet.live)}; {groups}")
     yield from _group(facts, fleet)
 
@@ -201,11 +215,11 @@ def _capacity(wanted: int) -> Iterator[Finding]:
         return
 
     check = "capacity"
-    voters = voter_target(wanted)
+    voters = voter_target(wanted)  # 1, 2, 3, 5 or 7; any further instances are standby learners
     on_standby = f" and {wanted - voters} on standby" if wanted > voters else ""
     summary = f"{wanted} desired: {counted(voters, 'voter')}{on_standby}"
 
-    may_fail = (voters - 1) // 2
+    may_fail = (voters - 1) // 2  # so many voters can fail while a majority remains
     if may_fail == 0:
         impact = "the cluster stops if a single voter fails"
         yield warning(check, summary, impact, "set the desired capacity to 3 or 5 (with several groups, their sum)")
@@ -218,7 +232,7 @@ def _group(facts: DiscoveryFacts, fleet: Fleet) -> Iterator[Finding]:
     check = "group"
     instance = None if isinstance(facts.me, Unknown) else fleet.find(facts.me.instance)
     if instance is None:
-        return
+        return  # IMDS has not identified this instance, which `_imds` reports
     if instance.group is None:
         impact = "it is not replaced if it fails, and it has no lifecycle hooks"
         fix = "launch instances only through the group"

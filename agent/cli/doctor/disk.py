@@ -1,5 +1,9 @@
 """Checks the data root: its ownership, filesystem, free space and sync latency.
 
+The data root (`etcd.data_root`) has etcd's data directory, data/, and the agent's own files beside it.
+The latency is checked twice: doctor times syncs of its own (`Syncs`), and reads the histogram in which a running etcd
+has counted its real syncs (`EtcdSyncs`).
+
 etcd's FAQ ("What does the etcd warning 'failed to send out heartbeat on time' mean?") asks for a 99th percentile below
 10 ms for raft log syncs. A write is acknowledged only after a majority has synced it, and a leader that waits for its
 disk sends no heartbeats.
@@ -100,7 +104,7 @@ class DiskFacts:
     entry: FileInfo | Unknown | None
     """The owner and mode of the data root itself. None if it does not exist."""
     parts: Sequence[FileInfo] | Unknown
-    """Those of etcd's files, quarantine/, scratch/ and identity.json that exist."""
+    """The owner and mode of each of etcd's files and of the `AGENTS_PARTS`, as far as they exist."""
     filesystem: Filesystem | Unknown
     syncs: Syncs | Unknown
     etcd_syncs: EtcdSyncs | Unknown | None
@@ -130,6 +134,7 @@ def read(machine: Machine) -> DiskFacts:
 
 
 def _parts(root: Path) -> tuple[FileInfo, ...]:
+    """Return the owner and mode of each part of the data root that exists."""
     paths = (*written_by_etcd(root / "data"), *(root / name for name in AGENTS_PARTS))
     return tuple(filter(None, map(entry, paths)))
 
@@ -156,7 +161,7 @@ def _mounted(folder: Path, mounts: str) -> tuple[str, Path]:
 
 
 def syncs(root: Path, clock: SystemClock, within: timedelta = MAX_DURATION) -> Syncs:
-    """Time appends to an unnamed file in scratch/, or in `root` if scratch/ does not exist."""
+    """Time appends to an unnamed file in the agent's folder for temporary data, scratch/, or else in `root`."""
     if not root.is_dir():
         raise Refused(f"{root} does not exist", UnknownReason.OURS)
     scratch = root / "scratch"
@@ -173,7 +178,10 @@ def _append(descriptor: int) -> None:
 def timed(
     work: Callable[[], None], within: timedelta, elapsed: Callable[[], float], pause: Callable[[], None]
 ) -> list[float]:
-    """Run `work` at least once, repeat it for up to `within`, and return each duration in seconds."""
+    """Run `work` at least once, and return each duration in seconds. Stop after `within`, or after `MAX_APPENDS` runs.
+
+    `elapsed` reads a monotonic clock in seconds. `pause` is called after each run, and is not part of its duration.
+    """
     durations: list[float] = []
     began = elapsed()
     while len(durations) < MAX_APPENDS and (not durations or elapsed() - began < within.total_seconds()):
@@ -199,6 +207,11 @@ def p99_bucket(buckets: dict[float, int]) -> EtcdSyncs:
 
 
 def check(facts: DiskFacts, account: Account | None, quota_bytes: int, heartbeat: timedelta) -> Iterator[Finding]:
+    """Yield the findings on the data root, its filesystem, doctor's syncs and etcd's syncs.
+
+    `account` is the user that runs the agent and etcd. It is None if that user does not exist, or if systemd does not
+    run etcd. Owners are then not checked. `quota_bytes` and `heartbeat` are etcd's settings.
+    """
     if facts.entry is None:
         found = f"{facts.root} does not exist yet; the first start creates it"
         yield ok("data-root", found)
@@ -228,6 +241,7 @@ def _root(root: FileInfo, parts: Sequence[FileInfo], account: Account | None) ->
     wrong_owner = [file for file in files if account is not None and file.owner_id != account.user_id]
     closed = [file for file in files if _is_closed_to_its_owner(file)]
     other_device = [part for part in parts if part.device != root.device]
+    # Only the root's own mode counts here: other users cannot reach the parts of a closed directory.
     open_to_others = root.mode & (stat.S_IRWXG | stat.S_IRWXO)
 
     if account is not None and wrong_owner:
@@ -250,6 +264,7 @@ def _root(root: FileInfo, parts: Sequence[FileInfo], account: Account | None) ->
 
 
 def _is_closed_to_its_owner(file: FileInfo) -> bool:
+    """Return whether the owner lacks the permission to read or write it, or to enter it if it is a directory."""
     needed = stat.S_IRWXU if file.is_folder else stat.S_IRUSR | stat.S_IWUSR
     return file.mode & needed != needed
 
@@ -259,7 +274,11 @@ def _joined(entries: Sequence[FileInfo]) -> str:
 
 
 def _filesystem(volume: Filesystem | Unknown, quota_bytes: int) -> Iterator[Finding]:
-    """Yield one finding: the filesystem must be writable, survive a reboot, be local, and have room."""
+    """Yield one finding, on the first problem in this order: the failures come before the warnings.
+
+    The filesystem must be writable, have room for the raft log, and survive a reboot. It should also be local, and
+    have room for a database of the full quota.
+    """
     check = "filesystem"
     if isinstance(volume, Unknown):
         yield unknown(check, volume, "it may be full, or lose its data at a reboot", "run doctor as root")
@@ -286,7 +305,11 @@ def _filesystem(volume: Filesystem | Unknown, quota_bytes: int) -> Iterator[Find
 
 
 def _latency(measured: Syncs | Unknown, heartbeat: timedelta) -> Iterator[Finding]:
-    """Check the p99 of doctor's own syncs. One that reaches the heartbeat fails, however few the samples."""
+    """Check the p99 of doctor's own syncs. A p99 that reaches the heartbeat fails, however few the samples.
+
+    A very slow disk completes few appends within `MAX_DURATION`. If the number of samples were tested first, the worst
+    disks would get "unknown".
+    """
     check = "disk-latency"
     impact = "commits wait for the disk, and a leader with a slow disk loses leadership"
     if isinstance(measured, Unknown):

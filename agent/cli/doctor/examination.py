@@ -1,6 +1,11 @@
 """Lists doctor's checks in order, for an image and for an instance.
 
+Each *subject*, such as the disk or the bucket, is a module beside this one. Its `examine` reads facts and yields
+findings. If a later subject needs those facts too, this file calls the subject's `read` and `check` separately, and
+passes the facts on. The text output is sorted by severity, and keeps this file's order within each severity.
+
 Subjects that need third-party libraries are imported late, so that a broken library is a finding and not a traceback.
+`installation.read` tries those libraries first, and lists the broken ones in `broken_imports`.
 """
 
 from __future__ import annotations
@@ -41,6 +46,7 @@ def examine_instance(settings: Settings, settings_file: Path) -> Iterator[Findin
     """Run all checks of an instance. This is safe while the agent and etcd are running."""
     # Leave the CPU to a running etcd. Doctor's load on the disk is too small to need an I/O priority as well.
     os.nice(19)
+
     installed = installation.read(settings_file, settings.etcd.data_root)
     yield from _settings_meaning(settings)
     yield from _versions(settings, installed)
@@ -80,6 +86,8 @@ def _machine(settings: Settings, installed: installation.Installation) -> Iterat
     region = read_region(machine)
     yield from clock.examine(machine, region)
 
+    # `status` is the running agent's /status, or empty if no agent answers. `summary` is the part of it that describes
+    # the whole cluster, or None.
     status = running_agent.read(settings)
     yield from _aws(machine, region, status)
     summary = summary_in(status)
@@ -98,6 +106,7 @@ def _without_libraries(check: str, impact: str) -> Finding:
 
 
 def _versions(settings: Settings, installed: installation.Installation) -> Iterator[Finding]:
+    """Check the versions of etcd and its restore tool. That subject needs the libraries, but no AWS."""
     if installed.broken_imports:
         yield _without_libraries("etcd-version", "etcd may be missing, or lose data")
         return
@@ -115,6 +124,9 @@ def _aws(machine: Machine, region: str | Unknown, status: Mapping[str, Any]) -> 
 
     settings = machine.settings
     storage = machine.settings.storage
+
+    # Without a region, or with an invalid AWS configuration, no call can be made. One finding stands for all of them.
+    # The "" in place of an unknown region is never used, because `clients` builds each client only on its first use.
     clients = Wiring(settings, region=known_or(region, ""))
     aws = region if isinstance(region, Unknown) else known(lambda: clients.aws)
     if isinstance(aws, Unknown):
@@ -140,7 +152,8 @@ def _aws(machine: Machine, region: str | Unknown, status: Mapping[str, Any]) -> 
 
     yield from authority_key.examine(clients)
 
-    # The trials of write permissions are harmless only if the bucket honours preconditions, so they get that result.
+    # `precondition` says whether the bucket honours conditional writes. Some trials of write permissions send a write
+    # whose condition cannot hold. A bucket that ignored the condition would store the object, so they need that result.
     yield from permissions.examine(machine, objects, discovered.own_group, bucket_facts.precondition)
 
 
@@ -149,7 +162,8 @@ def _backups(settings: Settings, objects: Objects, bucket: BucketFacts) -> Itera
     from agent.bucket import snapshot_listing
     from agent.cli.doctor import costs, old_versions
 
-    # The bucket cannot be used at all, which `bucket.check` has reported already.
+    # The test of preconditions is the first request to the bucket. If it failed with `OURS`, this machine cannot use
+    # the bucket at all, and `bucket.check` has reported that already.
     if isinstance(bucket.precondition, Unknown) and bucket.precondition.why is UnknownReason.OURS:
         return
 

@@ -1,4 +1,7 @@
-"""Says what a host that reaches etcd's ports can do. An open cluster works, so no finding is a failure."""
+"""Says what a host that reaches etcd's ports can do. An open cluster works, so no finding is a failure.
+
+TLS keeps out hosts without a certificate. etcd's authentication limits what a client with a certificate may do.
+"""
 
 from __future__ import annotations
 
@@ -20,11 +23,12 @@ ADMINISTRATORS = "every client with a certificate can read, change and delete al
 
 def examine(machine: Machine) -> Iterator[Finding]:
     settings = machine.settings
-    # With plain text allowed, authentication makes no difference to the finding, so etcd is not asked.
+    # With plain text allowed, `check` never looks at the authentication, so etcd is not asked.
     return check(settings, NOT_ASKED if _has_plain_text(settings) else known(lambda: read(settings, machine.address)))
 
 
 def _has_plain_text(settings: Settings) -> bool:
+    """Return whether etcd answers without TLS. During a change of `tls.mode`, it also answers in mode `tls.also`."""
     return "off" in (settings.tls.mode, settings.tls.also)
 
 
@@ -43,7 +47,7 @@ def read(settings: Settings, address: str) -> bool:
 def check(settings: Settings, authenticates: bool | Unknown) -> Iterator[Finding]:
     """Warn unless both TLS and authentication are on. Authentication alone does not guard the peer port."""
     if settings.tls.also == "off":
-        return  # `certificates.check_change` warns of that
+        return  # plain text is still allowed during a change of mode, and `certificates.check_change` warns of that
     if settings.tls.mode == "off":
         impact = (
             f"any host that reaches port {settings.etcd.client_port} can read, change and delete all keys unless "

@@ -1,4 +1,4 @@
-"""The owner and mode of a file, and the user that should own it."""
+"""Reads the owner and mode of a file, for doctor's checks. A symbolic link is followed to its target."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ class FileInfo:
     """The owner and mode of a file or directory."""
 
     path: Path
-    owner: str
+    owner: str  # the user's name, or the ID as text if no user has it
     owner_id: int
     mode: int
     """The permission bits only."""
     is_folder: bool = False
     names: tuple[str, ...] | Unknown = ()
-    """The contents of a directory."""
+    """The names in a directory, sorted. Empty for a file, and Unknown if the directory cannot be listed."""
     device: int = 0
     """The ID of its filesystem."""
 
@@ -33,7 +33,7 @@ class FileInfo:
 
 @dataclass(frozen=True, slots=True)
 class Account:
-    """A user of this machine."""
+    """A user of this machine. The checks compare a file's owner with the user that runs the agent and etcd."""
 
     name: str
     user_id: int

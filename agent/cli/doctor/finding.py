@@ -59,6 +59,7 @@ def failure(check: str, found: str, consequence: str, fix: str) -> Finding:
 
 def unknown(check: str, why: Unknown | str, consequence: str, fix: str) -> Finding:
     """Return a finding for a check that could not be made. `consequence` is what may go unnoticed."""
+    # An Unknown has a text, `detail`, which may be empty, and a reason code, `why`.
     found = (why.detail or str(why.why)) if isinstance(why, Unknown) else why
     return Finding(check, Level.UNKNOWN, found, consequence, fix)
 
@@ -80,6 +81,7 @@ def lines(findings: Iterable[Finding]) -> Iterator[str]:
 
 
 def _lines_of(finding: Finding, width: int) -> Iterator[str]:
+    """Yield the finding's line, and below it those of its consequence and fix. `width` is the longest check name's."""
     label = finding.level.value if finding.level is Level.OK else finding.level.value.upper()
     yield f"{label:<7}  {finding.check:<{width}}  {finding.found}"
     indent = " " * (7 + 2 + width + 2)  # the two columns above with their gaps, so that the lines begin below the fact
@@ -92,7 +94,7 @@ def _lines_of(finding: Finding, width: int) -> Iterator[str]:
 def summary(findings: Iterable[Finding]) -> str:
     """Return the counts by level, such as `1 failure, 2 unknown, 14 ok`."""
     counts = Counter(finding.level for finding in findings)
-    plurals = {Level.FAILURE: "failures", Level.WARNING: "warnings"}
+    plurals = {Level.FAILURE: "failures", Level.WARNING: "warnings"}  # "unknown" and "ok" take no plural
     totals = (counted(counts[level], level, plurals.get(level, level)) for level in Level if counts[level])
     return ", ".join(totals) or "nothing was checked"
 

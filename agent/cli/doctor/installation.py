@@ -1,5 +1,9 @@
 """Checks what the package and the image install: command, libraries, units, user, polkit rule and file modes.
 
+The package has two systemd units. The agent's unit starts at boot. etcd's unit must start only when the agent asks for
+it, and a polkit rule allows the agent to ask without being root. With `etcd.supervisor = "process"`, the agent runs
+etcd as its child instead, so etcd's unit and the rule are not needed.
+
 No third-party library is imported at the top: a library that cannot be imported must become a finding.
 """
 
@@ -60,9 +64,10 @@ class Installation:
     command: Path | None
     """The location of `etcd-asg-agent` on PATH."""
     units: Mapping[str, Unit | Unknown | None]
+    """The agent's unit and then etcd's, by name."""
     account: Account | None
     """The user that the units run as."""
-    polkit_daemon: bool
+    polkit_daemon: bool  # whether polkit is installed
     polkit_rules: Sequence[str] | Unknown
     """The text of each rule file that polkit would read."""
     settings_file: FileInfo | Unknown | None
@@ -70,7 +75,11 @@ class Installation:
 
 
 def examine(settings: Settings, facts: Installation) -> Iterator[Finding]:
-    """Check an instance. The caller reads the facts, because other subjects need them too."""
+    """Check an instance. The caller reads the facts, because other subjects need them too.
+
+    There are three cases: systemd runs both the agent and etcd, only the agent, or neither. `has_systemd` is true in
+    the first two, and `by_systemd` only in the first.
+    """
     if has_systemd(settings):
         return check(facts, settings.etcd.data_root, by_systemd=settings.etcd.supervisor == "systemd")
     return check_without_systemd(facts)
@@ -98,6 +107,7 @@ def read(settings_file: Path, data_root: Path, places: SearchPaths | None = None
 
 
 def _broken_imports() -> Mapping[str, str]:
+    """Try to import each of the `LIBRARIES`, and return the error of each that fails."""
     broken = {}
     for name, module in LIBRARIES.items():
         try:
@@ -108,7 +118,7 @@ def _broken_imports() -> Mapping[str, str]:
 
 
 def _account(units: Mapping[str, Unit | Unknown | None]) -> Account | None:
-    """Return the user of the agent's unit, else that of etcd's unit, else `etcd`. None if it does not exist."""
+    """Return the first user that a unit's `User=` names, or else the user `etcd`. None if that user does not exist."""
     users = (last_value(unit, "User") for unit in units.values() if isinstance(unit, Unit))
     try:
         passwd = pwd.getpwnam(next(filter(None, users), "etcd"))
@@ -142,7 +152,10 @@ def check_without_systemd(facts: Installation) -> Iterator[Finding]:
 
 
 def check_image_settings(missing: Sequence[Problem]) -> Iterator[Finding]:
-    """Accept the settings of an image, which may lack the keys that user data sets."""
+    """Yield the ok finding on an image's settings. It names the `missing` required ones, which user data must set.
+
+    Settings with any other problem never get here, because the command refuses them.
+    """
     names = ", ".join(problem.key for problem in missing)
     yield ok("settings", f"valid; each cluster's user data must set: {names}" if names else "valid")
 
@@ -214,12 +227,13 @@ def _agent_unit(unit: Unit | Unknown | None, data_root: Path, *, by_systemd: boo
     check = "agent-unit"
     problems = list(_common_unit_checks(check, AGENT, unit, data_root))
     if not isinstance(unit, Unit) or unit.masked:
-        yield from problems
+        yield from problems  # `_common_unit_checks` has said that it is missing, unreadable or masked
         return
 
     if not unit.wanted:  # systemd's word for "enabled"
         impact = "an instance that boots does not start its agent, and never joins"
         problems.append(failure(check, f"{AGENT} is not enabled", impact, f"systemctl enable {AGENT}"))
+    # By default, systemd stops a unit's children together with it. KillMode=process stops only the agent.
     if not by_systemd and last_value(unit, "KillMode") != "process":
         impact = "etcd is the agent's child here, so every restart of the agent kills it"
         problems.append(failure(check, "its KillMode= is not process", impact, REINSTALL))
@@ -231,11 +245,11 @@ def _etcd_unit(unit: Unit | Unknown | None, data_root: Path) -> Iterator[Finding
     check = "etcd-unit"
     problems = list(_common_unit_checks(check, ETCD, unit, data_root))
     if not isinstance(unit, Unit) or unit.masked:
-        yield from problems
+        yield from problems  # `_common_unit_checks` has said that it is missing, unreadable or masked
         return
 
     problems += _managed_by_agent(check, unit, data_root)
-    yield from _limits(unit)
+    yield from _limits(unit)  # a check of its own, so it does not replace the ok finding below
     yield from problems or [ok(check, f"{unit.path} is managed by the agent")]
 
 
@@ -251,7 +265,10 @@ def _limits(unit: Unit) -> Iterator[Finding]:
 
 
 def _managed_by_agent(check: str, unit: Unit, data_root: Path) -> Iterator[Finding]:
-    """Yield a failure if systemd would start or restart etcd by itself, or the unit does not read `etcd.env`."""
+    """Yield a failure if systemd would start or restart etcd by itself, or the unit does not read `etcd.env`.
+
+    The agent writes etcd's configuration, including the member's name, to that file.
+    """
     edit = f"`systemctl edit {ETCD}`: [Service] "
     if unit.wanted:
         impact = "etcd starts at boot without the agent's checks: a fenced or removed member would serve clients"
@@ -279,6 +296,7 @@ def _common_unit_checks(check: str, name: str, unit: Unit | Unknown | None, data
     elif unit.masked:
         yield failure(check, f"{name} is masked", "systemd does not start it", f"systemctl unmask {name}")
     else:
+        # `complaints` is Unknown if systemd-analyze could not run. That gives no finding.
         if not isinstance(unit.complaints, Unknown) and unit.complaints:
             impact = "systemd may ignore these lines, or refuse to load the unit"
             yield failure(
@@ -296,6 +314,7 @@ def _common_unit_checks(check: str, name: str, unit: Unit | Unknown | None, data
 def _user(facts: Installation) -> Iterator[Finding]:
     """Check that both units run as the same user, which exists and is not root."""
     check = "user"
+    # The user of each loaded unit. systemd runs a unit without `User=` as root.
     named = {
         name: last_value(unit, "User", default="root")
         for name, unit in facts.units.items()
@@ -327,7 +346,8 @@ def _polkit(facts: Installation) -> Iterator[Finding]:
         yield failure(check, "polkit is not installed", impact, "install polkitd (Amazon Linux: polkit)")
     elif isinstance(facts.polkit_rules, Unknown):
         yield unknown(check, facts.polkit_rules, impact, "run doctor as root")
-    elif not any(ETCD in text and f'"{user}"' in text for text in facts.polkit_rules):  # the rules are not evaluated
+    # A rule is JavaScript, which doctor does not evaluate. Any rule file that names both the unit and the user passes.
+    elif not any(ETCD in text and f'"{user}"' in text for text in facts.polkit_rules):
         yield failure(check, f"no polkit rule lets {user} start {ETCD}", impact, REINSTALL)
     else:
         yield ok(check, f"a rule lets {user} start and stop {ETCD}")

@@ -2,6 +2,10 @@
 
 At boot, a unit attaches the volume and writes its ID to the *ID file* (`volumes.id_file`). The agent trusts that file,
 and enters the volume that it names in the ledger. So the file, the mounted disk and EC2 must agree.
+Below, `named` is always the volume that the ID file names, and `mounted` the volume that really has the data root.
+
+`examination.py` calls this module only with `volumes.kept`: `examine_image` for an image, and `examine` and then
+`examine_in_aws` for an instance.
 """
 
 from __future__ import annotations
@@ -73,12 +77,13 @@ def examine_in_aws(machine: Machine, clients: Wiring) -> Iterator[Finding]:
 
 
 def read_units(places: SearchPaths | None = None) -> dict[str, Unit | Unknown | None]:
+    """Load each unit by its name. None means that it is not installed. `places` replaces systemd's search paths."""
     folders = (places or SearchPaths()).units
     return {name: known(partial(load_unit, name, folders)) for name in (*ATTACH_UNITS, *HANDOVER_UNITS)}
 
 
 def named_volume(settings: Settings) -> VolumeId | Unknown:
-    """Return the volume that the ID file names."""
+    """Return the volume that the ID file names, or an Unknown if the file is missing, unreadable or invalid."""
     return known(lambda: kept_volume.attached(settings.volumes.id_file))
 
 
@@ -101,6 +106,10 @@ def volume_under(path: Path, devices: Path = DEVICES) -> VolumeId:
 
 
 def check_units(units: Mapping[str, Unit | Unknown | None]) -> Iterator[Finding]:
+    """Check that the units are installed and not masked.
+
+    Without an attach unit, etcd never starts, so that is a failure. A missing handover unit only slows a move.
+    """
     check = "kept-units"
     fix = "use an image that has them (docs/tasks/image.md)"
     lacking = [name for name, unit in units.items() if unit is None or (isinstance(unit, Unit) and unit.masked)]
@@ -121,6 +130,7 @@ def check_mount(named: VolumeId | Unknown, mounted: VolumeId | Unknown, root: Pa
     """Compare the volume that the ID file names with the disk that has the data root."""
     check = "kept-mount"
     impact = "the ledger may name a volume that does not have this member's data"
+    # The agent cannot work without the ID file, so an unknown `named` is a failure. An unknown `mounted` is not.
     if isinstance(named, Unknown):
         yield failure(check, named.detail, "the agent does not start etcd", "see `journalctl -u etcd-kept-volume`")
     elif isinstance(mounted, Unknown):
@@ -132,7 +142,11 @@ def check_mount(named: VolumeId | Unknown, mounted: VolumeId | Unknown, root: Pa
 
 
 def check_own(named: VolumeId, attached: Sequence[EbsVolume] | Unknown, me: Me, owner: Owner) -> Iterator[Finding]:
-    """Check this instance's volume. `attached` has all volumes of the instance. `owner` knows the cluster's tags."""
+    """Check this instance's kept volume, `named`, as EC2 describes it.
+
+    `attached` has all volumes of the instance, including its root volume. `owner` has the tags that mark a volume as
+    this cluster's.
+    """
     check = "kept-volume"
     impact = "it may not outlive this instance, or not move to the next"
     if isinstance(attached, Unknown):
@@ -180,7 +194,11 @@ def _problems(volume: EbsVolume, attachment: Attachment, me: Me, owner: Owner) -
 
 
 def check_places(items: Sequence[Item] | Unknown) -> Iterator[Finding]:
-    """Yield a finding for each volume of the cluster with its place, and one for all retired ones that still exist."""
+    """Say where each of the cluster's volumes is. `items` are the rows of `volumes list`, from the ledger and EC2.
+
+    A volume in use, or one without a ledger entry, is ok. Each moving volume gets a warning. The retired volumes that
+    still exist share one warning about their cost.
+    """
     check = "kept-volumes"  # all of the cluster's; "kept-volume" is this instance's
     if isinstance(items, Unknown):
         yield unknown(check, items, "a volume may wait for an instance, or cost money unused", f"run {LIST}")
@@ -190,7 +208,7 @@ def check_places(items: Sequence[Item] | Unknown) -> Iterator[Finding]:
         attachments = item.volume.attachments if item.volume else ()  # no `volume`: EC2 does not list it
         where = "".join(f" on {attachment.instance}" for attachment in attachments)
         found = f"{item.id} in {item.zone}{where}, {item.use}: {item.detail}"
-        if item.use is Use.MOVING:  # the instance that the ledger names has lost it, or the volume has failed
+        if item.use is Use.MOVING:  # it has left the instance that the ledger names, is leaving it, or has failed
             impact = "its member does not run until an instance has it, and a recovery would wait for it"
             yield warning(check, found, impact, "if this lasts, see `etcd-asg-agent runbook volume-missing`")
         elif item.use is not Use.RETIRED:

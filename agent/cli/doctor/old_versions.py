@@ -2,6 +2,9 @@
 
 In such a bucket, a deletion only adds a delete marker. The data stays as an old version, and is billed, until a
 lifecycle rule expires it. If such a rule is missing, the finding has one that can be pasted.
+
+A `folder` is one of the two below the cluster's prefix in which backups expire: `SNAPSHOTS`, or `LOG` for the log
+archive. `costs.py` uses the same facts to estimate what the old versions cost.
 """
 
 from __future__ import annotations
@@ -40,12 +43,13 @@ class VersionFacts:
     rules: Sequence[Mapping[str, Any]] | Unknown  # the lifecycle rules, as S3 gives them
     versioning: str | Unknown  # "Enabled", "Suspended", or "" if it was never enabled
     lock_days: int | None = None
-    """The Object Lock of the newest snapshot. None: it has none, or these credentials may not see it."""
+    """The length of the newest snapshot's Object Lock. None: it has none, or these credentials may not see it."""
 
     def days_billed(self, folder: str) -> int | Unknown | None:
         """Return for at least how many days a deleted object of this folder is billed. None means for ever."""
         if isinstance(self.versioning, Unknown):
             return self.versioning
+        # Unless versioning is enabled, a new object has no version ID, and deleting it frees its data at once.
         if self.versioning != "Enabled":
             return 0
         if isinstance(self.rules, Unknown):
@@ -60,7 +64,12 @@ class VersionFacts:
 
 
 def read(objects: Objects, bucket: BucketFacts, snapshots: Sequence[ListedSnapshot] | Unknown) -> VersionFacts:
-    """Return the bucket's facts, completed by what S3 says when it serves the newest snapshot's manifest."""
+    """Return the bucket's facts, completed by what S3 says when it serves the newest snapshot's manifest.
+
+    Only the metadata of that answer is used: it shows an Object Lock, and whether the bucket has versions. If the read
+    fails, the facts stay as `bucket` has them.
+    """
+    # A manifest in an archive storage class cannot be read at once, so take the newest valid snapshot with another.
     valid = (snapshot for snapshot in known_or(snapshots, ()) if snapshot.sound and not snapshot.manifest_archived)
     newest = min(valid, key=lambda snapshot: snapshot.age_seconds, default=None)
     answer = None if newest is None else known_or(known(lambda: objects.get(newest.name.manifest_key)), None)
@@ -83,7 +92,10 @@ def read(objects: Objects, bucket: BucketFacts, snapshots: Sequence[ListedSnapsh
 
 
 def check(facts: VersionFacts, *, has_archive: bool) -> Iterator[Finding]:
-    """Yield one finding on whether lifecycle rules expire the old versions and delete markers of the backups."""
+    """Yield one finding on whether lifecycle rules expire the old versions and delete markers of the backups.
+
+    `has_archive` is whether the log archive is on. If not, its folder needs no rule.
+    """
     folders = (SNAPSHOTS, LOG) if has_archive else (SNAPSHOTS,)
     rules = facts.rules
     if_versioned = f"in a versioned bucket, {BILLED}"
@@ -96,12 +108,14 @@ def check(facts: VersionFacts, *, has_archive: bool) -> Iterator[Finding]:
         yield unknown(CHECK, rules, if_versioned, "allow the statement ReadLifecycleRules of `iam-policy`")
         return
 
+    # `missing` has the rules to add, in S3's format. With none missing, it does not matter whether versioning is known.
     missing = [rule for folder in folders if (rule := _missing_rule(rules, facts.root, folder))]
     if not missing:
         days = (f"{folder} after {days_of_old_versions(rules, facts.root + folder)} d" for folder in folders)
         yield ok(CHECK, f"old versions and delete markers expire: {', '.join(days)}")
     elif isinstance(facts.versioning, Unknown):
         found = f"{_lacks(missing)}, and whether {facts.bucket} keeps versions is unknown"
+        # If the role may not read the versioning, `read` can still learn it from the manifest of a new snapshot.
         is_denied = facts.versioning.why is UnknownReason.DENIED
         fix = (
             "run doctor after the next snapshot, or with an operator's credentials" if is_denied else "run doctor again"
@@ -151,7 +165,10 @@ def _impact(facts: VersionFacts, missing: Sequence[Mapping[str, Any]]) -> str:
 
 
 def _fix(facts: VersionFacts, missing: Sequence[Mapping[str, Any]]) -> str:
-    """Return the fix. S3's command replaces all rules of the bucket, so it is offered only if there are none."""
+    """Return the fix. S3's command replaces all rules of the bucket, so it is offered only if there are none.
+
+    `facts.rules` is not Unknown here, because `check` has returned early in that case.
+    """
     if facts.rules:
         return f"add to the bucket's lifecycle rules, and keep those that it has: {_compact(missing)}"
     rules = shlex.quote(_compact({"Rules": missing}))

@@ -1,5 +1,9 @@
 """Checks which IAM statements are in force, as far as calls without side effects can show it.
 
+The agent's policy is a list of named statements (`PERMISSIONS`). A *trial* makes a harmless call that needs one of
+them. AWS authorizes a call before it acts on it, so an error such as "not found" also shows that the call is allowed.
+The *probe* is the object probe.json, with which each agent tests the bucket's conditional writes at its start.
+
 Nothing is changed. A write permission is tested only with a call that has no effect even if it is allowed:
 - A PUT to an unused key, with `If-Match` and an ETag that no object has. S3 answers 404 or 412 (AWS, "Conditional
   writes"). It is sent only after the store has honoured `If-None-Match`: a store that ignores conditions would write.
@@ -67,9 +71,13 @@ class TrialContext:
     group: str
     instance: str
     precondition: Precondition | Unknown
+    """How the bucket answered when `bucket.py` wrote the probe again with `If-None-Match`.
+
+    It honoured or ignored the condition. `UNTRIED` means that there is no probe yet, and Unknown that a call failed.
+    """
     parameters: str = ""
     """The Parameter Store path of the certificate authorities, or empty if there is none."""
-    target_groups: tuple[str, ...] = ()
+    target_groups: tuple[str, ...] = ()  # the ARNs of those in which the agent registers instances
     volume: str = ""
     """This instance's kept volume, or empty if it has none."""
 
@@ -101,6 +109,7 @@ def read(context: TrialContext, scope: Scope) -> tuple[Trial, ...]:
             permission.sid,
             permission.what_for,
             _try(permission, context),
+            # `IMAGE_CALLS` are made by programs of the machine image, and never by the agent.
             image_only=set(permission.calls).issubset(IMAGE_CALLS),
         )
         for permission in needs
@@ -108,7 +117,10 @@ def read(context: TrialContext, scope: Scope) -> tuple[Trial, ...]:
 
 
 def _try(permission: Permission, context: TrialContext) -> Outcome | Unknown:
-    """Attempt the statement's call. An error that AWS gives only after authorization counts as allowed."""
+    """Run the statement's trial, and return ALLOWED, UNTRIED, or an Unknown for a denial or any other failure.
+
+    An error that AWS gives only after authorization counts as allowed.
+    """
     attempt = ATTEMPTS.get(permission.sid)
     if attempt is None:
         return Outcome.UNTRIED
@@ -118,7 +130,7 @@ def _try(permission: Permission, context: TrialContext) -> Outcome | Unknown:
     except (AlreadyExists, NotFound):
         return Outcome.ALLOWED  # a denial would have come first
     except NotSupported:
-        return Outcome.UNTRIED
+        return Outcome.UNTRIED  # the store does not implement the call, which says nothing about the permission
     except Refused as refused:
         # Auto Scaling answers with ValidationError for a resource that does not exist, such as `NO_INSTANCE`.
         is_missing_resource = "ValidationError" in str(refused)
@@ -128,7 +140,8 @@ def _try(permission: Permission, context: TrialContext) -> Outcome | Unknown:
         return why if isinstance(why, Unknown) else Unknown(UnknownReason.FAILED, str(trouble))
 
 
-# The trials, which `ATTEMPTS` assigns to the statements. Each lets its call's error pass to `_try`.
+# The trials, which `ATTEMPTS` assigns to the statements. Each lets its call's error pass to `_try`, which turns an
+# expected error into ALLOWED. So a trial that names a missing resource does not usually reach its last line.
 
 
 def _instances(context: TrialContext) -> Outcome:
@@ -193,12 +206,12 @@ def _list(context: TrialContext) -> Outcome:
 
 
 def _read_probe(context: TrialContext) -> Outcome:
-    context.objects.get(PROBE, trust_404=True)
+    context.objects.get(PROBE, trust_404=True)  # only a denial matters here, so no listing need confirm a 404
     return Outcome.ALLOWED
 
 
 def _write_once(context: TrialContext) -> Outcome | Unknown:
-    """Derive the outcome from the precondition test, which reads the probe and writes it under this statement."""
+    """Return the outcome for WriteOnce without a new write: `bucket.py` has read the probe and written it again."""
     if isinstance(context.precondition, Unknown):
         # That test may have failed at its read or at its write. If the read is refused, the write was never sent.
         # Otherwise the failure is taken to be the write's.
@@ -213,7 +226,10 @@ def _write_once(context: TrialContext) -> Outcome | Unknown:
 
 
 def _write_below(prefix: str) -> Callable[[TrialContext], Outcome]:
-    """Return a trial write whose If-Match cannot hold. It is sent only if the bucket honours preconditions."""
+    """Return a trial that writes below `prefix` with an If-Match that cannot hold.
+
+    The write is sent only if the bucket honours preconditions. Any other bucket might store the object.
+    """
 
     def attempt(context: TrialContext) -> Outcome:
         if context.precondition is not Precondition.HONOURED:
@@ -249,6 +265,7 @@ def _abort_upload(context: TrialContext) -> Outcome:
 
 
 def _authority(context: TrialContext) -> Outcome:
+    """List the certificate authorities' parameters, without decrypting them."""
     if not context.parameters:
         return Outcome.UNTRIED
     asked = ApiCall("ssm", "GetParametersByPath", context.parameters)
@@ -289,10 +306,11 @@ def _attach(context: TrialContext) -> Outcome:
     volumes = _attached(context)
     others = (attachment for volume in volumes if volume.id != context.volume for attachment in volume.attachments)
     taken = next((attachment.device for attachment in others if attachment.instance == context.instance), None)
+    # The call is harmless only if EC2 shows both a taken device name, and the kept volume on this instance.
     if taken is None or all(volume.id != context.volume for volume in volumes):
         return Outcome.UNTRIED
 
-    with suppress(VolumeRefused):  # a denial would have come first
+    with suppress(VolumeRefused):  # the expected error, which EC2 gives only after it has authorized the call
         asked = ApiCall("ec2", "AttachVolume", context.volume)
         context.aws.call(asked, VolumeId=context.volume, InstanceId=context.instance, Device=taken)
     return Outcome.ALLOWED
@@ -326,7 +344,7 @@ ATTEMPTS: Mapping[str, Callable[[TrialContext], Outcome | Unknown]] = {
     "SeeTargets": _target_health,
     "RegisterTargets": _targets,
     "AttachVolumes": _attach,
-    "AttachHere": _attach,
+    "AttachHere": _attach,  # one call needs both statements: the first for the volume, and this one for the instance
     "ShowRetired": _retired_tag,
 }
 """The trial of each statement, by its name. The other statements have no harmless call:
@@ -360,6 +378,7 @@ def check(trials: Sequence[Trial]) -> Iterator[Finding]:
     for trial, why in unknowns:
         if why.why is UnknownReason.DENIED:
             fix = remedy_for(why)
+            # An older image does not make these calls, and works without the statement. So a denial only warns.
             if trial.image_only:
                 impact = f"instances of an image that needs it do not start etcd: {trial.what_for}"
                 yield warning(f"permission-{trial.sid}", why.detail, impact, fix)

@@ -1,6 +1,10 @@
 """Checks that the ports of etcd and the agent are free or held by the expected process.
 
 The listening sockets and their processes are read from /proc (proc(5)). No connection is opened to etcd.
+etcd is recognised by the process ID that its supervisor reports. The agent is recognised by its answer at /status.
+The running etcd's limit of open files is checked here too.
+
+Only root can inspect the processes of other users. Without root, a socket's user is known, but its process may not be.
 """
 
 from __future__ import annotations
@@ -52,9 +56,12 @@ class PortFacts:
     agent_port: int
     listeners: Mapping[int, Sequence[Listener]] | Unknown
     """The processes that listen on those ports and on the agent's, by port."""
-    etcd: EtcdProcess | Unknown
+    etcd: EtcdProcess | Unknown  # whether this instance's etcd runs, and its process ID, according to its supervisor
     agent: str | Unknown
-    """The instance ID that the agent on `agent_port` reports. It is empty before the end of its first round."""
+    """The instance ID that the agent on `agent_port` reports. It is empty before the end of its first round.
+
+    Unknown means that nothing has answered there, or something other than an agent.
+    """
     me: str | Unknown
     """This instance's ID, according to IMDS."""
     etcd_files: int | Unknown | None = None
@@ -97,7 +104,8 @@ def read(machine: Machine) -> PortFacts:
         "metrics": settings.etcd.metrics_port,
     }
 
-    # Look at etcd's address, and at the agent's if `http.listen` names one. `listeners` adds the wildcard addresses.
+    # Only a socket on an address that etcd or the agent uses can conflict with them. etcd uses the instance's address,
+    # and `http.listen` may name another for the agent. The function `listeners` adds the wildcard addresses.
     listen = settings.http.listen
     addresses = frozenset({machine.address, machine.address if listen.host in sockets.ANY else listen.host})
     return PortFacts(
@@ -114,7 +122,7 @@ def read(machine: Machine) -> PortFacts:
 def _agent_instance(settings: Settings) -> str:
     """Return the instance ID that the running agent reports. It is empty until the first round has ended."""
     status = read_agent_status(settings)
-    if "decision" not in status:
+    if "decision" not in status:  # every agent's status has this key
         raise Refused("the response is not an agent's status", UnknownReason.MALFORMED)
     return str(status.get("instance") or "")
 
@@ -138,7 +146,10 @@ def listening(text: str) -> Iterator[Listening]:
 
 
 def _owners(inodes: frozenset[str]) -> Mapping[str, int]:
-    """Return the process ID for each socket inode. Processes that cannot be inspected are left out."""
+    """Return the process ID for each socket inode. Processes that cannot be inspected are left out.
+
+    If several processes share a socket, the first that is found stands for them.
+    """
     pids: dict[str, int] = {}
     for process in PROC.iterdir():
         if not process.name.isdecimal():
@@ -149,7 +160,7 @@ def _owners(inodes: frozenset[str]) -> Mapping[str, int]:
 
 
 def _process_of(socket: Listening, owners: Mapping[str, int]) -> Listener:
-    """Return the socket's process, as far as it is known. `owners` is the result of `_owners`."""
+    """Return the socket's process, as far as it is known. `owners` has the process IDs by socket inode."""
     pid = owners.get(socket.inode)
     command = ""
     if pid is not None:
@@ -200,6 +211,7 @@ def _etcd_ports(facts: PortFacts, listeners: Mapping[int, Sequence[Listener]]) -
     if others and isinstance(facts.etcd, Unknown):  # without etcd's process ID, any of them may be etcd
         unclear, others = [*others, *unclear], []
 
+    # One finding, for the worst case: another process, an unclear one, or a port that etcd has not opened yet.
     if others:
         found = "; ".join(f"{listener} listens on port {port} ({name})" for name, port, listener in others)
         yield failure(check, found, "etcd cannot start or serve here", "stop that process, or change etcd's ports")
@@ -232,6 +244,7 @@ def _agent_port(facts: PortFacts, listeners: Mapping[int, Sequence[Listener]]) -
             f"{holders[0]} listens on port {facts.agent_port}, and does not answer as an agent ({facts.agent.detail})"
         )
         yield failure(check, what, impact, fix)
+    # The agent is taken to be another instance's only if both IDs are known. In its first round it reports "".
     elif isinstance(facts.me, str) and facts.agent not in (facts.me, ""):
         impact = "two agents on one machine would each run an etcd"
         yield failure(

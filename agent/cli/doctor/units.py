@@ -1,4 +1,7 @@
-"""Reads a systemd unit with its drop-ins. Parses only as much of systemd.syntax(7) as the checks need."""
+"""Reads a systemd unit with its drop-ins. Parses only as much of systemd.syntax(7) as the checks need.
+
+The files are read directly, and systemd is not asked. So this also works in an image build, where it may not run.
+"""
 
 from __future__ import annotations
 
@@ -53,13 +56,18 @@ class Unit:
     wanted: bool = False
     """Whether the unit is enabled, that is, a target wants it."""
     masked: bool = False
+    """Whether systemd refuses to start the unit. `text` is then empty, and the other facts are not read."""
     complaints: tuple[str, ...] | Unknown = ()
-    """The messages of `systemd-analyze verify` about this unit."""
+    """The messages of `systemd-analyze verify` about this unit. Unknown if that program is missing or did not run."""
 
 
 def values(unit: Unit, key: str) -> list[str]:
-    """Return the values assigned to `key`, in order. An empty assignment resets the list."""
+    """Return the values assigned to `key`, in order. As in systemd, an empty assignment resets the list.
+
+    Sections are ignored, so the key is found in any of them.
+    """
     assigned: list[str] = []
+    # A backslash at the end of a line continues the line.
     for line in unit.text.replace("\\\n", " ").splitlines():
         name, equals, value = line.partition("=")
         if not equals or name.strip() != key or line.lstrip().startswith(("#", ";")):
@@ -75,12 +83,13 @@ def last_value(unit: Unit, key: str, default: str = "") -> str:
 
 
 def has_systemd(settings: Settings) -> bool:
-    """Return whether the units matter here: systemd runs, or the settings rely on it."""
+    """Return whether the units matter here: systemd runs, or the settings rely on it to run etcd."""
     return settings.etcd.supervisor == "systemd" or SYSTEMD_RUN_DIR.exists()
 
 
 def unit(name: str, folders: tuple[Path, ...]) -> Unit | None:
     """Load a unit and its drop-ins as systemd would. Return None if the unit does not exist."""
+    # The first folder that has the name wins.
     path = next((folder / name for folder in folders if os.path.lexists(folder / name)), None)
     if path is None:
         return None
@@ -88,6 +97,7 @@ def unit(name: str, folders: tuple[Path, ...]) -> Unit | None:
     if path.resolve() == Path("/dev/null") or not (text := path.read_text(errors="replace")):
         return Unit(path, "", masked=True)
 
+    # systemd applies the drop-ins in the order of their file names, whichever folder each is in.
     drop_ins = texts(tuple(folder / f"{name}.d" for folder in folders), ".conf")
     whole = "\n".join([text, *(drop_ins[file_name] for file_name in sorted(drop_ins))])
     return Unit(path, whole, wanted=_is_enabled(name, folders), complaints=known(lambda: _verify_messages(name, path)))
@@ -104,6 +114,7 @@ def texts(folders: tuple[Path, ...], suffix: str) -> dict[str, str]:
 
 
 def _files(folder: Path, suffix: str) -> Iterator[Path]:
+    """Yield the folder's files with this suffix, or none if the folder is missing. Raise OSError if unreadable."""
     try:
         names = sorted(os.listdir(folder))  # noqa: PTH208 - glob() silently skips an unreadable directory
     except (FileNotFoundError, NotADirectoryError):
@@ -130,4 +141,6 @@ def _verify_messages(name: str, path: Path) -> tuple[str, ...]:
         done = run_program([analyze, "verify", "--man=no", str(path)], VERIFY_TIMEOUT_SECONDS)
     except subprocess.TimeoutExpired as error:
         raise Refused("systemd-analyze verify timed out", UnknownReason.TIMEOUT) from error
+
+    # A message is about this unit if it has the path of the unit or of a drop-in, or begins with the unit's name.
     return tuple(line.strip() for line in done.stderr.splitlines() if f"/{name}" in line or line.startswith(f"{name}:"))

@@ -1,7 +1,9 @@
-"""Checks the versions of the installed etcd and of its restore tool.
+"""Checks the versions of the installed etcd and of its restore tool, and the operator's own flags in `[etcd] extra`.
 
-`KNOWN_BUGS` comes from etcd's changelogs and only informs the operator.
-The agent acts only on `agent.model.etcd.versions`.
+etcd's bugs come from two lists:
+- `agent.model.etcd.versions` has those that the agent itself knows. `fatal_bug` names one that forbids a version, and
+  `advice_on` gives any reason to install another version, such as the end of its life.
+- `KNOWN_BUGS` has further ones from etcd's changelogs. It only informs the operator: the agent never acts on it.
 """
 
 from __future__ import annotations
@@ -55,7 +57,7 @@ class Installed:
     """The path of the restore tool: etcdutl or etcdctl."""
     tool_version: str | Unknown
     bumps: bool | Unknown
-    """Whether the tool can bump revisions."""
+    """Whether the tool can bump revisions. If `tool` is Unknown, this and `tool_version` are the same Unknown."""
     wants_bump: bool
     """Whether snapshots.bump_revision is above 0."""
 
@@ -98,6 +100,7 @@ def read_flags(binary: str, version: str | Unknown, extra: Mapping[str, str]) ->
 
 
 def _tool_version(tool: Path) -> str:
+    """Return the version that `etcdutl version` or `etcdctl version` prints. Raise Refused if there is none."""
     with durable_files.refusing(f"running {tool} version"):
         try:
             done = run_program(
@@ -127,7 +130,12 @@ def check_flags(
     verdicts: tuple[FlagVerdict, ...] | Unknown,
     keys: Collection[KeyKind] = (),
 ) -> Iterator[Finding]:
-    """Yield one finding for each flag of `[etcd] extra` that the installed etcd did not accept, or that is risky."""
+    """Yield one finding for each flag of `[etcd] extra` that is risky, or that the installed etcd did not accept.
+
+    A risky flag is valid, but voids one of the agent's guarantees. `verdicts` has only the flags that were not
+    accepted, so there is no ok finding. `keys` are the kinds of key in the members' certificates. They show whether a
+    list of cipher suites leaves one that works.
+    """
     check = "etcd-flags"
     line = None if isinstance(version, Unknown) else minor_of(version)  # None: judge the flags for any line
 
@@ -143,13 +151,14 @@ def check_flags(
             yield failure(check, str(verdict), "etcd does not start", fix)
         elif verdict.effect is Effect.IGNORED:
             yield warning(check, str(verdict), "the setting has no effect", fix)
-        else:  # Effect.NO_ACCESS
+        else:  # Effect.NO_ACCESS: the flag names a file that etcd could not open as doctor's user
             yield warning(check, str(verdict), "etcd does not start unless its own unit can open that file", fix)
 
 
 def _etcd(version: str | Unknown) -> Iterator[Finding]:
     """Check that etcd can run, is not newer than the tested release lines, and has no known bug."""
     check = "etcd-version"
+    # For an Unknown, or any text that is no version, `what_to_install` gives general advice.
     fix = f"{what_to_install(str(version))}: `install-etcd --version X.Y.Z --sha256 SUM` verifies it"
     if isinstance(version, Unknown):
         # `OURS` means that the binary is missing or not executable. Another cause, such as a timeout, may pass.
@@ -165,6 +174,7 @@ def _etcd(version: str | Unknown) -> Iterator[Finding]:
         yield failure(check, f"etcd {version}", f"it {fault}; the agent adds no member with it", fix)
         return
 
+    # Nothing is known about the bugs of a line that is newer than all tested ones, so this warning is the only finding.
     newest_tested_line = LINES[-1].minor  # such as (3, 6)
     if number[:2] > newest_tested_line:
         impact = "this agent was never tested with that release line"
@@ -195,7 +205,8 @@ def _tool(installed: Installed) -> Iterator[Finding]:
         return
 
     found = f"{installed.tool} {installed.tool_version}"
-    etcd = installed.etcd if isinstance(installed.etcd, str) else installed.tool_version  # unknown: assume a match
+    # If etcd's version is unknown, `_etcd` reports that. The tool is then compared with itself, and passes.
+    etcd = installed.etcd if isinstance(installed.etcd, str) else installed.tool_version
     if minor_of(installed.tool_version) != minor_of(etcd):
         impact = f"it writes data directories for a different release line than etcd {etcd}"
         yield failure(check, found, impact, "install etcd and its tools from one release, into one directory")

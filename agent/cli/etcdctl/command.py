@@ -2,6 +2,14 @@
 
 The process is replaced, so the streams, signals and exit code are etcdctl's own. The credentials are those of every
 other command: files that this user can read, or a certificate that these AWS credentials can sign.
+
+Three values recur:
+- `line` is what the operator has typed for etcdctl, with its environment. `line.gives(…)` tests whether the operator
+  has set one of these flags.
+- `flags` is what this command adds: TLS files, a timeout and the endpoints. A flag of the operator's always wins.
+- `sight` is what this command has read of the cluster's members.
+
+The agents' password is never among the flags. It goes into the environment, which other users cannot see.
 """
 
 from __future__ import annotations
@@ -75,21 +83,26 @@ def _etcdctl(parser: argparse.ArgumentParser, args: argparse.Namespace) -> NoRet
             "--member names the only endpoint: omit it, or etcdctl's --endpoints, --discovery-srv or --cluster"
         )
 
-    # `help` and `version`, for example, must work without settings or AWS credentials.
+    # `help` and `version`, for example, must work without settings or AWS credentials. Without settings, `etcd.binary`
+    # is unknown, so take the etcdctl that belongs to the `etcd` on PATH.
     if not plan.needs_a_cluster(line):
         _become(line.command(_program("etcd"), {}), line.environment)
 
     clients = Wiring(_with_own_certificate(load_settings(args), line))
     program = _program(clients.settings.etcd.binary)
     flags = {**_readable_files(clients.client_tls, line), **plan.timeouts(line)}
-    # Given an incomplete login of the operator's own, etcdctl would fall back to the administrator's certificate.
+
+    # etcdctl skips a login whose name or password is empty, and would then act as the administrator, whose certificate
+    # is in `flags`. So ask for a missing password here, and refuse a login that stays incomplete.
     line = with_complete_login(line, flags)
 
-    # If the operator has named endpoints, the members are read only if the password depends on them. Otherwise read
-    # the members now, and choose the endpoints among them.
+    # Endpoints that the operator has named are left as they are. `_environment` then reads the members only if it
+    # needs them to decide on the password. Without named endpoints, read the members and choose among them.
     if line.gives(*NAMES_ENDPOINTS):
         environment = _environment(clients, line, None)
     else:
+        # Off an instance, refuse at once if this machine has no route to the members. The administrator's credentials
+        # are tested too, unless the operator has given others.
         require_members(clients.require_discovery(), "`etcdctl`", logs_in=not line.gives(*NAMES_A_USER))
         sight = read_sight(clients)
         flags["endpoints"] = ",".join(plan.endpoints(line, sight, args.member))
@@ -101,8 +114,9 @@ def _etcdctl(parser: argparse.ArgumentParser, args: argparse.Namespace) -> NoRet
 def _with_own_certificate(settings: Settings, line: EtcdctlLine) -> Settings:
     """Return the settings, with etcdctl's --cert and --key as this command's own certificate where it needs them.
 
-    That is so with `--cluster` and `tls.mode = "files"`. The published settings name no certificate on this machine,
-    and no CA in Parameter Store can sign one. But this command needs one to read the members.
+    It needs them if `--cluster` has named the cluster (`settings.named`), and `tls.mode` is "files". The published
+    settings then name no certificate on this machine, and no CA in Parameter Store can sign one. But this command
+    needs a certificate to read the members. As in etcdctl, the last use of each flag counts.
     """
     certs = line.values("cert")
     keys = line.values("key")
@@ -142,12 +156,16 @@ def _environment(clients: Wiring, line: EtcdctlLine, sight: plan.Sight | None) -
     `sight` is what was read of the members, or None if they have not been read yet.
     """
     agents_login = login(clients.settings)
+    # The agents have no login, or the operator has chosen a user or a certificate.
     if agents_login is None or line.gives(*NAMES_A_USER):
         return line.environment
 
     sight = sight or read_sight(clients)
+    # A login needs a quorum, so a needless password would make etcdctl wait for one. The password is needless if
+    # authentication is off, or if the certificate already has the role root.
     if not needs_a_password(clients, sight):
         return line.environment
+    # An endpoint outside the cluster would receive the password.
     if not plan.stays_in_the_cluster(line, sight):
         console.note(f"etcd-asg-agent: {NO_MEMBER}")
         return line.environment
@@ -159,6 +177,7 @@ def _environment(clients: Wiring, line: EtcdctlLine, sight: plan.Sight | None) -
 
 
 def _become(command: Sequence[str], environment: Mapping[str, str]) -> NoReturn:
+    """Replace this process with etcdctl. Raise a CallError if it cannot be started."""
     with durable_files.refusing(f"running {command[0]}"):
         transient_files.hand_on()  # etcdctl must still find the temporary files, such as an operator's certificate
         become(command, environment)

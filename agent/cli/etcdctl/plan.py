@@ -1,4 +1,12 @@
-"""Decides which arguments, variables and endpoints etcdctl gets, and whether it may get the password."""
+"""Decides which arguments, variables and endpoints etcdctl gets, and whether it may get the password.
+
+`etcd-asg-agent etcdctl …` has one command line for two programs. `command.py` uses this module in four steps:
+1. `divided` separates this command's own options from etcdctl's arguments.
+2. `line_of` joins etcdctl's arguments with a cleaned environment. The result is the *line*. Its *verb* is etcdctl's
+   subcommand, which `line.runs("defrag")` tests.
+3. `endpoints` chooses the members that suit the verb, from the `Sight` that `reading.py` has read.
+4. `stays_in_the_cluster` says whether the endpoints may get the agents' password.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +44,8 @@ PROXIES = ("HTTPS_PROXY", "https_proxy")
 DEFRAGMENT_TIMEOUT = "10m"
 """How long `defrag` waits for each member, in place of etcdctl's few seconds.
 
-After a timeout etcdctl begins with the next member, while the last one still serves nothing.
+After a timeout, etcdctl goes on to the next member, while the previous one still defragments and serves nothing. Two
+members would then be out of service at once.
 """
 
 
@@ -55,8 +64,9 @@ def divided(words: Sequence[str]) -> tuple[list[str], list[str]]:
         elif word in OWN_OPTIONS:  # its value is the next word
             own += [word, *rest[:1]]
             del rest[:1]
+        # Our options as `--option=value`, our `--json`, and a `--help` that precedes all of etcdctl's arguments.
         elif word.partition("=")[0] in (*OWN_OPTIONS, "--json") or (word in ("-h", "--help") and not passed):
-            own.append(word)  # after a verb, --help asks for etcdctl's help
+            own.append(word)
         else:
             passed.append(word)
 
@@ -67,20 +77,23 @@ def divided(words: Sequence[str]) -> tuple[list[str], list[str]]:
 
 
 def _is_etcdctls_cluster(word: str, before: Sequence[str], after: Sequence[str]) -> bool:
-    """Return whether this word is etcdctl's switch `--cluster`, and not this command's `--cluster NAME`."""
+    """Return whether this word is etcdctl's switch `--cluster`, and not this command's `--cluster NAME`.
+
+    `before` has etcdctl's arguments so far, and `after` all the words that follow this one.
+    """
     if word != "--cluster":
         return word in ("--cluster=true", "--cluster=false")
     if not after or after[0].startswith("-"):
-        return True
+        return True  # no name follows
     # In `endpoint --cluster status`, the next word is etcdctl's verb, not a cluster's name.
     return before[-1:] == ["endpoint"] and after[0] in ENDPOINT_VERBS
 
 
 def line_of(words: Sequence[str], inherited: Mapping[str, str], *, as_json: bool = False) -> EtcdctlLine:
-    """Return etcdctl's command line, with an environment that names no endpoint and no credentials."""
+    """Return etcdctl's command line, with the `inherited` environment less all that could name a cluster or a user."""
     typed = EtcdctlLine(("--write-out=json", *words) if as_json else tuple(words))
 
-    # etcdctl refuses to run if a flag is set both as an argument and by its variable.
+    # A harmless variable is dropped too if its flag was typed, because etcdctl refuses to run with both.
     kept = {variable_of(flag) for flag in INHERITED if not typed.has_flag(flag)}
     etcdctl_variables = {name for name in inherited if name.startswith(PREFIX)}
     ignored = (etcdctl_variables - kept) | set(PROXIES)
@@ -104,19 +117,26 @@ def timeouts(line: EtcdctlLine) -> dict[str, str]:
 class Sight:
     """What this command has seen of the cluster's members. Without a quorum or a login, much of it is empty."""
 
-    policy: Policy
-    addresses: Mapping[str, str]  # of the instances that are up, by ID
-    members: tuple[Member, ...]  # as one of them lists them
-    statuses: Mapping[ClientUrl, MemberStatus]  # of the members that answer
-    listening: tuple[ClientUrl, ...]  # the URLs that accept a connection; tried only if no member answers
+    policy: Policy  # the settings, which turn an address or a member into a client URL
+    addresses: Mapping[str, str]  # the private address of each instance that is up, by instance ID
+    members: tuple[Member, ...]  # the member list of the most up-to-date voter, or () if no voter has given one
+    statuses: Mapping[ClientUrl, MemberStatus]  # the status of each member that answers
+    # The URLs that accept a connection. They are tried only if no member answers: etcd may refuse a status without a
+    # login, and an open port is then the only sign of a member.
+    listening: tuple[ClientUrl, ...]
 
     @property
     def serving(self) -> list[ClientUrl]:
-        """The voters that see a leader, or else those that answer, or else all that accept a connection."""
+        """The best endpoints: the voters that see a leader, or else those that answer, or else the `listening` URLs.
+
+        Operators need etcdctl most when something is broken. A voter without a leader still serves serializable reads,
+        and a member that has refused its status may accept etcdctl's login.
+        """
         voters = {url: status for url, status in self.statuses.items() if not status.is_learner}
         urls = [url for url, status in voters.items() if status.sees_a_leader] or list(voters) or list(self.listening)
 
-        # During a change of TLS, members have http and https URLs. etcdctl takes only one scheme, so prefer ours.
+        # While TLS is switched on or off, members have both http and https URLs. etcdctl takes only one scheme, so
+        # prefer the configured one.
         return [url for url in urls if not self.policy.has_other_scheme(url)] or urls
 
     @property
@@ -126,13 +146,17 @@ class Sight:
 
 
 def endpoints(line: EtcdctlLine, sight: Sight, wanted: str | None) -> list[ClientUrl]:
-    """Return the endpoints for this line, or that of the wanted member. Raise Refused if there is no right choice."""
+    """Return the endpoints for this line. Raise Refused if there is no right choice.
+
+    `wanted` is the value of `--member`, or None. That member is then the only endpoint, whatever the verb.
+    """
     if wanted is not None:
         url = _of_member(sight, wanted)
         if line.runs("defrag") and url not in (*sight.statuses, *sight.listening):  # etcdctl would wait for minutes
             raise _refusal(f"{wanted} does not answer, so it was not defragmented: see `status`")
         return [url]
 
+    # If members of two clusters each see a leader, a write could reach either one. Do not guess which is meant.
     clusters = sorted({str(status.cluster_id) for status in sight.statuses.values() if status.sees_a_leader})
     if len(clusters) > 1:
         raise _refusal(f"several clusters answer ({', '.join(clusters)}): see `status`, or add --member INSTANCE")
@@ -143,7 +167,8 @@ def endpoints(line: EtcdctlLine, sight: Sight, wanted: str | None) -> list[Clien
     if line.runs("snapshot"):
         return [max(sight.serving, key=lambda url: _snapshot_rank(sight.statuses.get(url), sight))]
 
-    # Avoid the member that the line names: one that is being removed may exit before it answers.
+    # In `member remove ID`, for example, avoid the member with that ID: it may exit before it answers. Use it only if
+    # no other member serves.
     if line.runs("member"):
         return [url for url in sight.serving if not _is_named(sight.statuses.get(url), line)] or sight.serving
 
@@ -158,9 +183,14 @@ def endpoints(line: EtcdctlLine, sight: Sight, wanted: str | None) -> list[Clien
 
 
 def _snapshot_rank(status: MemberStatus | None, sight: Sight) -> tuple[bool, int, bool]:
-    """Return a key that is highest for the best source: the majority's data first, then the newest, then a follower."""
+    """Return a sort key that is highest for the best source of a snapshot.
+
+    Best is a member whose data does not differ from the majority's. Among those, it is the one that has applied the
+    most entries, and then a follower rather than the leader. A URL without a status, from `listening`, ranks lowest.
+    """
     if status is None:
         return False, 0, False
+    # One status of each member cannot prove that a member differs, but it is enough for preferring another.
     doubted = at_a_glance(sight.members, sight.statuses.values()).differing()
     return status.member_id not in doubted, status.applied_index, not status.leads
 
@@ -172,7 +202,7 @@ def _is_named(status: MemberStatus | None, line: EtcdctlLine) -> bool:
 
 def _of_member(sight: Sight, wanted: str) -> ClientUrl:
     """Return the client URL for `--member`. An instance ID works even if the member list is unknown."""
-    member = member_named(sight.members, wanted)  # or the text that says why there is none
+    member = member_named(sight.members, wanted)  # a Member, or else the message that says why there is none
     if isinstance(member, Member) and (url := sight.policy.client_url_of(member)):
         return url
     if wanted in sight.addresses:
@@ -186,7 +216,11 @@ def _of_member(sight: Sight, wanted: str) -> ClientUrl:
 
 
 def stays_in_the_cluster(line: EtcdctlLine, sight: Sight) -> bool:
-    """Return whether each endpoint that the user has named is a member's. No other host may get the password."""
+    """Return whether each endpoint that the user has named is a member's. No other host may get the password.
+
+    Each instance that is up counts as a member, because the member list may be unknown. A line without `--endpoints`
+    passes, because this command then chooses them. `--discovery-srv` never passes: DNS could name any host.
+    """
     urls = {url for member in sight.members for url in member.client_urls}
     urls.update(url for address in sight.addresses.values() for url in sight.policy.client_urls(address))
     known = urls | {url.partition("://")[2] for url in urls}  # etcdctl also takes HOST:PORT without a scheme
