@@ -1,8 +1,9 @@
 """Reads the AWS settings that could terminate several members at once. Changes nothing.
 
-`agent.model.aws.hazards` evaluates them. Most are in Auto Scaling's description of a group, which is called `raw`
-below. The others need calls of their own. If such a call fails, only that setting is unknown. If the region does not
-support the call, the setting counts as not set.
+`agent.model.aws.hazards` defines the result, and judges which settings are harmful. Most settings are in Auto Scaling's
+description of a group, which is called `raw` below. Lifecycle hooks, instance refreshes, the account's settings and
+application status checks need calls of their own. If such a call fails, only that setting is unknown. If the region
+does not support a call, the setting counts as not set, because nobody can have set it there (`_items`).
 """
 
 from __future__ import annotations
@@ -46,7 +47,11 @@ class AwsHazards:
 
 
 def look(aws: Aws, groups: Collection[Group], agent_port: int, *, agent_tls: bool) -> AwsSettings:
-    """Return the settings of the groups. Raise `Unavailable` or `Refused` if the groups themselves cannot be read."""
+    """Return the settings of the groups. Raise `Unavailable` or `Refused` if the groups themselves cannot be read.
+
+    `groups` come from the listing of the fleet, which keeps few of their settings. So they are described again here.
+    `agent_port` and `agent_tls` are only passed on: a status check is harmless if it probes the agent's own /livez.
+    """
     known = {group.name: group for group in groups}
     described = described_groups(aws, known)
     checks = if_permitted(lambda: _status_checks(aws))
@@ -72,11 +77,17 @@ def described_groups(aws: Aws, names: Collection[str]) -> dict[str, Mapping[str,
 def _group(
     aws: Aws, group: Group, raw: Mapping[str, Any], checks: Mapping[StatusCheck, Tagged] | Unknown
 ) -> GroupSettings:
-    """Return one group's settings: those in its description, and the hooks, refreshes and checks read separately."""
+    """Return one group's settings: those in its description, and the hooks, refreshes and checks read separately.
+
+    `group` is the same group as the listing of the fleet has it. `checks` are those of the whole region.
+    """
     name = str(raw["AutoScalingGroupName"])
     zone_policy = raw.get("AvailabilityZoneImpairmentPolicy") or {}
-    # `group.uncounted` sees only the weights of the current instances, which say what the desired capacity means now.
-    # The hazard also covers weighted instance types that the group may launch later.
+
+    # With weights, or with vCPUs or memory as its unit, a desired capacity is no number of instances: it is
+    # "uncounted". `group.uncounted` considers only the weights of the current instances, so it says how to read the
+    # desired capacity now. The result's `uncounted` is a warning, so it also considers the instance types that the
+    # group may launch later.
     weights = map(weight_of, (*raw.get("Instances", ()), *_instance_types(raw)))
     replaces_unhealthy = zone_policy.get("ImpairedZoneHealthCheckBehavior") == "ReplaceUnhealthy"
     return GroupSettings(
@@ -85,6 +96,7 @@ def _group(
         # If the desired capacity is no number of instances, the present number stands in for it.
         desired=int(raw["DesiredCapacity"]) if group.uncounted is None else len(raw.get("Instances", ())),
         uncounted=why_uncounted(raw.get("DesiredCapacityType") or "", weights),
+        # The next two are for the advice: the policy to set, and the instances that keep a weight afterwards.
         unweighted=_policy_without_weights(raw),
         weighted=_instances_with_old_weights(raw),
         health_checks=frozenset(kind.strip() for kind in str(raw.get("HealthCheckType") or "EC2").split(",")),
@@ -93,6 +105,7 @@ def _group(
         max_lifetime_s=int(raw.get("MaxInstanceLifetime") or 0),
         replaces_in_a_shifted_zone=bool(zone_policy.get("ZonalShiftEnabled")) and replaces_unhealthy,
         deletion_protection=str(raw.get("DeletionProtection") or "none"),
+        # The hooks need only SeeGroups, which every role must have. The other reads need the optional SeeHazards.
         has_terminating_hook=try_read(lambda: _has_terminating_hook(aws, name)),
         refreshes=if_permitted(lambda: refreshes_of(aws, name)),
         checks=checks if isinstance(checks, Unknown) else if_permitted(lambda: _checks_of(aws, raw, checks)),
@@ -143,6 +156,7 @@ def _instance_types(raw: Mapping[str, Any]) -> Sequence[Mapping[str, Any]]:
 
 
 def _has_weight(instance_or_type: Mapping[str, Any]) -> bool:
+    """Return whether it counts as other than one instance. A weight of 1 is the same as no weight."""
     return weight_of(instance_or_type) not in ("", "1")
 
 
@@ -200,6 +214,10 @@ def _launches_first(aws: Aws) -> bool:
 
 # ---- application status checks --------------------------------------------------------------------------------------
 
+# An application status check is EC2's own probe of a port and path on an instance. If it fails, the instance counts as
+# unhealthy, and its group may replace it. A check is not part of a group: it is associated with tags or instance IDs.
+# An operator can suppress the checks on single instances.
+
 Tagged = frozenset[tuple[str, str]]
 """What ties a status check to instances, as a set of pairs. A check and an instance each have such a set.
 
@@ -221,7 +239,7 @@ def _status_checks(aws: Aws) -> Mapping[StatusCheck, Tagged]:
             str(check.get("Path") or "/"),
         )
         for check in _items(aws, request, "ApplicationStatusChecks")
-        if check.get("Aggregation") != "excluded"
+        if check.get("Aggregation") != "excluded"  # an excluded check does not count towards an instance's health
     ]
     if not affecting_health:
         return {}
@@ -239,8 +257,11 @@ def _status_checks(aws: Aws) -> Mapping[StatusCheck, Tagged]:
 
 
 def _checks_of(aws: Aws, group: Mapping[str, Any], checks: Mapping[StatusCheck, Tagged]) -> tuple[StatusCheck, ...]:
-    """Return the checks that apply to the group's current or future instances, each with its instances and tags."""
-    if not any(checks.values()):
+    """Return the checks that apply to the group's current or future instances, each with its instances and tags.
+
+    `group` is Auto Scaling's description of the group, and `checks` is the result of `_status_checks`.
+    """
+    if not any(checks.values()):  # no check is associated with anything, so the calls below can be saved
         return ()
 
     # The current instances that each check probes, and those on which checks are suppressed.
@@ -251,7 +272,8 @@ def _checks_of(aws: Aws, group: Mapping[str, Any], checks: Mapping[StatusCheck, 
     }
     suppressed = _suppressed(aws, sorted(set().union(*instances_by_check.values())))
 
-    # A suppression does not cover replacements. So a check also counts if it applies to a tag that they will have.
+    # A suppression covers only an existing instance, and not its replacement. So a check also counts if it is
+    # associated with a tag that a new instance will have.
     future_tags = _future_tags(group, tags_by_instance.values())
     described = (
         replace(
@@ -265,7 +287,11 @@ def _checks_of(aws: Aws, group: Mapping[str, Any], checks: Mapping[StatusCheck, 
 
 
 def _future_tags(group: Mapping[str, Any], current: Collection[Tagged]) -> Tagged:
-    """Return the tags to expect on a new instance. The launch template's tags are taken from current instances."""
+    """Return the tags to expect on a new instance of the group.
+
+    They are Auto Scaling's tag with the group's name, the tags that the group propagates, and those of the launch
+    template. The template is not read here, so the tags of the `current` instances stand in for its tags.
+    """
     propagated = {(tag["Key"], tag.get("Value", "")) for tag in group.get("Tags", ()) if tag.get("PropagateAtLaunch")}
     carried = {(key, value) for tags in current for key, value in tags if key != BY_ID}
     return frozenset({own_tag(str(group["AutoScalingGroupName"]))} | propagated | carried)
@@ -306,7 +332,8 @@ def _batches(instances: Sequence[str]) -> Iterator[list[str]]:
 def if_permitted(read: Callable[[], T], denied: Unknown = NOT_PERMITTED) -> T | Unknown:
     """Return the result of a read that needs an optional IAM statement, or Unknown if it fails.
 
-    If the role lacks that statement, every such read returns the same `denied`. So it is reported only once.
+    If the role lacks that statement, every such read returns the same `denied`, so the operator is told only once.
+    A denial that the statement would not cure, such as an explicit Deny, keeps its own message.
     """
     answer = try_read(read)
     lacks_statement = isinstance(answer, Unknown) and answer.denial and answer.denial.role_can_help
@@ -314,7 +341,10 @@ def if_permitted(read: Callable[[], T], denied: Unknown = NOT_PERMITTED) -> T | 
 
 
 def _items(aws: Aws, request: ApiCall, list_name: str, **parameters: object) -> Iterator[Mapping[str, Any]]:
-    """Yield the items of this list in the answer. A region that does not support the call has none, and no hazard."""
+    """Yield the items of the list `list_name`, from all pages. Yield nothing if the region does not support the call.
+
+    AWS says so with the status 501 (`NotSupported`), or with the error code InvalidAction.
+    """
     try:
         yield from items(aws, request, list_name, **parameters)
     except Refused as refused:

@@ -1,9 +1,11 @@
 """The IMDSv2 client: reads this instance's metadata, at the paths of AWS's "Instance metadata categories".
 
-- The caller passes the endpoint. If `AWS_EC2_METADATA_SERVICE_ENDPOINT` is set, the link-local address is never used.
+- The caller passes the endpoint, which `endpoint_from` chooses. `AWS_EC2_METADATA_SERVICE_ENDPOINT` overrides both of
+  AWS's standard addresses.
 - The IPv6 endpoint is used if `AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE=IPv6`, as in every AWS SDK, or if only an IPv6
   route leads to IMDS.
 - A token is reused until IMDS rejects it (401). Then a new one is requested, once.
+- A 404 is an answer: the item does not exist, and its method returns None. Any other failure raises.
 - Requests use no proxy, follow no redirect and are not retried. The next round is the retry.
 """
 
@@ -62,8 +64,10 @@ class NoAddress(Refused):
 class Imds:
     """`agent.interfaces.Metadata` over HTTP. The peer URL is built from the address, `scheme` and `peer_port`.
 
-    `wanted` returns the address family that etcd must use. It is asked each time, because that depends on the data on
-    this disk. In the methods, `what` names the item for messages and metrics.
+    `wanted` returns the address family that etcd must use. Existing data keeps the family of its peer URL, so the
+    answer can change with the data on this disk, and `wanted` is called for each `me`.
+
+    In the methods, `what` names the metadata item for messages and metrics.
     """
 
     def __init__(
@@ -87,6 +91,7 @@ class Imds:
         self._http = urllib3.PoolManager()
 
     def me(self) -> Me:
+        """Return this instance's identity. Raise `NoAddress` if it has no address of the required family."""
         document = self._identity()
         address = self._address(document)
         return Me(
@@ -99,9 +104,10 @@ class Imds:
         )
 
     def _address(self, document: Mapping[str, Any]) -> str:
-        """Return the private IPv4 address, or the IPv6 one if it is wanted or the only one (`agent.model.addresses`).
+        """Return the private address that etcd uses. `document` is the instance identity document.
 
-        An instance counts as IPv6-only if both `privateIp` in the identity document and `local-ipv4` are missing.
+        If a family is required, only an address of that family will do. If none is required (`family` is None), IPv4 is
+        preferred, and IPv6 serves an instance that has no IPv4 address. `agent.model.addresses` has the full table.
         """
         wanted = self._wanted()
         if wanted.family is not Family.IPV6:
@@ -117,6 +123,7 @@ class Imds:
         if wanted.family is Family.IPV6:
             raise _no_address(Family.IPV6, wanted)
 
+        # Either family would do, but IMDS has neither. Every instance has an address, so the answer is at fault.
         raise Unavailable(
             UnknownReason.MALFORMED, "IMDS's identity document has no privateIp, and IMDS knows no IPv6 address"
         )
@@ -125,10 +132,12 @@ class Imds:
         return _text(self._identity(), "region")
 
     def target_lifecycle_state(self) -> str | None:
+        """Return the state to which Auto Scaling is moving this instance, or None if it belongs to no group."""
         text = self._read("target-lifecycle-state", "/latest/meta-data/autoscaling/target-lifecycle-state")
         return None if text is None else text.strip()
 
     def spot_notice(self) -> SpotNotice | None:
+        """Return what AWS will do to this Spot instance and when, or None if AWS is not reclaiming it."""
         text = self._read("spot-instance-action", "/latest/meta-data/spot/instance-action")
         if text is None:
             return None
@@ -139,6 +148,7 @@ class Imds:
         return SpotNotice(SpotAction(action), _time(notice, "time", "spot notice"))
 
     def rebalance_recommended(self) -> datetime | None:
+        """Return when AWS warned that this Spot instance is at a high risk of interruption, or None if it has not."""
         text = self._read("rebalance", "/latest/meta-data/events/recommendations/rebalance")
         if text is None:
             return None
@@ -150,15 +160,19 @@ class Imds:
         return None if text is None else tuple(text.split())
 
     def needs_token(self) -> bool:
-        """Return whether IMDSv1 is off: a request without a token is refused (401), or finds no instance ID (404)."""
+        """Return whether IMDSv1 is off, for `doctor`. It is off if a request without a token gets no instance ID.
+
+        Such a request is then refused (401), or finds nothing (404).
+        """
         status, text = self._request("instance-id", "GET", "/latest/meta-data/instance-id", {})
         return status == 401 or _body_or_error("instance-id", status, text) is None
 
     def _identity(self) -> Mapping[str, Any]:
         text = self._read("identity-document", "/latest/dynamic/instance-identity/document")
-        return _object("identity document", text or "")
+        return _object("identity document", text or "")  # every instance has one, so a 404 fails as invalid JSON
 
     def _read_boot_id(self) -> str:
+        """Return the kernel's boot ID, which changes with every boot. It is the only part of `Me` not from IMDS."""
         try:
             return self._boot_id.read_text().strip()
         except OSError as error:
@@ -175,6 +189,7 @@ class Imds:
         raise Refused(f"IMDS refuses its own token for {what} (401)")
 
     def _renewed_token(self) -> str:
+        """Request a new session token, keep it for later reads, and return it."""
         ttl = {"X-aws-ec2-metadata-token-ttl-seconds": str(TOKEN_TTL_SECONDS)}
         status, text = self._request("token", "PUT", "/latest/api/token", ttl)
         if status != 200 or not text.strip():
@@ -228,7 +243,9 @@ def _no_address(family: Family, wanted: RequiredFamily) -> NoAddress:
 
 
 def _request_failed(error: Exception, message: str) -> Unavailable:
-    refused = isinstance(error, urllib3.exceptions.NewConnectionError)  # urllib3 makes this a subclass of timeout
+    """Return the error to raise for a request that got no usable response, with the reason that fits its cause."""
+    # urllib3 makes a failed connection a subclass of its timeout, so that case must be told apart first.
+    refused = isinstance(error, urllib3.exceptions.NewConnectionError)
     if isinstance(error, urllib3.exceptions.TimeoutError) and not refused:
         return Unavailable(UnknownReason.TIMEOUT, f"{message}: no answer in time")
     if isinstance(error, UnicodeDecodeError):
@@ -273,6 +290,6 @@ def _time(document: Mapping[str, Any], key: str, what: str) -> datetime:
         moment = datetime.fromisoformat(_text(document, key, what))
     except ValueError as error:
         raise Unavailable(UnknownReason.MALFORMED, f"IMDS's {what} has an invalid {key}: {error}") from error
-    if moment.year not in YEARS:
+    if moment.year not in YEARS:  # calculations with a more distant time could overflow
         raise Unavailable(UnknownReason.MALFORMED, f"IMDS's {what} has a {key} in the year {moment.year}")
     return moment if moment.tzinfo else moment.replace(tzinfo=UTC)

@@ -1,12 +1,13 @@
 """Reads how Auto Scaling groups would launch their next instance, for `agent.model.aws.healing`. Changes nothing.
 
-A launch fails if the template's image, a security group or a subnet has been deleted since the last one. That would
-show only when a member needs a replacement, so this looks ahead.
+A launch fails if the template's image, a security group or a subnet has been deleted since the group's last launch.
+That would show only when a member needs a replacement. So this module reads each group, its launch templates, and the
+state of everything that they refer to. A part that cannot be read is `Unknown`, and the other parts are still returned.
 
-- Only the launch template tells the image. That of a running instance may be an earlier one.
+- The image is taken from the launch template. A running instance may have been launched from an earlier image.
 - EC2 sends a template's user data too, which may have secrets. The agent's description of EC2's API (`loader.py`) lacks
   that field, so botocore drops it.
-- A dry run of RunInstances would show more, but needs the right to launch.
+- A dry run of RunInstances would show more, but the role would need the right to launch instances.
 """
 
 from __future__ import annotations
@@ -27,6 +28,7 @@ from agent.model.known import Unknown, UnknownReason, known_or
 
 T = TypeVar("T")
 Raw = Mapping[str, Any]
+"""A part of AWS's response, as botocore returns it."""
 
 NOT_PERMITTED = Unknown(
     UnknownReason.DENIED, "that takes the optional statement SeeLaunches (`etcd-asg-agent iam-policy` prints it)"
@@ -36,9 +38,9 @@ PARAMETER = "resolve:ssm:"
 
 
 def launches_of(aws: Aws, names: Collection[str], own_hooks: Collection[str]) -> tuple[GroupLaunch, ...]:
-    """Return how each of these groups would launch, except those whose desired capacity is 0.
+    """Return how each of these groups would launch. A group with a desired capacity of 0 launches nothing: omit it.
 
-    `own_hooks` is the setting `autoscaling.hooks`.
+    `own_hooks` is the setting `autoscaling.hooks`. Raise `CallError` if the groups themselves cannot be read.
     """
     groups = {name: raw for name, raw in described_groups(aws, names).items() if raw["DesiredCapacity"]}
     subnets = _if_permitted(partial(_subnets, aws, {subnet for raw in groups.values() for subnet in _subnet_ids(raw)}))
@@ -48,7 +50,8 @@ def launches_of(aws: Aws, names: Collection[str], own_hooks: Collection[str]) ->
         GroupLaunch(
             name,
             suspended=frozenset(process["ProcessName"] for process in raw.get("SuspendedProcesses", ())),
-            # Resuming a process could terminate a stopped or unhealthy instance, so the advice must know of those.
+            # The advice for a suspended process is to resume it. The group could then terminate its stopped or
+            # unhealthy instances, so the advice must know them. Without a suspension, that read is not needed.
             unwell=try_read(partial(_unwell, aws, raw)) if raw.get("SuspendedProcesses") else (),
             templates=_if_permitted(partial(_templates, aws, raw, read_template)),
             has_warm_instances=bool(raw.get("WarmPoolSize")),
@@ -73,6 +76,8 @@ def _unwell(aws: Aws, group: Raw) -> tuple[str, ...]:
             name = instance["InstanceId"]
             state = instance["State"]["Name"]
             is_well = state in UP and health.get(name) == "healthy"
+            # Count only an instance that the group still lists, and that is not shutting down or terminated (`LIVE`).
+            # `UP` means pending or running.
             if name in health and state in LIVE and not is_well:
                 unwell.append(name)
 
@@ -124,8 +129,10 @@ def _templates(aws: Aws, group: Raw, read: Callable[[_Choice], Template]) -> tup
     if not templates:
         return Unknown(UnknownReason.OURS, "the group has a launch configuration, which is not checked")
 
-    # During a refresh, the group launches from the refresh's desired configuration, which becomes the group's only at
-    # its end. So a fault of the old template may not matter. Only a fault is worth the call that finds a refresh.
+    # During an instance refresh, the group launches from the refresh's desired configuration. The group's own
+    # description shows that configuration only when the refresh ends, so a fault of the old template may not matter.
+    # A refresh that is rolling back returns to the group's own template, so it does not count.
+    # To save a call, refreshes are read only if the group's own template has a fault.
     if any(fault for template in templates for fault in faults_of(template)):
         for refresh in refreshes_in_progress(aws, group["AutoScalingGroupName"]):
             if refresh.get("DesiredConfiguration") and refresh["Status"] != "RollbackInProgress":
@@ -134,7 +141,10 @@ def _templates(aws: Aws, group: Raw, read: Callable[[_Choice], Template]) -> tup
 
 
 def _choices(configuration: Raw) -> list[_Choice]:
-    """Return each template from which a group, or a refresh's desired configuration, may launch."""
+    """Return each template from which a group, or a refresh's desired configuration, may launch, without duplicates.
+
+    The list is empty for a group that has a launch configuration, the predecessor of launch templates.
+    """
     mixed = (configuration.get("MixedInstancesPolicy") or {}).get("LaunchTemplate") or {}
     default = mixed.get("LaunchTemplateSpecification") or configuration.get("LaunchTemplate")
 
@@ -154,8 +164,9 @@ def _template(aws: Aws, choice: _Choice) -> Template:
     if data is None:
         return Template(name, exists=False)
 
-    # The template may name its image by a parameter in SSM, which EC2 resolves on request. If that fails, `image` stays
-    # the parameter's name, and `_image_state` says why its state is unknown.
+    # The template may name its image by a parameter in SSM. A second read with `ResolveAlias` makes EC2 put the image's
+    # ID in its place. That resolves only the template's own image, and not the image of a group's override.
+    # An unresolved `image` stays the parameter's name, for which `_image_state` returns an Unknown.
     image = choice.image or data.get("ImageId", "")
     if image.startswith(PARAMETER) and not choice.image:
         resolved = known_or(try_read(partial(_template_data, aws, choice, ResolveAlias=True)), None) or data
@@ -168,7 +179,7 @@ def _template(aws: Aws, choice: _Choice) -> Template:
         image_state=_if_permitted(partial(_image_state, aws, image)),
         missing_security_groups=_if_permitted(partial(_missing_security_groups, aws, data)),
         missing_key_pairs=_if_permitted(partial(_missing_key_pairs, aws, data)),
-        serves_metadata=data.get("MetadataOptions", {}).get("HttpEndpoint") != "disabled",
+        serves_metadata=data.get("MetadataOptions", {}).get("HttpEndpoint") != "disabled",  # the agent needs IMDS
         tags=_tags(tag for instance in for_instances for tag in instance.get("Tags", ())),
     )
 
@@ -182,7 +193,7 @@ def _template_data(aws: Aws, choice: _Choice, **options: bool) -> Raw | None:
 
 
 def _image_state(aws: Aws, image: str) -> str | Unknown:
-    """Return EC2's state of the image, or `GONE` if EC2 does not list it."""
+    """Return EC2's state of the image, `GONE` if EC2 does not list it, or Unknown if `image` is no image ID."""
     if not image.startswith("ami-"):
         return Unknown(UnknownReason.DENIED, f"EC2 did not resolve {image!r}; a parameter takes ssm:GetParameters")
 
@@ -202,6 +213,7 @@ def _missing_security_groups(aws: Aws, data: Raw) -> tuple[str, ...]:
 
 
 def _missing_key_pairs(aws: Aws, data: Raw) -> tuple[str, ...]:
+    """Return the name of the template's key pair if that no longer exists. A template has at most one."""
     wanted = (data["KeyName"],) if data.get("KeyName") else ()
     return () if _filtered(aws, "DescribeKeyPairs", "KeyPairs", "key-name", wanted) else wanted
 
@@ -210,7 +222,10 @@ def _missing_key_pairs(aws: Aws, data: Raw) -> tuple[str, ...]:
 
 
 def _filtered(aws: Aws, operation: str, list_name: str, filter_name: str, values: Collection[str]) -> list[Raw]:
-    """Return what matches one filter. A call with IDs in place of a filter would fail if one of them is missing."""
+    """Return the items of an EC2 Describe call that match one of these values of the filter.
+
+    A filter simply omits what does not exist. A call that passed the IDs directly would fail if one of them is missing.
+    """
     if not values:
         return []
     return list(
@@ -227,6 +242,7 @@ def _only(listing: Iterable[Raw]) -> Raw | None:
 
 
 def _if_permitted(read: Callable[[], T]) -> T | Unknown:
+    """Return the result of a read that needs the optional IAM statement SeeLaunches, or Unknown if it fails."""
     return if_permitted(read, NOT_PERMITTED)
 
 

@@ -1,7 +1,14 @@
 """Completes, abandons and extends the lifecycle hooks at which Auto Scaling waits for an instance's agent.
 
+A hook pauses an instance's launch or termination (the `Transition`) until it gets a result or times out. A heartbeat
+restarts that timeout. A group may also have hooks of other software, so the setting `autoscaling.hooks` can name those
+that the agent handles.
+
 A call about a hook needs the names of the group and of the hook. Both can change while the agent runs, so they are
-looked up again for each action, except for a heartbeat that follows an accepted one.
+looked up again for each action. The one exception is a heartbeat whose predecessor was accepted.
+
+The agent does not ask whether a hook waits right now. It calls each hook that it handles, and ignores the error that
+AWS returns for a hook that does not wait.
 """
 
 from __future__ import annotations
@@ -23,6 +30,7 @@ Hook = dict[str, str]
 class LifecycleHooks:
     """The hooks of the instance `me`. `current_group` returns the name of its group, or None if it has none.
 
+    `me` is None for a caller outside the fleet, which must not call the methods about its own instance.
     `own_names` is the setting `autoscaling.hooks`. If it is empty, the agent handles every hook of the group.
     """
 
@@ -41,16 +49,22 @@ class LifecycleHooks:
         return bool(self._own_hooks(transition))
 
     def complete(self, transition: Transition) -> bool:
-        """Let the launch or the termination go on. Return whether any hook still waited."""
-        self._accepted_last_heartbeat.pop(transition, None)
+        """Let this instance's launch or termination go on. Return whether any hook still waited.
+
+        Without a hook nothing holds the instance up, so that is no error.
+        """
+        self._accepted_last_heartbeat.pop(transition, None)  # this wait ends, so a later one looks the hooks up again
         return self._end(self._own_hooks(transition), "CONTINUE")
 
     def complete_termination_of(self, instance: InstanceId, group: str) -> None:
-        """Complete the terminating hooks of another instance, in place of that instance's agent."""
+        """Complete the terminating hooks of another instance, whose own agent is silent."""
         self._end(self._hooks_of(instance, group, Transition.TERMINATING), "CONTINUE")
 
     def abandon_launch(self) -> None:
-        """Fail this instance's launch, so that the group terminates it and launches another."""
+        """Fail this instance's launch, so that the group terminates it and launches another.
+
+        Only a hook can fail a launch. So raise `Refused` if the agent handles no launching hook.
+        """
         hooks = self._own_hooks(Transition.LAUNCHING)
         if not hooks:
             raise Refused("the group has no launching hook that waits for the agent", UnknownReason.OURS)
@@ -65,7 +79,7 @@ class LifecycleHooks:
                 f"the group has no {transition.name.lower()} hook that waits for the agent", UnknownReason.OURS
             )
 
-        accepted = []
+        accepted = []  # a hook that does not wait raises inside the `with`, and so is not added
         for hook in hooks:
             with _ignoring_finished_action():
                 self._aws.call(ApiCall("autoscaling", "RecordLifecycleActionHeartbeat"), **hook)
@@ -86,6 +100,7 @@ class LifecycleHooks:
         return has_ended_one
 
     def _own_hooks(self, transition: Transition) -> list[Hook]:
+        """Return this instance's hooks for the transition that the agent handles. Without a group it has none."""
         group = self._current_group()
         return [] if group is None else self._hooks_of(str(self._me), group, transition)
 
@@ -99,8 +114,9 @@ class LifecycleHooks:
         names = {hook["LifecycleHookName"] for hook in described if hook.get("LifecycleTransition") == transition}
         handled = names & self._own_names if self._own_names else names
 
-        # Refuse if the group has hooks for this transition, the settings name none of them, and they name one that does
-        # not exist. That is probably a typo. The agent would ignore its hook, which would time out unexplained.
+        # Catch a typo in `autoscaling.hooks`: the group has hooks for this transition, the setting names none of them,
+        # and it names a hook that the group lacks. The agent would ignore its own hook, which would then time out
+        # without an explanation. If every name in the setting exists, the other hooks belong to other software.
         absent = self._own_names - {hook["LifecycleHookName"] for hook in described}
         if names and not handled and absent:
             message = f"group {group} waits for {', '.join(sorted(names))}, and has no {', '.join(sorted(absent))}"

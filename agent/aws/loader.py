@@ -1,5 +1,7 @@
 """Loads botocore's descriptions of services and endpoints, in a quarter of the memory that its own loader takes.
 
+botocore builds each client from JSON files that describe the service's API, and keeps them in memory. `Aws` replaces
+its loader by `LeanLoader`, which saves memory in four ways:
 - EC2's description takes 18 MB. The one in `service_descriptions` has only the operations and fields that the agent
   uses, and is found first.
 - The other services keep everything but their documentation.
@@ -31,7 +33,10 @@ DOCUMENTATION = re.compile(rb'"documentation" ?: ?"[^"\\]*(?:\\.[^"\\]*)*"')
 
 
 class LeanLoader(Loader):
-    """botocore's loader. `extra_paths` are the folders of `AWS_DATA_PATH`."""
+    """botocore's loader, reading files through `_parsed`.
+
+    It searches `DESCRIPTIONS` first, then `extra_paths` (the folders of `AWS_DATA_PATH`), then botocore's own folders.
+    """
 
     def __init__(self, extra_paths: Iterable[str] = ()) -> None:
         super().__init__([str(DESCRIPTIONS), *map(os.path.expanduser, extra_paths)], _Files())
@@ -46,6 +51,8 @@ class LeanLoader(Loader):
 
 
 class _Files(JSONFileLoader):
+    """The part of the loader that reads one file."""
+
     def load_file(self, file_path: str) -> Any:
         """Return the content of the file, whose path botocore gives without a suffix."""
         return _parsed(file_path)
@@ -53,7 +60,10 @@ class _Files(JSONFileLoader):
 
 @cache
 def _parsed(stem: str) -> Any:
-    """Return the content of the JSON file, which may be compressed, or None if there is no such file."""
+    """Return the content of `STEM.json` or `STEM.json.gz`, or None if neither exists.
+
+    The result is cached, so all sessions share the same object.
+    """
     plain = f"{stem}.json"
     compressed = f"{stem}.json.gz"
     if os.path.isfile(plain):  # noqa: PTH113 - `Path.is_file` raises in a home folder that may not be read
@@ -65,11 +75,16 @@ def _parsed(stem: str) -> Any:
 
     if Path(stem).name == "endpoints":
         return _endpoints(text)
+    # Blank the documentation before parsing, so that its texts never become Python objects.
     return json.loads(DOCUMENTATION.sub(b'"documentation":""', text))
 
 
 def _endpoints(text: bytes) -> dict[str, Any]:
-    """Return the content of `endpoints.json`, in which the services of each partition are still unparsed."""
+    """Return the content of `endpoints.json`, in which the services of each partition are still unparsed.
+
+    The file has the form `{"partitions": [{"services": {"s3": …, "ec2": …}, …}, …], …}`, and nearly all of it is in
+    `services`. So each `services` becomes an `_Unparsed`, and everything around them becomes plain dicts and lists.
+    """
     document = _Unparsed(msgspec.json.format(text, indent=-1))  # without white space, because this text stays in memory
     partitions = map(_Unparsed, msgspec.json.decode(document.texts["partitions"], type=list[msgspec.Raw]))
     parsed = [partition.parsed_except(services=_Unparsed(partition.texts["services"])) for partition in partitions]
@@ -77,7 +92,7 @@ def _endpoints(text: bytes) -> dict[str, Any]:
 
 
 class _Unparsed(Mapping[str, Any]):
-    """A JSON object that parses a value each time that it is read."""
+    """A JSON object that keeps each value as JSON text, in `texts`, and parses a value each time that it is read."""
 
     def __init__(self, text: bytes | msgspec.Raw) -> None:
         self.texts = msgspec.json.decode(text, type=dict[str, msgspec.Raw])

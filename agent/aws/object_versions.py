@@ -1,5 +1,8 @@
 """Lists the versions and delete markers of a cluster's objects as one stream. It holds one page at a time.
 
+A versioned bucket keeps the old version of an object that is overwritten or deleted. A deletion only adds a delete
+marker. From these entries, `--as-of` works out what the bucket had at a past time (`agent.bucket.past_listings`).
+
 IAM: s3:ListBucketVersions, which an operator has and the instance role has not.
 """
 
@@ -18,23 +21,27 @@ class Version(NamedTuple):
     """A version of an object, or a delete marker."""
 
     key: str  # relative to the cluster's root
-    id: str
+    id: str  # S3's version ID
     stored_at: datetime  # by S3's clock, in whole seconds; for an upload in parts, when that began
-    age_seconds: float
+    age_seconds: float  # at the time of the listing, by S3's clock
     size_bytes: int | None  # None: it is a delete marker
     in_parts: bool  # it is a multipart upload
     storage_class: str
 
 
 def versions(objects: Objects, under: str, page_size: int = 1000, after: str = "") -> Iterator[Version]:
-    """Yield the entries below the prefix whose keys sort after `after`: by key, and each key's newest first."""
+    """Yield the versions and delete markers below the prefix `under`: by key, and each key's newest first.
+
+    With `after`, yield only those whose keys sort after it. `under` and `after` are relative to the cluster's root.
+    """
     prefix = objects.root + under
-    markers = {"KeyMarker": objects.root + after} if after else {}
+    markers = {"KeyMarker": objects.root + after} if after else {}  # where the next page begins; no delete markers
     while True:
         request = objects.bucket_request("ListObjectVersions")
         answer = objects.aws.call(request, Bucket=objects.bucket, Prefix=prefix, MaxKeys=page_size, **markers)
 
-        # Another store may ignore parts of the request. One whose markers do not advance would be listed for ever.
+        # An S3-compatible store may ignore parts of the request. Reject a page that is no listing of this prefix. Also
+        # reject one that promises more pages but does not say where they begin, because the loop would never end.
         next_markers = {
             name: answer[f"Next{name}"] for name in ("KeyMarker", "VersionIdMarker") if answer.get(f"Next{name}")
         }
@@ -43,7 +50,7 @@ def versions(objects: Objects, under: str, page_size: int = 1000, after: str = "
             message = f"the answer to a listing of the versions in {prefix} does not match the request: is this S3?"
             raise Unavailable(UnknownReason.FAILED, message)
 
-        # Some stores repeat the key `after`.
+        # S3 begins behind the key `after`, but some other stores include that key.
         yield from (version for version in _in_order(objects, answer) if version.key > after)
         if not answer["IsTruncated"]:
             return
@@ -60,9 +67,10 @@ def _in_order(objects: Objects, answer: Mapping[str, Any]) -> Iterator[Version]:
     reference = entries[0]["LastModified"]
     reference_age = objects.age_seconds(entries[0]["Key"], answer, reference)
 
-    # Sort by key, and each key's newest entry first. A version and a marker may have the same second, and the two lists
-    # no longer show which is newer. The entry with `IsLatest` then comes first. If neither has it, the version stays
-    # first, so the object counts as existing: a backup too many does less harm than one too few.
+    # Sort by key, and each key's newest entry first (`reference - LastModified` grows with an entry's age).
+    # A version and a delete marker may have the same second, and the two lists no longer show which is newer. The
+    # entry with `IsLatest` then comes first. If neither has it, the stable sort keeps the version first, so the object
+    # counts as existing: to offer a deleted backup does less harm than to hide one that existed.
     entries.sort(key=lambda entry: (entry["Key"], reference - entry["LastModified"], not entry.get("IsLatest")))
 
     for entry in entries:

@@ -1,6 +1,11 @@
 """Puts, reads, lists and deletes one cluster's objects in S3. Keys are relative to the root `PREFIX/CLUSTER/`.
 
-- After a lost response, a 409 or a 412, `put_once` reads the object back, so the caller can tell whether it wrote it.
+The clients in `agent.bucket` know what the objects mean, and make their calls through this class. A *document* is a
+small JSON object, such as a record. A caller passes a function `parse` for it, which raises ValueError if it is
+invalid.
+
+- A write may take effect although it fails: its response can be lost, and a retry then fails its condition (412).
+  So `put_once` and `swap` read the object back in both cases. `put` and `put_bytes` leave that to the caller.
 - The root ends in a slash, so cluster `c1` never sees the objects of `c10`.
 - Ages use only S3's clock: the object's `Last-Modified` and the `Date` of the same response.
 - An invalid document raises `Unavailable`. It never counts as absent.
@@ -62,7 +67,8 @@ class Objects:
         self.cluster = cluster
         self.root = f"{prefix.strip('/')}/{cluster}/".lstrip("/")
         self.encryption = {"ServerSideEncryption": "aws:kms", "SSEKMSKeyId": kms_key_id} if kms_key_id else {}
-        # The keys whose last read got a 404: see `confirming_absence`. A wrong entry costs only a request.
+        # The keys whose last read got a 404. `confirming_absence` lists such a key before it reads it. The set only
+        # chooses which request comes first, so an outdated or missing key costs a request, and changes no answer.
         self._not_found: set[str] = set()
 
     @property
@@ -78,8 +84,8 @@ class Objects:
     def put_once(self, key: str, text: str, parse: Callable[[str], T]) -> T | None:
         """Create the object, unless it exists. Return None if S3 confirms the write.
 
-        Otherwise return the stored document. That may be this very one, if a reply was lost, so the caller must
-        compare it. Raise Unavailable if the outcome is unknown.
+        If the object exists, or the response was lost, return the stored document. That may be another writer's, or
+        this very one, so the caller must compare it with its own. Raise Unavailable if the outcome is unknown.
         """
         self._refuse_unreadable(key, text, parse)
         try:
@@ -98,7 +104,7 @@ class Objects:
         return None
 
     def _read_back(self, key: str, parse: Callable[[str], T]) -> T | None:
-        """Read the object after a write with an unclear outcome.
+        """Read the object after a write with an unclear outcome. Return None if it does not exist.
 
         A refused read raises Unavailable, because Refused would tell the writer that nothing was written.
         """
@@ -122,11 +128,13 @@ class Objects:
         try:
             self.put_bytes(key, text.encode(), "application/json", once=etag == "", etag=etag)
         except NotSupported:
-            # The store lacks If-Match. A hold must work there too, so overwrite without a condition. That could undo
-            # the hold of a `recover`, which therefore reads the hold again after it has written its record.
+            # The store lacks If-Match. The only object that is swapped is the hold, and an operator must be able to set
+            # it in such a store too. So overwrite it without a condition. That could erase the hold that a running
+            # `recover` relies on, which is why `recover` reads its hold again after it has written its record.
             self.put(key, text, once=False)
         except (AlreadyExists, NotFound):
-            # The condition has failed: because of another writer, or because this write landed and was sent again.
+            # The condition has failed: the object has another ETag (AlreadyExists), or is gone (NotFound). The cause is
+            # another writer, or this very write, which took effect and was then retried. The content tells which.
             return self._read_back(key, str) == text
         except Unavailable:
             if self._read_back(key, str) != text:
@@ -184,9 +192,12 @@ class Objects:
             return None
 
     def confirming_absence(self, key: str, read: Callable[[], T]) -> T:
-        """Return what `read` gets of the object. Raise NotFound only if a listing lacks it.
+        """Return the result of `read`, a request for the object `key`. Raise NotFound only if a listing lacks the key.
 
-        After a 404 the next read begins with the listing, so polling for an absent object costs one request.
+        After a 404, the key is looked up in a listing. If it is listed, the 404 was false, and the read is repeated.
+
+        The next call for a key that got a 404 begins with the listing. So polling for an absent object costs one
+        request each time, and not two.
         """
         if len(self._not_found) > MOST_REMEMBERED_ABSENCES:
             self._not_found.clear()
@@ -207,21 +218,25 @@ class Objects:
 
     def _is_listed(self, key: str) -> bool:
         """Return whether a listing has the object."""
-        # With the key as its prefix, the listing begins with the object.
-        # So S3 need not pass over the delete markers of other keys, which would make the listing slow.
+        # A key sorts before all longer keys that begin with it. So with the key as the prefix, the object is the first
+        # entry if it exists. S3 then need not pass over other keys' delete markers, which would make the listing slow.
         listed = (entry["Key"] for answer in self._pages(key, MaxKeys=1) for entry in answer.get("Contents", ()))
         return next(listed, None) == self.root + key
 
     def address(self, key: str) -> dict[str, str]:
-        """Return the parameters that name the object in a read. `PastObjects` adds a version, or raises NotFound."""
+        """Return the parameters that name the object in a read.
+
+        The subclass `PastObjects` overrides this for `--as-of`: it adds the version ID, or raises NotFound.
+        """
         return {"Bucket": self.bucket, "Key": self.root + key}
 
     def get_from_s3(
         self, key: str, limit: Limit = DOCUMENT, first_bytes: int | None = None, *, trust_404: bool = False
     ) -> Mapping[str, Any] | None:
-        """Like `get`, but make sure that the answer is S3's own. Use it if an invalid object counts as damaged.
+        """Like `get`, but make sure that the answer is S3's own, by the request ID that S3 puts on each response.
 
-        Otherwise a proxy's error page could get a good snapshot marked as bad.
+        Use it wherever an invalid body counts as a damaged object. Otherwise a proxy's error page could get a good
+        snapshot marked as bad.
         """
         try:
             answer = self.get(key, limit, first_bytes, trust_404=trust_404)
@@ -244,7 +259,10 @@ class Objects:
             raise Unavailable(UnknownReason.MALFORMED, f"s3://{self.bucket}/{self.root}{key}: {error}") from error
 
     def _refuse_unreadable(self, key: str, text: str, parse: Callable[[str], object]) -> None:
-        """Raise Refused if `parse` rejects the text. An invalid document that is written once could never be mended."""
+        """Raise Refused if `parse` rejects the text, so that no writer stores a document that its readers would reject.
+
+        That matters most for an object that is written only once, which could never be mended.
+        """
         try:
             parse(text)
         except ValueError as error:
@@ -263,7 +281,7 @@ class Objects:
             batch = [{"Key": self.root + key} for key in keys[start : start + 1000]]
             request = self.request("DeleteObjects", keys[start])
             answer = self.aws.call(request, Bucket=self.bucket, Delete={"Objects": batch, "Quiet": True})
-            # S3 reports a failure for each key, within a successful response. The first one is raised.
+            # S3 answers 200 even if it could not delete some keys, and lists those in `Errors`. Raise for the first.
             for error in answer.get("Errors", ()):
                 raise translate_key_error(error, request)
 
@@ -288,10 +306,11 @@ class Objects:
                 )
 
     def _pages(self, under: str, **more: str | int) -> Iterator[Mapping[str, Any]]:
-        """Yield each page of a listing. A response that is no listing of this prefix must not pass for an empty one."""
+        """Yield each page of the listing of the prefix `under`. `more` are further parameters of ListObjectsV2."""
         params = {"Bucket": self.bucket, "Prefix": self.root + under, "MaxKeys": 1000, **more}
         while True:
             answer = self.aws.call(self.bucket_request("ListObjectsV2"), **params)
+            # A response that is no listing of this prefix, such as a proxy's page, must not pass for an empty listing.
             if "IsTruncated" not in answer or answer.get("Prefix") != params["Prefix"]:
                 message = f"the answer to a listing of {self.root}{under} does not match the request: is this S3?"
                 raise Unavailable(UnknownReason.MALFORMED, message)
@@ -304,13 +323,14 @@ class Objects:
 
     def now(self) -> datetime:
         """Return S3's time, in whole seconds."""
+        # Any response has S3's time in its `Date` header, so make a cheap request. The listing's content is not used.
         answer = next(self._pages("generations/", MaxKeys=1))
-        # The age of the year 1970 is the response's `Date` as a Unix time.
+        # The seconds from the start of 1970 to that `Date` are the Unix time.
         seconds = self.age_seconds("generations/", answer, datetime.fromtimestamp(0, UTC))
         return datetime.fromtimestamp(seconds, UTC)
 
     def age_seconds(self, key: str, answer: Mapping[str, Any], since: Any) -> float:
-        """Return the seconds from `since`, a timestamp in the response, to the response's `Date`; at least 0."""
+        """Return the seconds from the datetime `since` to the response's `Date`; at least 0. `key` is for the error."""
         try:
             now = _parse_date(answer["ResponseMetadata"]["HTTPHeaders"]["date"])
             return max(0.0, float((now - since).total_seconds()))

@@ -1,17 +1,23 @@
 """The table of IAM permissions that an instance, a viewer, an operator and an issuer of certificates need. Pure.
 
-`etcd-asg-agent iam-policy` prints their policies from it, and `agent.aws.errors` uses it to name the missing statement
+Each row of `TABLE` is a `Permission`: some calls, the kind of resource that they act on, and who holds them. A `Scope`
+has the names and features of one cluster. `policy` selects a holder's rows, and turns each into an IAM statement, with
+the ARNs of `_resources` and the conditions of `_conditions`.
+
+`etcd-asg-agent iam-policy` prints those policies, and `agent.aws.errors` uses the table to name the missing statement
 of a denied call. Resources are as narrow as IAM allows: objects by prefix, groups by tag or name. The Describe calls of
 EC2 and Auto Scaling take no resource (AWS's "Service Authorization Reference").
 
 These choices are deliberate.
 
 S3:
-- s3:ListBucket is limited with `StringLikeIfExists`. Forming a cluster relies on a 404 for a missing record. S3 returns
-  that only to a role that may list the bucket, and a GET carries no `s3:prefix`. As a result, a listing without a
-  prefix shows all keys in the bucket, so give the cluster its own bucket.
-- `generations/` and the probe may only be written with `If-None-Match`. The bucket policy should require that of all
-  principals and deny deletion, as the one in `terraform-example/` does.
+- s3:ListBucket is limited to the cluster's prefix only if the request has a prefix (`StringLikeIfExists`). Forming a
+  cluster relies on a 404 for a missing record. S3 gives a GET that 404 only if the role may list the bucket, and a GET
+  carries no `s3:prefix`. The price is that a listing without a prefix shows all keys in the bucket, so give the
+  cluster its own bucket.
+- `generations/` may only be written with `If-None-Match`, so that no record is overwritten. The same goes for
+  `probe.json`, with which the agent tests that the bucket honours that header. The bucket policy should require the
+  header of all principals and deny deletion, as the one in `terraform-example/` does.
 - Any account can take the name of a deleted bucket, and an ARN of S3 names no account. So the statement
   OnlyTheOwnersBucket denies all access to another owner's bucket. A Deny also overrides the holder's other policies.
 - A viewer reads no chunk of the log archive, not even its header: IAM cannot limit a GET to a range.
@@ -24,11 +30,11 @@ Parameter Store and KMS:
   The service's name ends in `.amazonaws.com` in every partition, also in China (AWS, "AWS KMS condition keys").
 
 EC2:
-- AttachVolume and DetachVolume are authorized for the volume and for the instance. The credentials of an instance have
-  the `aws:userid` ROLE-ID:INSTANCE-ID, which limits them to that instance. The role cannot put the cluster's tags on an
-  existing volume, create one from a snapshot, or delete one.
-- CreateSnapshot is authorized for the volume and for the new snapshot, which has no tags yet. So the volume's tags
-  confine it. No volume has its group's name as a tag, so a policy for named groups relies on `MODULES_TAG`.
+- IAM checks AttachVolume and DetachVolume twice, for the volume and for the instance, so they have two statements. The
+  credentials of an instance have the `aws:userid` ROLE-ID:INSTANCE-ID, by which AttachHere allows only that instance.
+- The instance role cannot put the cluster's tags on an existing volume, create one from a snapshot, or delete one.
+- IAM checks CreateSnapshot for the volume and for the new snapshot. The snapshot has no tags yet, so only the volume's
+  tags can confine the call to the cluster.
 - DescribeLaunchTemplateVersions shows the user data of every template in the region. So SeeLaunches is apart from
   SeeHazards: a role can do without it and lose only a warning, and a viewer does not get it.
 """
@@ -76,9 +82,9 @@ VOLUME_CARE = ("ec2:CreateSnapshot", "ec2:ModifyVolume")  # an operator snapshot
 class Holder(StrEnum):
     """Whose policy a statement is in."""
 
-    INSTANCE = "instance"
-    VIEWER = "viewer"
-    OPERATOR = "operator"
+    INSTANCE = "instance"  # the instance role, which the agent uses
+    VIEWER = "viewer"  # a person who may look at the cluster, but neither change it nor read etcd's data
+    OPERATOR = "operator"  # a person who runs the commands that change the cluster
     ISSUER = "issuer"  # a job that runs `tls issue`
 
 
@@ -137,6 +143,7 @@ class Permission:
     """One policy statement: its purpose and the calls that need it."""
 
     sid: str
+    """The statement's ID in the policy, by which messages name it."""
     what_for: str
     on: Resource
     calls: tuple[str, ...]
@@ -162,6 +169,7 @@ class Permission:
         return tuple(sorted({ACTIONS.get(call, call) for call in self.calls}))
 
     def covers(self, key: str) -> bool:
+        """Return whether the statement applies to this key, which is relative to the cluster's root."""
         return not self.under or any(_matches(place, key) for place in self.under)
 
     def place_of(self, key: str) -> str:
@@ -173,6 +181,8 @@ def _matches(place: str, key: str) -> bool:
     return key.startswith(place) if place.endswith("/") else fnmatchcase(key, place)
 
 
+# A row's positional arguments are `sid`, `what_for`, `on`, `calls` and, if there is a fifth, `under`.
+# A row without `holders` is only in the policy of the instance role.
 TABLE = (
     # ---- the fleet ----
     Permission(
@@ -565,7 +575,7 @@ TABLE = (
         "run `restart`, and record what commands change",
         Resource.OBJECTS,
         ("s3:PutObject",),
-        ("assembly/re*",),  # restart.json and recorded/; a second resource would not fit into the policy
+        ("assembly/re*",),  # restart.json and recorded/ as one pattern: the policy is too near its size limit for two
         holders=OPERATOR,
     ),
     # ---- only for an operator: for `--as-of`, and the AWS CLI's commands that the runbook or a message gives ----
@@ -656,7 +666,10 @@ PERMISSIONS = permissions_of(Holder.INSTANCE)
 
 
 def permission_for(call: str, key: str = "", holder: Holder = Holder.INSTANCE) -> Permission | None:
-    """Return the statement that allows the call on this key, or None if the holder should never make it."""
+    """Return the first statement that allows the call on this key, or None if the holder should never make it.
+
+    `call` is SERVICE:OPERATION. `key` is relative to the cluster's root, and is "" for a call that concerns no key.
+    """
     return next(
         (permission for permission in permissions_of(holder) if call in permission.calls and permission.covers(key)),
         None,
@@ -666,7 +679,8 @@ def permission_for(call: str, key: str = "", holder: Holder = Holder.INSTANCE) -
 def permission_for_action(action: str, service: str = "s3") -> Permission | None:
     """Return the instance role's first statement that allows the IAM action, or None.
 
-    Several statements allow the same KMS action, each on another key. `service` selects the key that it uses.
+    Several statements allow the same KMS action, each on another KMS key. `service` is the service whose call needed
+    the action, and selects the statement for the key that this service uses.
     """
     keys = {"s3": Resource.KEY, "ssm": Resource.PARAMETERS_KEY, "ec2": Resource.VOLUMES_KEY}
     other_keys = {on for name, on in keys.items() if name != service}
@@ -690,7 +704,7 @@ class Scope:
     """The tags of the cluster's groups: `discovery.tags`."""
     groups: tuple[str, ...] = ()
     """The groups' names. Empty means any group that has `tags`."""
-    kms_key_id: str = ""
+    kms_key_id: str = ""  # the KMS key of the bucket
     restore_tests: bool = True
     archives: bool = True  # the log archive is on
     protects: bool = False  # `autoscaling.protect_voters`
@@ -711,7 +725,10 @@ class Scope:
 
     @property
     def owner(self) -> Owner:
-        """The cluster as tags name it, even without kept volumes: some may remain from a time when they were kept."""
+        """The cluster as the tags of its volumes name it. It has nothing to do with `bucket_owner`.
+
+        It is needed even if volumes are not kept, because an operator may have to delete those of an earlier time.
+        """
         prefix, _, cluster = self.root.rstrip("/").rpartition("/")
         return self.volumes or Owner.of(cluster, self.bucket, prefix)
 
@@ -782,9 +799,9 @@ def _other_owners(scope: Scope) -> dict[str, Any]:
 def _is_joinable(need: Permission) -> bool:
     """Return whether the statement may be merged with the other joinable ones that have the same condition.
 
-    The merged statement lists all their actions and all their resources. That must allow nothing more, so an action
-    must not apply to a resource that only another statement brings. For example, ec2:StopInstances means nothing on a
-    group's ARN. But s3:PutObject would apply to another statement's prefix, so statements with `under` stay apart.
+    The merged statement allows each of their actions on each of their resources. That is safe only if the new pairs
+    mean nothing to IAM, as ec2:StopInstances on a group's ARN does. But s3:PutObject for one prefix would also apply to
+    another statement's prefix, so statements with `under` stay apart.
     tests/cli/test_iam_policy_people.py checks this against AWS's reference.
     """
     kinds = (Resource.GROUPS, Resource.INSTANCES, Resource.LAUNCH_VOLUMES, Resource.EBS_SNAPSHOTS, Resource.BUCKET)
@@ -792,7 +809,10 @@ def _is_joinable(need: Permission) -> bool:
 
 
 def _merged(statements: Iterable[dict[str, Any]], *parts: str) -> list[dict[str, Any]]:
-    """Merge the statements that differ only in these parts. A merged one has the ID of the first, followed by "Etc"."""
+    """Merge the statements that differ only in `parts`, which are "Action", "Resource" or both.
+
+    The first statement of each such set is changed in place: it gets the union of these parts, and "Etc" after its ID.
+    """
     merged: dict[str, dict[str, Any]] = {}  # by everything in which the statements must be equal
     for current in statements:
         the_rest = json.dumps(current | dict.fromkeys(("Sid", *parts)))  # with the ID and these parts blanked
@@ -804,7 +824,7 @@ def _merged(statements: Iterable[dict[str, Any]], *parts: str) -> list[dict[str,
 
 
 def statements_for(feature: Feature, scope: Scope) -> tuple[str, ...]:
-    """Return the statements that only this feature needs, each as one line of JSON."""
+    """Return the instance role's statements that only this feature needs, each as one line of JSON for a message."""
     needed = (statement(permission, scope) for permission in PERMISSIONS if permission.only is feature)
     return tuple(json.dumps(document, separators=(",", ":")) for document in needed)
 
@@ -870,20 +890,29 @@ def object_arn(bucket: str, root: str, under: str, partition: str = "aws") -> st
 
 
 def _key_arn(key: str, partition: str) -> str:
-    """Return the key's ARN. An alias gives a wildcard, which a condition narrows. A bare ID matches in any region."""
+    """Return the resource for a KMS key, which the settings give as an ARN, a bare ID or an alias.
+
+    A bare ID matches in any region. IAM takes no alias as the resource, so an alias gives all keys here, and
+    `_key_conditions` narrows that to the key with the alias.
+    """
     if key.startswith("arn:") and ":alias/" not in key:
         return key
     return f"arn:{partition}:kms:*:*:key/{'*' if 'alias/' in key else key}"
 
 
 def _conditions(need: Permission, scope: Scope) -> Mapping[str, Any]:
-    """Return the `Condition` block of the permission's statement, or an empty one if it needs none."""
+    """Return the `Condition` block of the permission's statement, or an empty one if it needs none.
+
+    The first case that applies returns the whole block. Conditions of several cases are never combined.
+    """
     # Confine the call to this cluster, or at least to its region.
     if need.on is Resource.EVERYTHING and scope.region != "*":
         return {"StringEquals": {"aws:RequestedRegion": scope.region}}
     if need.on is Resource.METRICS:
         return {"StringEquals": {"cloudwatch:namespace": NAMESPACE}}
     if (need.on is Resource.GROUPS and scope.tags) or need.on is Resource.LAUNCH_VOLUMES:
+        # Without `scope.tags`, the groups are given by name. But no volume has its group's name as a tag, so launch
+        # volumes are then recognised by the tag in which the Terraform module puts the cluster's name.
         tags = scope.tags or ((MODULES_TAG, scope.owner.cluster),)
         return {"StringEquals": {f"aws:ResourceTag/{key}": value for key, value in tags}}
     if need.on is Resource.INSTANCES:
@@ -897,7 +926,7 @@ def _conditions(need: Permission, scope: Scope) -> Mapping[str, Any]:
     if "s3:ListObjectsV2" in need.calls:
         return {"StringLikeIfExists": {"s3:prefix": f"{scope.root}*"}}
 
-    # Allow only creation. For S3, the condition means that the header If-None-Match must be present.
+    # Allow only creation. `"Null": {KEY: "false"}` is IAM's way to demand that the request has KEY: here, the header.
     if need.once and need.on is Resource.PARAMETERS:
         return {"StringNotEquals": {"ssm:Overwrite": "true"}}
     if need.once:
@@ -913,7 +942,7 @@ def _key_conditions(need: Permission, scope: Scope) -> Mapping[str, Any]:
     """Return the `Condition` block that lets only one service use a KMS key."""
     key, service = scope.keys[need.on]
     via = {"StringLike": {"kms:ViaService": f"{service}.*.amazonaws.com"}}
-    if "kms:CreateGrant" in need.calls:
+    if "kms:CreateGrant" in need.calls:  # only a grant that an AWS service creates for its own resource
         via["Bool"] = {"kms:GrantIsForAWSResource": "true"}
     alias = key[key.find("alias/") :] if "alias/" in key else ""
     return {**via, "ForAnyValue:StringEquals": {"kms:ResourceAliases": alias}} if alias else via
@@ -921,14 +950,18 @@ def _key_conditions(need: Permission, scope: Scope) -> Mapping[str, Any]:
 
 def _instance_conditions(need: Permission, scope: Scope) -> Mapping[str, Any]:
     """Return the `Condition` block that confines a call to the instances with the cluster's tags, or of its groups."""
-    assert scope.tags or scope.groups
+    assert scope.tags or scope.groups  # `iam-policy` refuses an operator's policy without either
+    # Session Manager has its own condition key for an instance's tags.
     tag = "ssm:resourceTag" if "ssm:StartSession" in need.calls else "aws:ResourceTag"
     wanted: Mapping[str, object] = dict(scope.tags) if scope.tags else {GROUP_TAG: list(scope.groups)}
     return {"StringEquals": {f"{tag}/{key}": value for key, value in wanted.items()}}
 
 
 def _volume_conditions(need: Permission, owner: Owner) -> Mapping[str, Any]:
-    """Return the `Condition` block that confines a call to the cluster's volumes, or to the calling instance."""
+    """Return the `Condition` block that confines a call to the cluster's volumes, or to the calling instance.
+
+    Each case names the rows of `TABLE` that it serves. It recognises them by their resource and their first call.
+    """
     tagged = {"StringEquals": {f"aws:ResourceTag/{key}": value for key, value in owner.tags.items()}}
     match need.on, need.calls[0]:
         case Resource.OWN_INSTANCE, _:  # AttachHere

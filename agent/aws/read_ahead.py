@@ -1,7 +1,11 @@
 """Reads an S3 object as a stream. Ranges are fetched in parallel and returned in order; only a few are in memory.
 
-- All ranges come from the same version of the object (`If-Match`).
-- A range with a truncated body is requested again, at most twice. botocore's standard rules retry failed requests.
+`agent.bucket.snapshot_store` downloads snapshots this way. It makes a `Source`, asks it for the object's size and ETag,
+and passes both to `open_stream`, which yields a file-like `ReadAhead`.
+
+- All ranges come from the same version of the object: each request carries that ETag (`If-Match`).
+- The client retries a failed request (`Aws.bulk_s3`), but not a body that ends early. This module requests such a range
+  again, at most twice.
 - There is no overall time limit, only an idle timeout.
 - IAM: s3:GetObject, and kms:Decrypt if the bucket uses a KMS key.
 """
@@ -39,16 +43,17 @@ RETRY_TRUNCATED = Retrying(retry=retry_if_exception_type(TruncatedBody), stop=st
 class Source:
     """An S3 object and the client that reads it."""
 
-    client: Any
-    request: ApiCall
+    client: Any  # the boto3 client from `Aws.bulk_s3`
+    request: ApiCall  # describes the read in error messages
     bucket: str
-    key: str
+    key: str  # the full key in the bucket
     version: str | None = None  # None: the current one
-    # A function that makes each request. `Objects.confirming_absence` checks a 404 by a listing. The default,
-    # `operator.call`, only makes the request, and so trusts a 404.
+    # Each request is passed to this function, which runs it. With `Objects.confirming_absence`, a 404 counts only if a
+    # listing lacks the object too. The default, `operator.call`, just runs the request, and so trusts a 404.
     confirming_absence: Callable[[Callable[[], Any]], Any] = call
 
     def _get(self, **more: str) -> Any:
+        """Send one GetObject with these further parameters. Return the response, whose body is still unread."""
         version = {"VersionId": self.version} if self.version else {}
 
         def read() -> Any:
@@ -59,6 +64,7 @@ class Source:
 
     def size_and_etag(self) -> tuple[int, str]:
         """Return the object's size in bytes and its ETag. Raise `NotFound` (a `Refused`) if it does not exist."""
+        # A read of the first byte gives both: its Content-Range, such as `bytes 0-0/5000`, ends in the object's size.
         try:
             answer = self._get(Range="bytes=0-0")
         except OutOfRange:  # only an empty object has no first byte
@@ -77,18 +83,20 @@ class Source:
         try:
             return RETRY_TRUNCATED.copy()(self._range, begin, end, etag)
         except (AlreadyExists, OutOfRange) as error:
-            # Here, AlreadyExists is the 412 of `If-Match`. Neither error shows damage, so the caller may read again.
+            # The object has another ETag by now (the 412 of `If-Match` is raised as AlreadyExists), or has become
+            # shorter. Neither shows that it is damaged, so raise an error after which the caller may begin again.
             raise Unavailable(
                 UnknownReason.FAILED, f"{self.request}: the object was replaced while it was read"
             ) from error
 
     def _range(self, begin: int, end: int, etag: str) -> bytes:
+        """Make one attempt to read the range. Raise `TruncatedBody` if its body breaks off or has another length."""
         answer = self._get(Range=f"bytes={begin}-{end - 1}", IfMatch=etag)
         try:
             body: bytes = answer["Body"].read()
         except (BotoCoreError, HTTPError) as error:
             failure = translate_error(error, self.request)
-            assert isinstance(failure, Unavailable)
+            assert isinstance(failure, Unavailable)  # S3 has accepted the request, so this cannot be a refusal
             raise TruncatedBody(failure.unknown.why, str(failure)) from error
         if len(body) != end - begin:
             raise TruncatedBody(UnknownReason.MALFORMED, f"{self.request}: received {len(body)} of {end - begin} bytes")
@@ -107,7 +115,7 @@ class ReadAhead:
         self._size = size
         self._step = step
         self._requested_to = 0  # the offset at which the next request begins
-        self._pending: deque[Future[bytes]] = deque()
+        self._pending: deque[Future[bytes]] = deque()  # the requested ranges that follow `_current`, in order
         self._current = memoryview(b"")  # what is left of the range that is being read
         for _ in range(ahead):
             self._request_next()
@@ -143,4 +151,5 @@ def open_stream(source: Source, size: int, etag: str, step: int, ahead: int) -> 
         try:
             yield ReadAhead(pool, lambda begin, end: source.range(begin, end, etag), size, step, ahead)
         finally:
+            # Cancel the ranges that have not begun. The end of the outer `with` then waits for those in flight.
             pool.shutdown(wait=False, cancel_futures=True)

@@ -1,12 +1,15 @@
 """Retries failed S3 requests with exponential backoff, jitter, a time limit and a budget.
 
-A decision needs a dozen responses in one round. If half of all requests fail, only one round in 2^12 = 4,096 gets them
-all, so repeating whole rounds does not help. Writes are retried too: each is either conditional and read back after a
-412, or stores the same bytes again.
+A decision needs a dozen successful requests in one round. If half of all requests fail, only one round in 2^12 = 4,096
+gets them all. So repeating whole rounds does not help, and each request is retried by itself. That is also safe for a
+write: either it is conditional, and its caller reads the object back after a 412, or it stores the same bytes again.
 
-Retries spend the budget and responses refill it, so in a complete S3 outage each call makes one attempt. An agent
-retries no timeout, because that has used up the call's time, and the next round follows. A command has no next round,
-so it uses `CommandRetries`.
+Three limits end the retries of a request: `RETRY_WITHIN`, `ATTEMPTS` and the budget. All requests share the budget.
+Each retry spends from it, and each *response* refills it. A response is a result or a refusal, such as "no such key",
+but not a transient error. So in a complete outage of S3 the budget runs out, and each call then makes only one attempt.
+
+An agent does not retry a timeout, because that has used up the call's time, and the next round follows. A command has
+no next round, so it uses `CommandRetries`.
 """
 
 from __future__ import annotations
@@ -26,6 +29,7 @@ from agent.model.known import UnknownReason
 T = TypeVar("T")
 
 TRANSIENT = frozenset({UnknownReason.THROTTLED, UnknownReason.FAILED, UnknownReason.UNREACHABLE})
+"""The failures that are retried. `TIMEOUT` is left out on purpose."""
 
 FIRST_PAUSE_SECONDS = 0.01
 LONGEST_PAUSE_SECONDS = 0.5
@@ -37,13 +41,13 @@ be twice as long, so each would cost as much on average as the first.
 """
 
 RETRY_WITHIN = timedelta(seconds=2)
-"""The latest start of a retry after the first attempt, and so the most that retries add to the slowest call."""
+"""No retry starts later than this after the start of the first attempt. So retries add at most this to a slow call."""
 
 ATTEMPTS = 20
 """The most attempts per request.
 
-If half of all requests fail, a part fails 20 times with a chance of 1 in a million. An 8 GB snapshot has 1,600 parts,
-so 1 in 650 such uploads fails.
+It is so high for the sake of snapshot uploads, which fail if one of their parts does. If half of all requests fail, a
+part fails 20 times with a chance of 1 in a million. An 8 GB snapshot has 1,600 parts, so 1 in 650 such uploads fails.
 """
 
 BUDGET = 30
@@ -62,7 +66,11 @@ def is_transient(error: BaseException) -> bool:
 
 
 class Retries:
-    """One process's retry budget. Thread-safe. `elapsed` returns monotonic seconds, `jitter` a number from 0 to 1."""
+    """Retries requests within one budget. Thread-safe.
+
+    Work that must not use up another's retries, such as a background thread beside the loop, gets its own instance.
+    `elapsed` returns monotonic seconds, and `jitter` a random number from 0 to 1.
+    """
 
     def __init__(
         self, sleep: Callable[[timedelta], None], elapsed: Callable[[], float], jitter: Callable[[], float]
@@ -83,7 +91,7 @@ class Retries:
         deadline = self._elapsed() + RETRY_WITHIN.total_seconds()
 
         def stop(state: RetryCallState) -> bool:
-            # If this allows a retry, it has also taken that retry from the budget.
+            # The time is tested first, so that the budget is spent only on a retry that is really made.
             return self._elapsed() + state.upcoming_sleep > deadline or not self._spend(state.attempt_number)
 
         retrying = Retrying(
@@ -106,9 +114,10 @@ class Retries:
         return answer
 
     def transfer_retry_delay(self, attempts: int) -> float | None:
-        """Return the seconds until a snapshot transfer tries a request again, or None to stop.
+        """Return the seconds to wait before a snapshot transfer repeats a request, or None if no retry is left.
 
-        A transfer blocks no round, so `RETRY_WITHIN` does not apply.
+        A transfer does not use `call`: botocore repeats its requests, and asks here for the delay (`Aws.bulk_s3`).
+        `attempts` counts the attempts so far. A transfer blocks no round, so `RETRY_WITHIN` does not apply.
         """
         return self._pause_seconds(attempts) if self._spend(attempts) else None
 
@@ -132,7 +141,10 @@ class Retries:
 class CommandRetries(Retries):
     """Also repeats a read that timed out, so that one slow answer among thousands does not end a command.
 
-    Once a read has used all its attempts, none is repeated until S3 answers. So an outage delays a command only once.
+    Each repetition is a whole `Retries.call`. A write that timed out is not repeated.
+
+    Once a read has timed out in all its attempts, S3 counts as silent, and no timeout is repeated until the next
+    response. So an outage delays a command only once.
     """
 
     _is_s3_silent = False

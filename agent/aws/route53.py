@@ -1,8 +1,12 @@
 """The Route 53 client: reads the record sets of one hosted zone by name and writes them with UPSERT. Never deletes.
 
-An alias, or a record set with a routing policy, is *managed elsewhere*. The agent refuses it, and Route 53 would reject
-a simple record set beside it. There is one exception: an IPv4 cluster needs no AAAA record, so one that is managed
-elsewhere is ignored until the agent has to publish an IPv6 address.
+A record set has all values of one name and type. The agent writes only simple ones, with a TTL and plain values.
+
+An alias, or a record set with a routing policy, is *managed elsewhere*. Route 53 would reject a simple record set
+beside it. So this client raises `Refused` when it finds one, with a message that asks for another `dns.name`.
+
+There is one exception. An IPv4 cluster needs no AAAA record, so `records` ignores an AAAA record that is managed
+elsewhere. It is refused only when the agent has to publish an IPv6 address, in `upsert`.
 """
 
 from __future__ import annotations
@@ -25,6 +29,7 @@ class Route53:
         self._zone = zone_id
 
     def records(self, wanted: Sequence[tuple[str, RecordType]]) -> frozenset[RecordSet]:
+        """Return those of the wanted record sets that exist. Each name is in lower case, with a trailing dot."""
         answers = ((kind, self._find(name, kind)) for name, kind in wanted)
         # An AAAA record that is managed elsewhere is skipped. For any other such record, `_parsed` raises.
         return frozenset(
@@ -34,11 +39,12 @@ class Route53:
         )
 
     def upsert(self, records: Collection[RecordSet]) -> None:
+        """Create or replace these record sets, in one atomic change."""
         assert records, "a change needs at least one record set"
         assert all(record_set.values for record_set in records), "a record set without a value is a deletion"
         ordered = sorted(records, key=lambda record_set: (record_set.name, record_set.type))
 
-        # A read skips an AAAA record that is managed elsewhere. Here it would be in the way.
+        # `records` has not refused an AAAA record that is managed elsewhere. So look for one before writing that type.
         for record_set in ordered:
             if record_set.type is RecordType.AAAA and (existing := self._find(record_set.name, record_set.type)):
                 _parsed(existing)  # only to raise Refused for such a record
@@ -73,6 +79,7 @@ def _upsert(record: RecordSet) -> Mapping[str, object]:
 
 
 def _is_managed_elsewhere(raw: Mapping[str, Any]) -> bool:
+    """Return whether the record set has a routing policy (`SetIdentifier`), or is an alias, which has no TTL."""
     return "SetIdentifier" in raw or "AliasTarget" in raw or "TTL" not in raw
 
 

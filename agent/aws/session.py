@@ -1,5 +1,11 @@
 """One session for all AWS services, with explicit timeouts and a callback that counts every request.
 
+There are two ways to make a request. `Aws.call` serves all ordinary ones: it adds the retries, reads the body, and
+turns botocore's errors into `Unavailable` or `Refused`. `Aws.bulk_s3` returns a plain boto3 client for snapshots.
+
+Some features are handlers of botocore's events, such as `before-call.s3`. botocore calls a handler with keyword
+arguments. Among them, `context` is a dict that passes from one event of a request to the next.
+
 - S3 requests are retried by `agent.aws.retries`. For other services the next round is the retry, except that a read is
   repeated once if the server had closed the keep-alive connection.
 - Bulk transfers also keep botocore's standard retries for timeouts and broken connections. That is safe because parts
@@ -126,18 +132,21 @@ WRITES = (
     "Put", "Change", "Complete", "Record", "Set", "Register", "Deregister", "Attach", "Detach", "DeleteVolume",
     "DeleteObject", "Terminate",
 )  # fmt: skip
-"""Prefixes of the operations that `RETRY_CLOSED_CONNECTION` must not repeat.
+"""Prefixes of the operations that are unsafe to repeat blindly.
 
 The first attempt may have taken effect. AWS could then refuse the second, and the caller would conclude that nothing
-has changed. The writes that are not listed do no harm if repeated: CreateVolume has a client token, and the others set
-or delete a tag, or abort an upload.
+has changed. So `_send` does not repeat them after a closed connection. `call` does retry those of S3, but marks them
+with `is_write`, so that `Retries` reports a later refusal as an unknown outcome.
+
+The writes that are not listed do no harm if repeated: CreateVolume has a client token, and the others set or delete a
+tag, or abort an upload.
 """
 
 ASSUMED_ROLES: dict[str, Any] = {}
 """The credentials of a profile's role, shared by a process's sessions, so that a command asks once for an MFA code."""
 
 STARTED_AT = "etcd_asg_agent_began"
-"""A key in botocore's context of one request."""
+"""The key in botocore's `context` under which `_record_start` leaves a bulk request's start time for `_count`."""
 
 KEPT_CONNECTIONS = 64
 """The size of the connection pool: enough for the parallel reads of chunks (`agent.bucket.chunk_store`).
@@ -155,8 +164,11 @@ RETRY_CLOSED_CONNECTION = Retrying(
 class Aws:
     """Creates boto3 clients on demand and makes calls with them. Thread-safe.
 
-    `s3_encryption` is sent as `x-amz-server-side-encryption` with every upload. If empty, only a KMS key sets it.
-    With `by_a_person`, the message about a denied call names a person's policy, and not the instance role.
+    `s3_retries` repeats the requests to S3 that fail for a transient reason. With None, they are not repeated.
+    `s3_encryption` is sent as `x-amz-server-side-encryption` with every upload. If it is empty, this class adds no such
+    header, but a caller with a KMS key still sends its own.
+    `by_a_person` says that the credentials are a person's, and not the instance role's. The message about a denied call
+    then names that person's policy.
     """
 
     def __init__(
@@ -197,7 +209,8 @@ class Aws:
         core.register("before-call.s3", self.s3_clock.sending)
         core.register("after-call.s3", self.s3_clock.answered)
 
-        # Replace keys that AWS refuses. Not a person's, whose provider may ask for an MFA code.
+        # If AWS refuses the keys, fetch new ones and repeat the request. That is not done for a person's keys, because
+        # their provider may ask for an MFA code.
         if not by_a_person:
             core.register("needs-retry", core.retry_with_new_keys)  # type: ignore[arg-type]  # it returns a delay
 
@@ -221,7 +234,7 @@ class Aws:
     def expect_owner(self, bucket: str, account: str) -> None:
         """Let all later requests to the bucket fail unless this account owns it. "" changes nothing.
 
-        That also holds for the sessions of `with_on_call` and the clients of `bulk_s3`.
+        The copies from `with_on_call` and the clients of `bulk_s3` share this setting.
         """
         if account:
             self._owners[bucket] = account
@@ -236,14 +249,21 @@ class Aws:
             event["params"][EXPECTED_OWNER] = event["context"][EXPECTED_OWNER] = account
 
     def call(self, request: ApiCall, limit: Limit = DOCUMENT, /, **parameters: Any) -> Mapping[str, Any]:
-        """Return the response, with its `Body`, if any, already read. Raise `CallError`, never botocore's errors."""
+        """Make the request, and return its response. Raise `CallError`, never botocore's errors.
+
+        `parameters` are those of the boto3 method. If the response has a `Body`, that is returned as bytes, of which at
+        most one more than `limit` allows is read. The caller must check the size.
+        """
         if request.service == "s3" and self._s3_retries is not None:
             is_write = request.operation.startswith(WRITES)
             return self._s3_retries.call(partial(self._attempt, request, parameters, limit), is_write=is_write)
         return self._attempt(request, parameters, limit)
 
     def expiring(self, sleep: Callable[[timedelta], None]) -> Expiring | None:
-        """Return an Expiring if the credentials may expire soon, or None. Raise `CallError` if they have expired."""
+        """Return an Expiring if the credentials may expire soon, or None. Raise `CallError` if they have expired.
+
+        It may `sleep` for a second, to see whether the credentials renew themselves.
+        """
         with translating_errors(ApiCall("s3", "*")):  # no call of S3 is made; this only begins an error's message
             credentials: Any = self._session.get_credentials()
             return None if credentials is None else credentials.expiring(sleep)
@@ -255,6 +275,7 @@ class Aws:
         try:
             return self._send(request, parameters, limit)
         except (BotoCoreError, ClientError, HTTPError, ResponseParserError, ValueError, KeyError) as error:
+            # botocore raises a ValueError for an invalid date or number, and a KeyError for a web page from a proxy.
             failure = translate_error(error, replace(request, by_a_person=self.by_a_person))
             result = _result(failure)
             raise failure from error
@@ -262,7 +283,10 @@ class Aws:
             self._on_call(request.service, request.operation, result, perf_counter() - started)
 
     def with_on_call(self, on_call: OnCall, s3_retries: Retries | None = None) -> Aws:
-        """Return a copy that shares the clients, but reports its calls to `on_call` and may have its own retries."""
+        """Return a copy that shares the clients, but reports its calls to `on_call`.
+
+        With `s3_retries`, the copy has its own budget of retries. Otherwise it shares this session's budget.
+        """
         other = copy(self)
         other._on_call = on_call  # noqa: SLF001 - same class
         other._s3_retries = s3_retries or self._s3_retries  # noqa: SLF001
@@ -310,6 +334,7 @@ class Aws:
         self._on_call("s3", operation, result, perf_counter() - context.get(STARTED_AT, perf_counter()))
 
     def _send(self, request: ApiCall, parameters: Mapping[str, Any], limit: Limit) -> Mapping[str, Any]:
+        """Call the boto3 method and read the body. Repeat that once after a closed connection, except for `WRITES`."""
         method = getattr(self._client(request.service), (METHODS | DIAGNOSTICS | OPERATORS)[request.operation])
         if request.operation.startswith(WRITES):
             return _with_body(method(**parameters), limit)
@@ -334,7 +359,10 @@ def region_of_profile(profile: str) -> str:
 
 
 def _parse_time(value: Any) -> datetime:
-    """Parse a timestamp of a response. botocore guesses the format, which takes two thirds of a listing's CPU time."""
+    """Parse a timestamp of a response, with a shortcut for the usual form, such as `2026-09-18T08:22:00.000Z`.
+
+    botocore's own parser guesses the format, which takes two thirds of a listing's CPU time.
+    """
     if isinstance(value, str) and value.endswith("Z"):
         return datetime.fromisoformat(value)
     return parse_timestamp(value)
@@ -351,15 +379,18 @@ def _note_the_owner(**event: Any) -> None:
 
 
 def _transfer_retry_delay(retries: Retries, response: Any, attempts: int, operation: Any, **_: object) -> float | None:
-    """Return the seconds until botocore retries the request, or None to apply its standard rules."""
-    if response is None:
+    """Return the seconds until a bulk request is repeated, or None to leave that to botocore's standard rules.
+
+    It handles the event `needs-retry`, which botocore sends after every attempt, also after a successful one.
+    """
+    if response is None:  # no response came, as after a timeout or a broken connection
         return None
     http, parsed = response
     if http.status_code >= 300:
         failure = translate_error(ClientError(parsed, operation.name), ApiCall("s3", operation.name))
         if is_transient(failure):
             return retries.transfer_retry_delay(attempts)
-    retries.answered()
+    retries.answered()  # a success or a refusal shows that S3 works, so refill the budget
     return None
 
 

@@ -1,4 +1,11 @@
-"""Lists the clusters of an account and region, by the tags of their Auto Scaling groups."""
+"""Lists the clusters of an account and region, by the tags of their Auto Scaling groups.
+
+The command `clusters` and the flag `--cluster` use it, because they have no settings that say where a cluster is.
+
+A cluster's groups have two tags that together identify it: `CLUSTER_TAG` with its name, and `BUCKET_TAG` with the place
+of its objects. The groups of an older release of the Terraform module have the name only in `MODULES_TAG`, and no tag
+for the bucket. Such a cluster can be listed (`without_tags`), but not read.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +33,7 @@ Described = Mapping[str, Mapping[str, Any]]
 
 
 def described(aws: Aws, *tags: str) -> Described:
-    """Return the groups that have one of these tags."""
+    """Return the groups that have a tag with one of these keys, whatever its value."""
     request = ApiCall("autoscaling", "DescribeAutoScalingGroups")
     groups = items(aws, request, "AutoScalingGroups", Filters=[{"Name": "tag-key", "Values": tags}], MaxRecords=100)
     return {group["AutoScalingGroupName"]: group for group in groups}
@@ -37,7 +44,7 @@ def tagged_clusters(aws: Aws) -> list[TaggedCluster]:
 
 
 def clusters_in(groups: Described) -> list[TaggedCluster]:
-    """Return the clusters that these groups name in full, sorted by name. Two in different buckets may share a name."""
+    """Return the clusters whose groups have both tags, sorted by name. Two in different buckets may share a name."""
     # An `Owner` is a cluster as its tags identify it: its name and its bucket.
     groups_by_cluster: dict[Owner, list[Mapping[str, Any]]] = {}
     for group in groups.values():
@@ -50,10 +57,12 @@ def clusters_in(groups: Described) -> list[TaggedCluster]:
 
 
 def _tagged_cluster(cluster: Owner, groups: Sequence[Mapping[str, Any]]) -> TaggedCluster:
-    # The account is the fifth field of `arn:aws:autoscaling:REGION:ACCOUNT:…`. Without an ARN, it is "".
+    """Return the cluster with the names of its groups, their account, and the account that owns its bucket."""
+    # One listing has the groups of one account, so any group will do. The account is the fifth field of
+    # `arn:aws:autoscaling:REGION:ACCOUNT:…`. The slice and the join give "" if there is no ARN.
     account = "".join(groups[-1].get("AutoScalingGroupARN", "").split(":")[4:5])
 
-    # One group's tag holds for the whole cluster.
+    # The bucket belongs to the same account, unless a group's tag names another. If several groups do, the last wins.
     bucket_owner = account
     for group in groups:
         bucket_owner = tags_of(group).get(BUCKET_OWNER_TAG) or bucket_owner
@@ -69,6 +78,7 @@ def without_tags(groups: Described) -> dict[str, list[str]]:
     """
     tags_by_group = {name: tags_of(groups[name]) for name in sorted(groups)}
     complete = [tags for tags in tags_by_group.values() if CLUSTER_TAG in tags and BUCKET_TAG in tags]
+    # A cluster is not missed if one of its groups has both tags. Its other groups may know it by either tag's name.
     found_names = {tags.get(key) for tags in complete for key in (CLUSTER_TAG, MODULES_TAG)}
 
     groups_by_cluster: dict[str, list[str]] = {}
@@ -80,7 +90,11 @@ def without_tags(groups: Described) -> dict[str, list[str]]:
 
 
 def fleets(aws: Aws, clusters: Sequence[TaggedCluster], groups: Described) -> dict[TaggedCluster, Fleet]:
-    """Return the instances of each cluster's groups, with few calls and without their lifecycle states."""
+    """Return the instances of each cluster's groups, without their lifecycle states, for an overview of all clusters.
+
+    `groups` must be the descriptions from which `clusters` were made. To save calls, the instances of all clusters are
+    listed together, and then divided by their groups.
+    """
     names = [name for cluster in clusters for name in cluster.groups]
     listed = dict[InstanceId, Instance]()
     for start in range(0, len(names), GROUPS_PER_CALL):

@@ -1,7 +1,11 @@
 """Finds when the terminating hook of a stopped or unhealthy instance times out. Only advice depends on it.
 
 Such an instance may have no agent that sends heartbeats, so an operator needs to know when AWS will terminate it. That
-takes two calls, once for each instance. If they fail, the listing has no hook for it, and they are tried again later.
+time is the start of the termination plus the hook's timeout. It assumes that no heartbeat was sent since.
+
+`Discovery` passes each listing of the fleet through `WaitingHooks.added_to`. The lookup takes two calls, so its result
+is remembered while the instance waits. A failed lookup must not fail the listing: the instance then has no `hook`, and
+the next listings try again, up to `MAX_TRIES`.
 """
 
 from __future__ import annotations
@@ -20,9 +24,13 @@ from agent.model.faults import CallError
 from agent.model.ids import InstanceId
 
 TERMINATION_ACTIVITY = re.compile(r"Terminating EC2 instance: (i-[0-9a-f]+)\b")
+"""The description of a scaling activity that terminates an instance. An activity has no field for the instance's ID."""
 
 MAX_INSTANCES = 7
-"""The most instances to look up: the largest cluster's voters. In a larger fleet, many may terminate at once."""
+"""The most instances to look up. It covers all voters of the largest cluster.
+
+The limit bounds the calls for a large fleet, in which many instances may terminate at once.
+"""
 
 MAX_TRIES = 3
 """The most attempts for each instance. They may never succeed: a role may lack the right, or a group have no hook."""
@@ -42,6 +50,7 @@ class WaitingHooks:
 
     def added_to(self, instances: Sequence[Instance]) -> tuple[Instance, ...]:
         """Return the instances, with `hook` set for the stopped or unhealthy ones that wait to be terminated."""
+        # `healthy` is None if it is not known, and that does not count as unhealthy.
         ending = [
             instance
             for instance in instances
@@ -63,7 +72,10 @@ class WaitingHooks:
         )
 
     def _read(self, instance: Instance) -> TerminatingHook | None:
-        """Return the hook that times out first, because that may end the instance. None: no hook or start was found."""
+        """Return the hook that times out first, because that timeout may end the instance.
+
+        Return None if the agent handles no terminating hook of the group, or the termination's start was not found.
+        """
         timeouts = self._timeouts(str(instance.group))
         began_at = self._began_at(instance) if timeouts else None
         if began_at is None:

@@ -1,9 +1,13 @@
 """Encodes and verifies the chunks of the log archive. Makes no network calls.
 
-    a skippable zstd frame   magic, length; then CRC-32C of the header, CRC-32C of the rest, the header as JSON
-    a zstd frame             each raft entry after its length; all numbers are 32-bit little-endian
+A stored chunk is two zstd frames. A *skippable* frame is one that zstd ignores, so it can carry any data:
 
-So the header can be read and verified alone, and `zstd -d` unpacks the entries.
+    skippable frame    magic | length of the rest of this frame | CRC-32C of the header | CRC-32C of the second frame |
+                       the `ChunkHeader` as JSON
+    compressed frame   length of an entry | the raft entry | length of the next entry | …
+
+All numbers are 32-bit little-endian. The header has its own checksum, so a search of the archive can fetch and verify
+it without the entries. And `zstd -d` unpacks the entries of a chunk, because it skips the first frame.
 """
 
 from __future__ import annotations
@@ -21,7 +25,7 @@ PREFIX = struct.Struct("<IIII")  # magic, the length of what follows in this fra
 CHECKSUM_BYTES = 8  # of both checksums together
 LENGTH = struct.Struct("<I")  # precedes each raft entry
 HEADER_BYTES = 4096
-"""So many bytes at the beginning of a chunk hold any header."""
+"""The header must end within this many bytes of a chunk's start. A reader of the header fetches only these bytes."""
 
 
 def encode(chunk: Chunk) -> bytes:
@@ -54,6 +58,8 @@ def decode(stored: bytes) -> Chunk:
         raise ValueError("its entries do not match their checksum")
 
     try:
+        # Check the size that the frame declares before unpacking it, so that no chunk can fill the memory.
+        # `max_output_size` covers a frame that declares no size.
         CHUNK.check(zstandard.frame_content_size(packed))
         plain = zstandard.ZstdDecompressor().decompress(packed, max_output_size=CHUNK.most)
         entries, offset = [], 0
@@ -64,6 +70,8 @@ def decode(stored: bytes) -> Chunk:
     except (zstandard.ZstdError, struct.error) as error:
         raise ValueError(f"it cannot be unpacked ({error})") from error
 
+    # The last entry must end where the data ends, and there must be one entry for each raft index from the header's
+    # first to its last.
     if offset != len(plain) or len(entries) != header.end.index - header.first_index + 1:
         raise ValueError("it does not have the entries that its header names")
 
@@ -71,13 +79,17 @@ def decode(stored: bytes) -> Chunk:
 
 
 def _split(stored: bytes) -> tuple[ChunkHeader, int, bytes]:
-    """Return the verified header, the checksum of the compressed entries, and those entries. Raise ValueError."""
-    # The padding lets an object that is too short fail the checks below, and not raise `struct.error`.
+    """Return the verified header, the checksum of the compressed entries, and those entries, still unverified.
+
+    `stored` may be only the beginning of a chunk. Raise ValueError if the header is damaged.
+    """
+    # Pad an object that is shorter than the prefix, so that it raises ValueError below, and not `struct.error` here.
     magic, length, header_checksum, checksum = PREFIX.unpack(stored[: PREFIX.size].ljust(PREFIX.size, b"\0"))
     if magic != MAGIC:
         raise ValueError("it is not a chunk of the log archive")
 
-    # `length` counts from the checksums on, which are the last part of `PREFIX`.
+    # `length` counts from the checksums on, which are the last part of `PREFIX`. The header is cut at `HEADER_BYTES`,
+    # so that a whole chunk gets the same verdict as its first bytes alone.
     end = PREFIX.size - CHECKSUM_BYTES + length
     header = stored[PREFIX.size : min(end, HEADER_BYTES)]
     if google_crc32c.value(header) != header_checksum:

@@ -1,7 +1,13 @@
 """Stores the chunks of the log archive below `log/GENERATION/`.
 
-S3 lists keys only in ascending order. So a key holds `LAST_NUMBER` minus the chunk's number, and a listing begins with
-the newest chunk. A key that does not match this scheme is ignored and never deleted.
+A generation's chunks are numbered from 1, and each is written once. `chunk_format` defines their bytes.
+
+Readers usually need the newest chunk, but S3 lists keys only in ascending order. So a key holds `LAST_NUMBER` minus the
+chunk's number: chunk 1 of generation 2 is `log/000002/999999999998.zst`, and a listing begins with the newest chunk.
+A key that does not match this scheme is ignored and never deleted.
+
+A read returns `Damaged` for an invalid chunk, and `Archived` for one in a storage class that cannot be read at once.
+Those are facts about the chunk. A failed request says nothing about the chunk, and raises `CallError`.
 """
 
 from __future__ import annotations
@@ -32,7 +38,7 @@ Result = TypeVar("Result")
 
 LOG = "log/"
 LAST_NUMBER = 999_999_999_999
-FOLDER = re.compile(r"log/(\d{6}|[1-9]\d{6,})/")
+FOLDER = re.compile(r"log/(\d{6}|[1-9]\d{6,})/")  # only the spelling of `chunk_folder`: no zeros beyond six digits
 NAME = re.compile(r"(\d{12})\.zst")
 
 # A replay reads chunks ahead in two stages. Most chunks are small, so their rate depends on S3's latency, and needs
@@ -75,7 +81,9 @@ class S3ChunkStore:
     def listed(
         self, generation: GenerationNumber, up_to: int | None = None, page_size: int = 1000
     ) -> Iterator[ListedChunk]:
+        """Yield the generation's chunks, newest first. With `up_to`, begin at the chunk with that number."""
         folder = chunk_folder(generation)
+        # Newer chunks sort first, so the listing starts after the key of the next newer chunk.
         after = "" if up_to is None else chunk_key(generation, up_to + 1)
         for stored in self._objects.listed(folder, after, page_size):
             match = NAME.fullmatch(stored.key.removeprefix(folder))
@@ -85,32 +93,40 @@ class S3ChunkStore:
     def header(
         self, generation: GenerationNumber, number: int, *, trust_404: bool = False
     ) -> ChunkHeader | Damaged | Archived | None:
+        """Return the verified header, or None if there is no such chunk.
+
+        A 404 is confirmed by a listing. `trust_404` saves that request, so None may then be wrong.
+        """
         fetch = partial(self._stored, generation, number, chunk_format.HEADER_BYTES, trust_404=trust_404)
         return self._read(generation, number, fetch, chunk_format.decode_header)
 
     def chunks(self, generation: GenerationNumber, numbers: range) -> Generator[Chunk | Damaged | Archived, None, None]:
+        """Yield these chunks in order, verified. The caller expects each to exist, so a missing one is Damaged."""
+        # `_if_small` is the first stage of reading ahead, and `_chunk` the second: see `SMALL_READS`.
         with closing(_read_ahead(partial(self._if_small, generation), numbers, SMALL_READS)) as small:
             fetched = zip(numbers, small, strict=True)
             yield from _read_ahead(lambda numbered: self._chunk(generation, *numbered), fetched, PARALLEL_READS)
 
     def _if_small(self, generation: GenerationNumber, number: int) -> bytes | None:
-        """Return a small chunk as it is stored. Return None for a large one or after any failure: `_chunk` reads it."""
+        """Return a small chunk as it is stored. Return None for a large one, or after any failure.
+
+        After a None, `_chunk` reads the chunk again. So a false 404 or a suppressed error does no harm here.
+        """
         with suppress(CallError):
-            # A false 404 does no harm here, so it need not be confirmed by a listing.
             stored = self._stored(generation, number, SMALL_BYTES, trust_404=True)
-            if stored is not None and len(stored) < SMALL_BYTES:
+            if stored is not None and len(stored) < SMALL_BYTES:  # a full range may be only the chunk's beginning
                 return stored
         return None
 
     def _chunk(self, generation: GenerationNumber, number: int, fetched: bytes | None) -> Chunk | Damaged | Archived:
-        """Return the decoded chunk. `fetched` is what `_if_small` has returned for it."""
+        """Return the decoded chunk. `fetched` has its stored bytes from the first stage. If it is None, read them."""
         chunk = self._read(generation, number, lambda: fetched or self._stored(generation, number), chunk_format.decode)
         return Damaged(f"{self._url(generation, number)} is missing") if chunk is None else chunk
 
     def _stored(
         self, generation: GenerationNumber, number: int, first_bytes: int | None = None, *, trust_404: bool = False
     ) -> bytes | None:
-        """Return the stored bytes, or None if there is no such chunk. `Objects.get` explains `trust_404`."""
+        """Return the stored bytes, or only the `first_bytes` of them. Return None if there is no such chunk."""
         answer = self._objects.get_from_s3(chunk_key(generation, number), CHUNK, first_bytes, trust_404=trust_404)
         return None if answer is None else bytes(answer["Body"])
 
@@ -125,14 +141,16 @@ class S3ChunkStore:
         try:
             stored = fetch()
             decoded = None if stored is None else decode(stored)
-        except (ValueError, OutOfRange) as error:
+        except (ValueError, OutOfRange) as error:  # OutOfRange: the object is empty, so it has no first bytes
             return Damaged(f"{url} is damaged: {error}")
         except InArchive:
+            # Ask S3 for the object's state, which the error does not give.
             archived = snapshot_archive.state_of(self._objects, chunk_key(generation, number))
             if archived is None:
                 raise  # HeadObject has failed, or says that the chunk can be read by now
             return archived
 
+        # An intact chunk under another chunk's key, as after a wrong copy, must not pass for that chunk.
         header = decoded.header if isinstance(decoded, Chunk) else decoded
         if header is not None and (header.generation, header.number) != (generation, number):
             return Damaged(f"{url} says that it is {header}")
@@ -143,6 +161,10 @@ class S3ChunkStore:
         return f"s3://{self._objects.bucket}/{self._objects.root}{chunk_key(generation, number)}"
 
     def put(self, chunk: Chunk) -> bool:
+        """Write the chunk, unless its number exists. Return whether S3 has confirmed the write.
+
+        After False, the stored chunk may be another agent's, or this very one, from an attempt whose reply was lost.
+        """
         try:
             body = chunk_format.encode(chunk)
         except ValueError as error:
@@ -159,7 +181,10 @@ class S3ChunkStore:
 
 
 class RememberingChunkStore(S3ChunkStore):
-    """Reads each intact header only once. It is for `give-back`, whose many searches all begin with the same chunks."""
+    """Reads each intact header only once. That is safe because a chunk is never overwritten.
+
+    It is for the command `give-back`, whose many searches of the archive all begin with the same chunks.
+    """
 
     def __init__(self, objects: Objects) -> None:
         super().__init__(objects)
@@ -178,7 +203,7 @@ def _read_ahead(read: Callable[[Item], Result], items: Iterable[Item], most: int
     """Yield the result of `read` for each item, in order, with up to `most` reads running ahead."""
     with ThreadPoolExecutor(most, "chunks") as pool:
         pending: deque[Future[Result]] = deque()
-        for begun, item in enumerate(items):
+        for begun, item in enumerate(items):  # `begun` counts the reads before this one
             pending.append(pool.submit(read, item))
             # The number of reads ahead begins at `PARALLEL_READS`, and grows by one with every third item, up to
             # `most`. So a short run opens few connections.
