@@ -1,7 +1,17 @@
 """`etcd-asg-agent hold [on --why TEXT | off]`: sets, releases or shows the hold.
 
-It uses only the bucket, so it works on any machine with AWS credentials. Much of its code is for a *stop*: the hold
-with which `recover` has stopped a running cluster. `shared/hold_changes.py` explains that protocol.
+It uses only the bucket, so it works on any machine with AWS credentials.
+
+Much of its code is for a *stop*: the hold with which `recover` has stopped a running cluster, in order to replace it.
+Either that cluster serves again or it is replaced, but never both, because its later writes would then be lost. So
+what this command does to a stop depends on how far `recover` has got:
+
+- Until `recover` has *decided*, any change of the hold cancels `recover`, and the stopped cluster stays.
+- `recover` decides by putting the next generation's record into the hold, as `StoredHold.decided`. From then on, the
+  hold may change only once that record is written to `generations/`. `hold off` writes the record if it is missing.
+
+In a planned move to a second site, that record has a `move`. It fences this site, and starts no cluster.
+`shared/hold_changes.py` has the whole protocol.
 """
 
 from __future__ import annotations
@@ -50,7 +60,7 @@ On an Auto Scaling group it holds the cluster, and agents that read the groups n
 (5 min by default). On an instance it holds only the agent of that instance."""
 
 RELEASED = "`hold off` released the hold in the bucket"
-"""For `history`. A tag may still hold the cluster, so only an agent can say that the hold has ended."""
+"""The line in `history` for `hold off`. It does not say that the hold has ended, because a tag may still set one."""
 
 # What the operator is told about a stop that this command has ended, or may have ended.
 CANCELLED = "The `recover` that stopped the cluster is cancelled. If it still runs, it fails and replaces nothing."
@@ -76,7 +86,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _hold(args: argparse.Namespace) -> int:
     """Run the command with the real bucket and clock."""
-    from agent.system.clock import SystemClock
+    from agent.system.clock import SystemClock  # late, because `--help` needs no clients
     from agent.wiring.clients import Wiring
 
     return hold_with(args, lambda: Wiring(load_settings(args)).bucket, args.who or whoami(), SystemClock())
@@ -110,21 +120,25 @@ def hold(bucket: S3Bucket, state: str | None, who: str, why: str, clock: Clock, 
 
 
 def _change(bucket: S3Bucket, new: StoredHold, nonce: str) -> None:
-    """Store `new`, which is a hold or a release, and say what that does to a `recover` that has stopped the cluster."""
+    """Store `new`, which is a hold or a release, and say what that does to a `recover` that has stopped the cluster.
+
+    `nonce` identifies this run of the command, in case it takes a stop over from `recover`.
+    """
+    # A hold that cannot be read could never be released, so it is overwritten. It may have been a stop, so warn.
     if discard_unreadable_hold(bucket, new):
         _note_for_history(new)
         console.note(UNREAD)
         return
 
-    # 1. Change the hold. If `recover` has decided on a record, its hold may end only once that record is written.
-    # `hold off` writes the record itself, because `recover` may have been killed. `hold on` does not, and is refused.
+    # 1. Change the hold. `replace_hold` refuses while a decided record is not written. So `hold off` first writes that
+    # record with `complete_stop`, because `recover` may have been killed. `hold on` does not, and is refused.
     is_release = new.hold is None
     to_release = bucket.stored_hold() if is_release else StoredHold()  # `hold on` releases nothing
     written = None  # the record, if this command has written it
     try:
         if to_release.decided is not None and complete_stop(bucket, nonce, to_release.decided):
             written = to_release.decided
-        replaced = replace_hold(bucket, new)
+        replaced = replace_hold(bucket, new)  # the hold as it was before
     except BaseException:  # also Ctrl-C
         if to_release.is_stop:
             console.note("THE CLUSTER MAY STILL REFUSE WRITES. If `hold` still shows a hold, run this command again.")
@@ -133,27 +147,29 @@ def _change(bucket: S3Bucket, new: StoredHold, nonce: str) -> None:
     if not is_release or replaced.hold is not None:  # `hold off` without a hold is no change
         _note_for_history(new)
 
-    # 2. If that record fences this site for a move, no cluster will serve here, and the move may be unfinished. So the
-    # command fails, although the hold is released.
+    # 2. If this command has written a record that fences this site, no cluster will serve here, and the move to the
+    # other site may be unfinished. So the command fails, although the hold is released.
     if written is not None and written.move is not None:
         raise Refused(_outcome_of(written), UnknownReason.OURS)
 
     # 3. Say what became of a stop: either its `recover` had decided, or this command came first.
     if written or replaced.decided:
-        # Report the bucket's newest record, and not the decided one, whose number another record may have taken first.
+        # Another record may have been written under the decided record's number first. So report the bucket's newest.
         newest, _ = bucket.newest_records()
         if newest is not None:
             console.note(_outcome_of(newest))
     elif replaced.is_stop:
-        # A `recover` of release 0.3.0 or older sets no `writer`. It uses no compare-and-swap, so it may still go on.
+        # A `recover` that has set `writer` decides by compare-and-swap, which this change makes fail. One of release
+        # 0.3.0 or older sets no `writer` and uses no compare-and-swap, so it may still go on.
         console.note(CANCELLED if replaced.writer else NOT_CANCELLED)
 
-        # The stop may have raised a NOSPACE alarm, and no agent disarms that during a hold.
+        # The stop may have raised etcd's NOSPACE alarm to block writes. No agent disarms that alarm during a hold.
         if not is_release:
             console.note("The cluster may refuse puts until `hold off`.")
 
 
 def _note_for_history(new: StoredHold) -> None:
+    """Record the hold or the release, so that `history` shows it with the operator's name."""
     changed(HOLD, RELEASED if new.hold is None else of_hold(new.hold.who, new.hold.why))
 
 

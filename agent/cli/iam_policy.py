@@ -1,4 +1,9 @@
-"""`etcd-asg-agent iam-policy`: prints the least IAM policy that an instance, a person or a renewal job needs."""
+"""`etcd-asg-agent iam-policy`: prints the least IAM policy that an instance, a person or a renewal job needs.
+
+The *holder* is the role that gets the policy. The *scope* is what the settings contribute: the bucket, the groups, the
+keys, and the features that are on. `aws/permissions.py` makes the statements from those two. This module rejects a
+scope that is not enough for the holder, and shortens a policy that is too long for IAM.
+"""
 
 from __future__ import annotations
 
@@ -77,6 +82,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def show_policy(args: argparse.Namespace) -> int:
     """Print the policy, and nothing else, on standard output."""
+    # 1. Find the scope. Unlike the instance's scope, that of the other holders is limited to a region if one is named.
+    # With `--cluster` it also lists the groups by name, because any instance could publish wider discovery tags.
     holder = Holder(args.holder)
     settings = load_settings(args, NEEDS[holder])
     partition_of_region = next(
@@ -85,6 +92,7 @@ def show_policy(args: argparse.Namespace) -> int:
     scope_of = iam_scope if holder is Holder.INSTANCE else persons_scope
     scope = scope_of(settings, tuple(args.group), args.partition or partition_of_region)
 
+    # 2. Refuse if the scope lacks what this holder acts on. `parameters` is the CA's path in Parameter Store.
     if holder is Holder.OPERATOR and not (scope.tags or scope.groups):
         why = "cannot tell which instances an operator may terminate and log in to"
         raise Refused(f"{why}: set discovery.tags, or name the cluster's groups with --group", UnknownReason.OURS)
@@ -92,13 +100,14 @@ def show_policy(args: argparse.Namespace) -> int:
         why = f'tls.mode is "{settings.tls.mode}": the cluster has its own CA only with "ca"'
         raise Refused(f"there is nothing to issue from, because {why}", UnknownReason.OURS)
 
-    # Only the instance's policy is meant to be inline. The others should fit a managed policy, whose limit is lower.
+    # 3. Make the policy and print it. The instance's policy is meant to be inline, so it is never shortened. The others
+    # should fit a managed policy, whose limit is lower.
     document = policy(scope, holder)
     if holder is not Holder.INSTANCE and _size(document) > MANAGED_POLICY_CHARACTERS:
         document = _shortened(document)
 
     console.result(document)
-    if settings.named is not None:
+    if settings.named is not None:  # with `--cluster`
         why = "it is made from published settings, which any instance can write"
         console.note(f"etcd-asg-agent: read the policy's resources before you attach it: {why}")
 
@@ -113,7 +122,11 @@ def show_policy(args: argparse.Namespace) -> int:
 
 
 def _shortened(document: dict[str, Any]) -> dict[str, Any]:
-    """Return the policy without the `Sid`s and, if it is still too long, with the shortest spelling of its lists."""
+    """Return the policy in fewer characters. It may still be too long.
+
+    First the statements lose their names (`Sid`). Only if that is not enough do they also get the wildcards of
+    `FAMILIES`, and lose the brackets around a single value.
+    """
     statements = [
         {key: value for key, value in statement.items() if key != "Sid"} for statement in document["Statement"]
     ]

@@ -97,7 +97,7 @@ FOR_UNITS = (
 
 COMMANDS = (*chain.from_iterable(TASKS.values()), *FOR_UNITS)
 
-LIST = "`clusters`, `members`, `snapshot list` and `volumes list` list things"
+LIST = "`clusters`, `members`, `snapshot list` and `volumes list` list things"  # the advice for `list` and `ls`
 OTHER_WORDS = {
     "rollback": "`recover` replaces the cluster with a backup, and `give-back` writes deleted keys back",
     "logs": "`history` shows what changed. On an instance, journalctl has the logs of the agent and of etcd",
@@ -118,16 +118,22 @@ NAME_A_CLUSTER = (
     "Add --cluster NAME to say which cluster you mean. `etcd-asg-agent clusters` lists the names.",
     "Or give these settings in a file, as on an instance:",
 )
+"""Printed before the settings' problems if no cluster is named. Those problems are the list of "these settings"."""
 
 SHARED_OPTIONS = ("--cluster", "--profile", "--region", "--config", "--set")
 """The options with a value that may also stand before the command's name."""
 
 NO_ROOM = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
-"""If one of these errors reaches `_run`, it is standard output's. Those of other files are translated earlier."""
+"""The errors of a write that finds no room.
+
+If one reaches `_run`, it comes from standard output. The code that writes other files turns them into a CallError.
+"""
 
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run one command and return its exit code. `argv` is given if another program, such as a test, calls this."""
+    # `escaping` filters the output, so that a quoted argument cannot control the terminal. `console.running` does the
+    # same for the command. `recording` collects the command's changes, and uploads them for `history` at the end.
     with escaping():
         args = parse(sys.argv[1:] if argv is None else argv, owns_process=argv is None)
     with console.running(args), recording():
@@ -149,9 +155,10 @@ def parse(argv: Sequence[str], *, owns_process: bool) -> argparse.Namespace:
     except Misuse as misuse:
         _reject(parser, argv, misuse)
 
-    # Root must not follow links in the data root. Only the settings say where that is, so `load_settings` calls this
-    # hook. It puts the whole process into a mount namespace of its own. That must not happen to another program's
-    # process, nor to the commands of systemd's units, which act on the machine's own mounts.
+    # A command may run as root, while the data root belongs to another user, who could put links there. Root must not
+    # follow those. Only the settings say where the data root is, so `load_settings` calls `args.on_data_root` later.
+    # That function puts the whole process into a mount namespace of its own. This must not happen to another program's
+    # process, nor to a command whose parser sets `for_units`: systemd's units act on the machine's own mounts.
     if owns_process and not getattr(args, "for_units", False):
         args.on_data_root = _distrust_links
     return args
@@ -179,6 +186,7 @@ def _reject(parser: argparse.ArgumentParser, argv: Sequence[str], misuse: Misuse
 
 @cache  # a command may load its settings twice
 def _distrust_links(data_root: Path) -> None:
+    """Make this process follow no symbolic link in the data root, except to the certificates."""
     from agent.cli.shared.as_root import distrust_links  # late, so that `--help` starts quickly
 
     distrust_links(data_root)
@@ -217,7 +225,7 @@ def _run(args: argparse.Namespace) -> int:
         console.flush()  # the lab prints without `console`, and a failure of its last write must be caught here too
     except SettingsError as error:
         lacks_name = any((problem.key, problem.source) == ("cluster.name", "required") for problem in error.problems)
-        if "cluster" in args and lacks_name:
+        if "cluster" in args and lacks_name:  # suggest `--cluster` only if this command has that option
             console.note(*NAME_A_CLUSTER)
         return _print_problems(error, as_json=getattr(args, "json", False))
     except CallError as trouble:

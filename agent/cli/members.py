@@ -1,4 +1,15 @@
-"""`etcd-asg-agent members`: prints the member list with the status of each member, and changes nothing."""
+"""`etcd-asg-agent members`: prints the member list with the status of each member, and changes nothing.
+
+The list comes from the best source that can be had:
+
+    where the command runs    first choice                     otherwise
+    on an instance            a quorum of the members          the local etcd, its files, or the bucket
+    elsewhere                 the best informed agent's list   the bucket, if no agent answers
+
+A list that no quorum has confirmed is still printed, because an operator needs it during an outage. The command then
+raises Unavailable, so that its exit code is 1. A quorum's list consists of `Member`s. The last known list consists of
+`MemberEntry`s, which lack the client URLs.
+"""
 
 from __future__ import annotations
 
@@ -59,7 +70,7 @@ def show_members(args: argparse.Namespace) -> int:
     wiring = wire(settings)
     planned = plan_round(wiring)
     observed = planned.observation
-    handover = current_handover(planned.observation, planned.memory)
+    handover = current_handover(planned.observation, planned.memory)  # names the unmanaged members, if there are any
 
     membership = observed.membership
     if isinstance(membership, Membership):
@@ -76,7 +87,7 @@ def show_members(args: argparse.Namespace) -> int:
     if last is None:
         raise Unavailable(membership.why, f"no quorum answers, so the member list is unknown: {membership.cause}")
 
-    # Only the peer URLs of such a list are sure to be known, so each member is asked on the host of its peer URL.
+    # Such a list has no client URLs. So each member is asked at the host of its first peer URL.
     hosts = {member.id: urlsplit(url).hostname for member in last.members for url in member.peer_urls[:1]}
     urls = {id_: wiring.policy.client_url(host) for id_, host in hosts.items() if host}
     rows = _rows(wiring, last.members, urls, handover)
@@ -87,7 +98,7 @@ def show_members(args: argparse.Namespace) -> int:
 
 
 def _show_from_outside(wiring: Wiring, *, as_json: bool) -> int:
-    """Print the deciding agent's list, or else the bucket's. Raise Unavailable unless a quorum confirms it."""
+    """Print the best informed agent's list, or else the bucket's. Raise Unavailable unless a quorum confirms it."""
     sight = look(wiring, read_fleet(wiring))
     if (status := sight.agents.deciding) is not None:
         source = f"the agent on {status['instance']}"
@@ -102,7 +113,7 @@ def _show_from_outside(wiring: Wiring, *, as_json: bool) -> int:
 
     # No agent has answered. The members were not asked, so they must not be shown as silent. A member counts as
     # unmanaged if its name is no instance ID, because agents name their members after their instances.
-    assert sight.aws is not None
+    assert sight.aws is not None  # `look` reads EC2 and the bucket whenever no agent answers
     if (last := _last_in_bucket(wiring, sight.aws.observed)) is not None:
         rows = [
             _row(member, None) | {"answers": "unknown", "unmanaged": is_foreign_name(member.name)}
@@ -114,7 +125,11 @@ def _show_from_outside(wiring: Wiring, *, as_json: bool) -> int:
 
 
 def _last_in_bucket(wiring: Wiring, observed: Observation) -> LastKnownMembers | None:
-    """Return the last member list that the bucket has, or None. The newest snapshot's manifest is read for its list."""
+    """Return the last member list that the bucket has, or None.
+
+    `observed` has the lists in the reports and in `formed.json`. The newest snapshot's manifest has one too, and is
+    read here. A read that has failed only leaves fewer lists to choose from.
+    """
     head = known_or(observed.head, None)
     newest = None if head is None else newest_snapshot(head, known_or(observed.snapshots, ()))
     manifest = None if newest is None else try_read(lambda: wiring.bucket.manifest(newest.name))
@@ -124,7 +139,8 @@ def _last_in_bucket(wiring: Wiring, observed: Observation) -> LastKnownMembers |
 def _with_local_lists(wiring: InstanceWiring, observed: Observation) -> Observation:
     """Return the observation with the member list that this instance has: in its running etcd, or else in its files.
 
-    A round reads these only for a recovery. So it has left them out if, for example, the bucket was unreadable.
+    Those two facts are `own_list` and `survey`. A round reads them only for a recovery, so it leaves them `NOT_ASKED`
+    if, for example, the bucket was unreadable. `observed.local` is the local etcd's status, if that etcd answers.
     """
     if observed.own_list == NOT_ASKED and isinstance(observed.local, MemberStatus):
         endpoint = wiring.policy.client_url(observed.me.private_ip)
@@ -144,7 +160,8 @@ def _rows(
     handover: Handover | None,
 ) -> list[dict[str, Any]]:
     """Ask the members for their status, and return their rows. `urls` says where to ask each member."""
-    # The handover has the URL at which each unmanaged member has answered. The advertised one may be unreachable.
+    # The handover has the URL at which each unmanaged member has answered. That URL replaces the one in `urls`, because
+    # the URL that such a member advertises may be unreachable.
     named = handover.members if handover is not None else ()
     urls = {**urls, **{member.id: member.client_url for member in named if member.id is not None and member.client_url}}
 
@@ -168,7 +185,10 @@ def _row(member: Member | MemberEntry, status: MemberStatus | Unknown | None) ->
 def _print(
     cluster_id: ClusterId | str | None, source: str, rows: list[dict[str, Any]], doubt: str | None, *, as_json: bool
 ) -> None:
-    """Print the list as a table or as JSON. `doubt` says why no quorum has confirmed it, or is None if one has."""
+    """Print the list, which must not be empty, as a table or as JSON.
+
+    `source` says where the list was read. `doubt` says why no quorum has confirmed it, or is None if one has.
+    """
     cluster = None if cluster_id is None else str(cluster_id)
     if as_json:
         document = {"cluster_id": cluster, "confirmed": doubt is None, "source": source, "members": rows}

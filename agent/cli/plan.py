@@ -1,4 +1,12 @@
-"""`etcd-asg-agent plan`: observes and decides as the agent would, and changes nothing."""
+"""`etcd-asg-agent plan`: observes and decides as the agent would, and changes nothing.
+
+On an instance, the command plans a `Round` of its own, without asking the running agent. Elsewhere it has no disk or
+local etcd to observe, so it shows the last round of each agent instead, from their `/status`.
+
+Both are printed from a `status`: the round as a JSON document, with the keys of `ROUND`. `_decision_lines` and
+`_fact_lines` therefore serve both cases. The hold and the volumes are worded apart, because a local round has them as
+objects, and an agent's answer has only JSON.
+"""
 
 from __future__ import annotations
 
@@ -58,6 +66,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def show_plan(args: argparse.Namespace) -> int:
+    """Print a round that is planned on this instance or, off an instance, the agents' last rounds."""
     settings = load_settings(args)
     clients = Wiring(settings)
     if is_outside(clients):
@@ -79,12 +88,13 @@ def show_plan(args: argparse.Namespace) -> int:
 def _show_agents(wiring: Wiring, args: argparse.Namespace) -> int:
     """Print the last round of each agent, for a machine that is no instance."""
     agents = ask_agents(wiring.settings, read_fleet(wiring), fresh=False, every=True)
-    deciding = agents.deciding
+    deciding = agents.deciding  # the status of the best informed agent, usually the leader's; None if none answers
     reader = reader_of(args, wiring.settings)
     if deciding is None:
         raise agents.failure(wiring.settings, "plan")
 
-    # At the top level, the JSON has the form that it has on an instance, with the deciding agent's round.
+    # The top level of the JSON is the best informed agent's round, so that it has the same form as on an instance.
+    # The key "agents" has the rounds of all agents.
     if args.json:
         rounds = {
             name: {key: status[key] for key in ROUND if key in status} for name, status in agents.statuses.items()
@@ -99,7 +109,8 @@ def _show_agents(wiring: Wiring, args: argparse.Namespace) -> int:
         return 0
 
     for name, status in sorted(agents.statuses.items()):
-        # `reader` rewords the advice for this machine. An operator wrote the hold's reason, so that must stay as it is.
+        # An agent words its advice for its own instance, and `reader.text` rewords it for this machine. It leaves the
+        # `quoted` texts alone: an operator wrote the hold's reason, so that must stay as it is.
         quoted = [(status.get("hold") or {}).get("why", "")]
         lines = (*labelled("instance", [name]), *_last_round_lines(status, verbose=args.verbose))
         console.rows([*(reader.text(line, quoted) for line in lines), ""])
@@ -121,7 +132,7 @@ def _last_round_lines(status: Mapping[str, Any], *, verbose: bool) -> Iterator[s
 
 
 def plan_lines(planned: Round, policy: Policy, *, verbose: bool) -> Iterator[str]:
-    """Yield the decision and its reason, then the failed reads, and with `verbose` the whole observation."""
+    """Yield the text for a local round: the decision, the hold, the volumes and the failed reads, or all facts too."""
     observed = planned.observation
     status = descriptions.round_status(planned, judge(planned, policy))
     yield from _decision_lines(status)
@@ -137,7 +148,10 @@ def plan_lines(planned: Round, policy: Policy, *, verbose: bool) -> Iterator[str
 
 
 def _decision_lines(status: Mapping[str, Any]) -> Iterator[str]:
-    """Yield the rule's action, its reasons, any advice, and each safety check that has rejected it."""
+    """Yield the rule's action, its reasons, any advice, and each safety check that has rejected that action.
+
+    `labelled` yields nothing for an empty list, so a label appears only if it has text.
+    """
     decided = status["decided"]
     hint = decided["details"].get("hint")
     entry = decided.get("runbook")
@@ -167,12 +181,13 @@ def _fact_lines(
 
 
 def kept_volumes(planned: Round, policy: Policy) -> Volumes | None:
-    """Return the kept volumes as `status` would show them, from the facts of this round alone. None without any."""
+    """Return the kept volumes as `status` would show them, from this round alone. None if none are known."""
     observed = planned.observation
     if isinstance(observed.volumes, Unknown) or not observed.volumes:
         return None
 
-    # Build what the agent's summary is made from, as if this instance's agent were the only one that had answered.
+    # Only `summarise` works out the state of each volume. So build its input, the `Evidence`, as if this instance's
+    # agent were the only one that had answered, and keep only the volumes of the resulting summary.
     roster = Roster().after(planned, policy)
     view = view_of(planned, None, policy)  # without a proof of loss
     statuses = {member.client_url: observed.answers.of.get(member.id, NOT_ASKED) for member in roster.members}
@@ -184,12 +199,15 @@ def kept_volumes(planned: Round, policy: Policy) -> Volumes | None:
 
 
 def _evidence_lines(observed: Observation, name: str, value: Any, policy: Policy) -> list[str]:
-    """Return the lines for one observed fact. Reports get one line each, and snapshots are summarized."""
+    """Return the lines for one fact of a local round. `name` is its field in `observed`, and `value` its JSON form.
+
+    As JSON, the reports and the snapshots would be too long. So each report gets one line, and all snapshots share one.
+    """
     if name == "reports" and not isinstance(observed.reports, Unknown) and observed.reports:
         return [report_line(filed, policy) for filed in observed.reports]
 
     if name == "snapshots" and not isinstance(observed.snapshots, Unknown) and observed.snapshots:
-        valid = newest_first(observed.snapshots)
+        valid = newest_first(observed.snapshots)  # leaves out the snapshots that are not valid
         newest = (
             f"; the newest is {valid[0].name}, {duration(timedelta(seconds=valid[0].age_seconds))} old" if valid else ""
         )

@@ -1,4 +1,8 @@
-"""`etcd-asg-agent quarantine list | delete NAME…`: uses the local disk, and needs no agent, etcd or AWS."""
+"""`etcd-asg-agent quarantine list | delete NAME…`: shows or deletes the quarantined data on this machine's disk.
+
+An *entry* is one item directly in `quarantine/`, normally a folder with a fenced member's data. The command works
+without an agent, etcd or AWS. `delete` tries AWS only to name the account, and to record the deletion for `history`.
+"""
 
 from __future__ import annotations
 
@@ -41,6 +45,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _settings(args: argparse.Namespace) -> Settings:
+    """Return the settings. Refuse `--cluster`, because a cluster's name does not say which instance's disk is meant."""
     settings = load_settings(args)
     refuse_by_name(settings, "`quarantine` reads one instance's disk, so it")
     return settings
@@ -67,6 +72,8 @@ def _delete(args: argparse.Namespace) -> int:
     """Delete the named entries after confirmation. A symbolic link is removed, not followed."""
     settings = _settings(args)
     selected = _select(settings.etcd.data_root, args.names)
+
+    # Say which cluster this is, and ask. The prompt may stay open for long, so the entries are checked again after it.
     name_subject(settings)
     selected = confirmed(
         selected,
@@ -76,6 +83,7 @@ def _delete(args: argparse.Namespace) -> int:
         plan_again=lambda _: _select(settings.etcd.data_root, args.names),
     )
 
+    # Record and print each deletion at once, so that a later failure does not hide it.
     for entry in selected:
         with durable_files.refusing(f"deleting {entry.path}"):
             if not entry.path.is_symlink() and entry.path.is_dir():
@@ -92,12 +100,16 @@ def _delete(args: argparse.Namespace) -> int:
 
 
 def _select(root: Path, names: Sequence[str]) -> list[Entry]:
-    """Return the entries with these names. Raise Refused unless all of them can be deleted."""
+    """Return the entries with these names. Raise Refused unless all of them can be deleted.
+
+    A name is only looked up among the entries, and never joined to a path. So `../data` cannot reach the live data.
+    """
     by_name = {entry.path.name: entry for entry in quarantine.entries(root)}
-    wanted = dict.fromkeys(name.rstrip("/") for name in names)  # in order, and each name only once
+    wanted = dict.fromkeys(name.rstrip("/") for name in names)  # in order, each only once; a shell may append the "/"
     for name in wanted:
         if name not in by_name:
             raise Refused(f"{name} is not in the quarantine, so nothing was deleted: see `quarantine list`")
+        # data/ may be a link or a bind mount that leads into the entry. The entry is then etcd's live data.
         if quarantine.is_in_use(root, by_name[name].path):
             raise Refused(f"{name} holds etcd's current data or a mounted filesystem, so nothing was deleted")
     return [by_name[name] for name in wanted]

@@ -1,7 +1,8 @@
 """Reads what `etcdctl` must know of the members, to choose its endpoints and its login.
 
 Operators need `etcdctl` most when something is broken. So these reads work without an agent, without a quorum, and
-while the database is full.
+while the database is full. A member that does not answer is left out. The result is a `Sight`: the instances'
+addresses, the member list and the members' statuses. `plan.py` chooses the endpoints from it.
 """
 
 from __future__ import annotations
@@ -25,27 +26,29 @@ from agent.wiring.clients import Wiring
 
 
 def read_sight(clients: Wiring) -> Sight:
-    """Ask etcd on the instances, and then the listed members that are elsewhere, as during `adopt`."""
+    """Return what can be read of the members. Raise Unavailable if no instance's address can be found."""
+    # 1. Ask etcd on the fleet's instances. A member that answers also gives the member list.
     addresses = _read_addresses(clients)
     policy = clients.policy
     urls = client_urls(policy, addresses.values())
     statuses = _read_statuses(clients, urls)
     members = _read_members(clients, statuses)
 
-    # A member may advertise another name of an instance that has answered already. It must not count twice.
+    # 2. Ask the listed members at other URLs, such as those outside the fleet during `adopt`. Such a URL may be just
+    # another name of an instance that has answered already, so compare the member IDs to count no member twice.
     others = [url for url in map(policy.client_url_of, members) if url and url not in urls]
     answered = {status.member_id for status in statuses.values()}
     statuses |= {url: new for url, new in _read_statuses(clients, others).items() if new.member_id not in answered}
 
-    # etcd may refuse a status without a login. An open port is then the only sign of a member.
+    # 3. etcd may refuse a status without a login. An open port is then the only sign of a member.
     listening = [] if statuses else accepting(urls, clients.settings.timing.etcd_status_timeout)
     return Sight(policy, addresses, members, statuses, tuple(listening))
 
 
 def _read_addresses(clients: Wiring) -> dict[str, str]:
-    """Return the address of each instance that is up. On an instance, its own is enough if EC2 does not answer."""
-    listing = try_read(lambda: clients.cloud.fleet(frozenset(), desired_capacity_too=False))
-    fleet = described(listing)
+    """Return the address of each instance that is up, by instance ID. The result may be incomplete if EC2 fails."""
+    listing = try_read(lambda: clients.cloud.fleet(frozenset(), desired_capacity_too=False))  # no further instance IDs
+    fleet = described(listing)  # also the part that EC2 describes while a zone is impaired; None without any answer
     me = clients.me
     addresses = {
         str(instance.id): instance.private_ip
@@ -53,7 +56,8 @@ def _read_addresses(clients: Wiring) -> dict[str, str]:
         if instance.private_ip
     }
 
-    # Without a listing, go on with the instances that EC2 has still described, and with this one.
+    # Without a full listing, go on with what is known, and warn: etcdctl needs only one member that answers. If this
+    # machine is an instance, its own address is known without EC2.
     if isinstance(listing, Unknown):
         if me.private_ip:
             addresses[me.instance] = me.private_ip
@@ -65,11 +69,16 @@ def _read_addresses(clients: Wiring) -> dict[str, str]:
 
 
 def _read_statuses(clients: Wiring, urls: list[ClientUrl]) -> dict[ClientUrl, MemberStatus]:
+    """Return the statuses of the members that answer. The other URLs are left out."""
     return {url: answer for url, answer in clients.etcd.statuses(urls).items() if isinstance(answer, MemberStatus)}
 
 
 def _read_members(clients: Wiring, statuses: Mapping[ClientUrl, MemberStatus]) -> tuple[Member, ...]:
-    """Return the member list of the most up-to-date voter that gives it, or () if none does. It needs no quorum."""
+    """Return the member list of the most up-to-date voter that gives it, or () if none does.
+
+    Each voter gives the list that it has applied itself. That needs no quorum, but the list of a voter that lags or is
+    cut off may be outdated. So voters that see a leader are asked first, and among them those that have applied most.
+    """
     voters = [url for url, status in statuses.items() if not status.is_learner]
     for url in sorted(voters, key=lambda url: (statuses[url].sees_a_leader, statuses[url].applied_index), reverse=True):
         members = try_read(partial(clients.etcd.local_members, url))
@@ -79,11 +88,13 @@ def _read_members(clients: Wiring, statuses: Mapping[ClientUrl, MemberStatus]) -
 
 
 def needs_a_password(clients: Wiring, sight: Sight) -> bool:
-    """Return whether etcd denies the role root to a client with these TLS files and no login.
+    """Return whether etcd denies the role root to a client with this command's TLS files and no login.
 
-    etcdctl gets the password only then. A login needs a quorum, so a needless one would make etcdctl wait for that.
+    etcdctl gets the password only then. A login needs a quorum, so a needless login would make etcdctl wait for one.
+    The members that etcdctl would use (`sight.serving`) are asked. Only a denial counts, and silence does not.
     """
-    # `require_root` calls HashKV, whose deadline `Deadlines.count` is long. Here it reads no key, so shorten that.
+    # `require_root` tests the role with a HashKV call that reads no key. HashKV's usual deadline, `Deadlines.count`, is
+    # long enough to read all keys. Shorten it, so that a silent member causes no long wait.
     deadlines = Deadlines(count=clients.settings.timing.etcd_status_timeout)
     with closing(EtcdClient(clients.client_tls, deadlines)) as etcd:
         return any(isinstance(try_read(partial(etcd.require_root, url)), LockedOut) for url in sight.serving)

@@ -27,7 +27,7 @@ from agent.wiring.status_client import ask_for_history
 def agents_changes(wiring: Wiring) -> Sequence[Change | Unknown]:
     """Return the agents' changes, and an Unknown for each source of them that could not be read."""
     settings = wiring.settings
-    if settings.named is not None:
+    if settings.named is not None:  # `--cluster` names a cluster, which need not be this machine's
         return _from_agents(wiring, "run this on an instance of the cluster")
 
     local = _local_changes(settings.etcd.data_root, settings.cluster.name)
@@ -50,8 +50,9 @@ def _local_changes(root: Path, cluster: str) -> tuple[Change, ...] | Unknown:
             UnknownReason.OURS, f"no agent has recorded any in {root}; run this on an instance of the cluster"
         )
 
-    # The settings may name another cluster than the one that this machine belongs to. Only the identity file is
-    # needed to tell, and that does not depend on the boot ID.
+    # The settings may name another cluster than the one that this machine belongs to. The identity file says which one
+    # that is. Reading it does not depend on the boot ID, so none is passed. Without a readable identity file, nothing
+    # contradicts the settings, and the changes are shown.
     disk = try_read(DataRoot(root, SystemClock(), boot_id="").read)
     if not isinstance(disk, Unknown) and disk.identity is not None and disk.identity.cluster != cluster:
         return Unknown(UnknownReason.OURS, f"{root} belongs to cluster {disk.identity.cluster}")
@@ -59,10 +60,12 @@ def _local_changes(root: Path, cluster: str) -> tuple[Change, ...] | Unknown:
 
 
 def _from_agents(wiring: Wiring, advice: str) -> Sequence[Change | Unknown]:
-    """Return the merged changes of all agents, because an agent on a new instance knows little of the time before.
+    """Ask every agent for its changes, and return them merged, followed by an Unknown for each agent with a gap.
 
-    `advice` is added to the reason if no agent answers.
+    One agent is not enough, because an agent on a new instance knows little of the time before its launch. If no agent
+    answers, the only item is an Unknown, whose text includes `advice`.
     """
+    # 1. Find the agents that answer at `/status`. Wait for all of them (`every`), but ask for no new summary (`fresh`).
     agents = ask_agents(wiring.settings, read_fleet(wiring), fresh=False, every=True)
     if not agents.statuses:
         why = agents.why_none
@@ -70,6 +73,7 @@ def _from_agents(wiring: Wiring, advice: str) -> Sequence[Change | Unknown]:
         log_in = "" if first is None else f": {session_line(wiring.settings, first)}"
         return [Unknown(why.why, f"{why.detail}; {advice}{log_in}")]
 
+    # 2. Ask each of those agents for its whole file, at `/history`.
     too_old = Unknown(UnknownReason.FAILED, f"older agents share at most the last {SHOWN}; the instance has all")
     collected = list[Change]()
     gaps = dict(agents.unanswered)  # by instance, why some of its changes may be missing
@@ -85,5 +89,6 @@ def _from_agents(wiring: Wiring, advice: str) -> Sequence[Change | Unknown]:
         summary = summary_in(agents.statuses[name])
         collected += () if summary is None else summary.changes
 
+    # 3. Show each event once, and only as many changes as one agent's file keeps.
     unread = (Unknown(why.why, f"what only {name} saw: {why.detail}") for name, why in sorted(gaps.items()))
     return [*merged(collected)[-history_file.KEPT :], *unread]

@@ -1,7 +1,14 @@
-"""`etcd-asg-agent history`: prints one timeline from the bucket and from the agents' records of changes.
+"""`etcd-asg-agent history`: prints one timeline of what has happened to the cluster.
 
-This module reads the sources and prints the result. `timeline.py` turns each fact into an entry, `merging.py` drops
-duplicates, and `phases.py` and `outage.py` time the last recovery.
+The timeline has three kinds of sources:
+
+- The bucket's generation records, snapshots and restore tests (`FROM_THE_BUCKET`).
+- The *recorded changes* in the bucket. A `Change` is a dated sentence, such as "i-0abc is the leader". Agents upload
+  what they saw, and commands what they did, in small objects called *batches*.
+- The agents' own files of changes (`changes.py`), which also have what was not uploaded.
+
+A source may fail without hiding the others. This module reads the sources and prints the result. `timeline.py` turns
+each fact into an `Entry`, `merging.py` drops duplicates, and `phases.py` and `outage.py` time the last recovery.
 """
 
 from __future__ import annotations
@@ -50,8 +57,8 @@ MOST_OBJECTS = 2000
 BEFORE_SINCE = timedelta(hours=1)
 """Recorded changes are read from this long before `--since`.
 
-Several agents record one event, at different times. Without its first record, a later one would show as a new event
-after `--since`. The earlier changes may also show when an outage began.
+Several agents record one event, at different times. If the first of those changes were not read, a later one would show
+as a new event after `--since`. The earlier changes may also show when an outage began.
 """
 
 DESCRIPTION = f"""\
@@ -98,10 +105,10 @@ class History:
             self.any_read = True
 
     def note_cut_off(self, shown_from: datetime | None, *, has_read_most: bool) -> None:
-        """Add to `unread` that older objects were not read, if the lines on the screen reach back to their time.
+        """Add to `unread` that the oldest batches were not read, unless their changes would not be shown anyway.
 
-        `shown_from` is where the screen begins, or None if it has everything. `has_read_most` says that
-        `MOST_OBJECTS` applied, so that no option would read more.
+        `shown_from` is the time at which the printed timeline begins, or None if no line is left out of it.
+        `has_read_most` says that the limit was `MOST_OBJECTS`, so that no option would read more.
         """
         until = self.cut_off_at
         if until is None or (shown_from is not None and until < shown_from):
@@ -152,7 +159,8 @@ def show_history(args: argparse.Namespace) -> int:
     wants_more = args.since is not None or args.all or (args.lines or 0) > DEFAULT_LINES
     history = _read(wiring, MOST_OBJECTS if wants_more else USUAL_OBJECTS, args.since)
 
-    # 2. Make the lines: each event once, from `--since` on, and with runs of routine events folded.
+    # 2. Make the lines: each event once, with its operator's name (`signed`), and from `--since` on. Of a run of valid
+    # snapshots and passed restore tests, only the newest of each kind is kept (`folded`).
     entries = merging.signed(merging.once(history.entries))
     if args.since is not None:
         entries = [entry for entry in entries if entry.at >= args.since]
@@ -198,11 +206,15 @@ def _print_phases(recovery: Recovery) -> None:
 
 
 def _read(wiring: Wiring, most_objects: int, since: datetime | None) -> History:
-    """Merge the bucket's history with the changes that agents and commands have recorded."""
+    """Read all sources, and return their entries, unsorted.
+
+    Of the batches, only the newest `most_objects` are read, and `since` limits them further. The caller must still
+    drop the entries before `since`.
+    """
     on_instances = agents_changes(wiring)
     history = History()
     bucket = try_read(lambda: wiring.bucket)
-    if isinstance(bucket, Unknown):
+    if isinstance(bucket, Unknown):  # not even its client could be built, so only the agents' files remain
         history.add("the bucket", [bucket])
         _add_changes(history, on_instances, Recorded(), has_generations=False)
         return history
@@ -235,15 +247,16 @@ def _add_changes(
     """
     changes = merging.of_agents((change for change in on_instances if isinstance(change, Change)), recorded.batches)
 
-    # A generation's record says more than the agents' notes on it. Those are shown only if a record could not be read.
+    # `IN_THE_RECORD` are the subjects that a generation's record describes better, such as its creation. The agents'
+    # changes on these subjects are shown only if a generation's record could not be read.
     shown = (change for change in changes if not (has_generations and change.subject in IN_THE_RECORD))
     entries = [*map(timeline.of_change, shown), *merging.of_commands(recorded.batches)]
 
     if recorded.unread:
         history.add("changes that the bucket keeps", recorded.unread)
 
-    # `what` completes the message "not shown: …" for each agent that did not answer. If the bucket has recorded
-    # changes, only those that were never uploaded can be missing.
+    # `what` completes the message "not shown: …" for each agent whose file could not be read. If the bucket has
+    # batches, only the changes that the agent never uploaded can be missing.
     unanswered = [change for change in on_instances if isinstance(change, Unknown)]
     what = "any change that only the instances have" if recorded.batches else "changes of members, leader and hold"
     history.add(what, [*entries, *unanswered])
@@ -254,7 +267,7 @@ def _add_changes(
 def _add_last_recovery(
     history: History, bucket: S3Bucket, records: Sequence[GenerationRecord | Unknown], changes: Sequence[Change]
 ) -> None:
-    """Set the phases of the last recovery, if there was one."""
+    """Set `history.last_recovery`, unless there was no recovery, or it is unknown which one was the last."""
     record = phases.last_recovered(records)
     if record is None:
         return
@@ -295,3 +308,4 @@ def _restore_tests(bucket: S3Bucket) -> Read:
 
 
 FROM_THE_BUCKET = {"generations": _generations, "snapshots": _snapshots, "restore tests": _restore_tests}
+"""The readers of the bucket's sources, by the name that a message about a failure gives the source."""

@@ -1,7 +1,12 @@
 """Merges what agents and commands have recorded, so that each event appears once. It reads nothing.
 
-One event can have several records. `hold on` records its own change, and each agent records that it saw the new hold.
-Both upload batches to the bucket. A command's batch names its operator in `by`, and an agent's has no `by`.
+One event can be recorded several times. `hold on` records its own change, and each agent records that it saw the new
+hold. Both upload their changes to the bucket, in objects called *batches*. A command's batch names its operator in
+`by`, and an agent's batch has no `by`.
+
+`of_agents` removes the duplicates among the agents, and `of_commands` those among the commands. `once` then gets the
+entries of all sources, and removes those that repeat a command's. `signed` comes last, because it changes the texts
+that `once` compares.
 """
 
 from __future__ import annotations
@@ -23,8 +28,9 @@ CLOCKS_DIFFER_BY = timedelta(minutes=1)
 
 def of_agents(on_instances: Iterable[Change], batches: Iterable[Batch]) -> list[Change]:
     """Return the agents' changes from their instances and from the bucket, each only once, and oldest first."""
-    # The bucket's copy of a change may leave words out, because viewers read it. So compare the changes in that form,
-    # and afterwards put back the full text where an instance has it.
+    # In the bucket, a change is shortened and lacks what may be a client's data, because the IAM policy "viewer" may
+    # read it. `for_viewers` gives that form. Compare the changes in that form, and afterwards put back the full text
+    # where an instance has it.
     full_versions = {for_viewers(change): change for change in on_instances}
     stored = (change for batch in batches if not batch.by for change in batch.changes)
     return [full_versions.get(change, change) for change in merged({*full_versions, *stored})]
@@ -40,12 +46,14 @@ def once(entries: Iterable[Entry]) -> list[Entry]:
     """Return the entries, oldest first, without those that only repeat what a command has recorded.
 
     The command's entry is kept, because it names the operator. It takes `routine` from the entry that it replaces,
-    so that it is folded exactly when that entry would have been.
+    which decides whether `timeline.folded` may leave the line out. So a snapshot that a command took is still shown if
+    the bucket has since marked it as bad.
     """
     kept: list[Entry] = []
     last_place: dict[str, int] = {}  # by subject, the index of its last entry in `kept`
     for entry in sorted(entries, key=lambda unsorted: unsorted.at):
-        # Only neighbours among the entries of one subject can be the same event. Either of them may be the command's.
+        # Compare the entry only with the previous one of its subject. In the first case below, the command's entry
+        # came first and stays. In the second case it comes second, and takes the other entry's place.
         place = last_place.get(entry.subject)
         if place is not None and _is_same_event(kept[place], entry):
             kept[place] = replace(kept[place], routine=entry.routine)
@@ -76,7 +84,7 @@ def _is_same_event(made: Entry, noticed: Entry) -> bool:
 
 
 def signed(entries: Sequence[Entry]) -> list[Entry]:
-    """Return the entries with the operator at the end of each command's text, unless the text has the name."""
+    """Return the entries with "(by OPERATOR)" after each command's text, unless that text names the operator."""
     return [entry if entry.by is None or entry.by in entry.text else _with_name(entry) for entry in entries]
 
 

@@ -3,13 +3,16 @@
 Each phase but the first is measured on one clock, because the clocks of instances may differ:
 
     phase        ends when                                        clock
-    detection    the record's writer first sees no leader         several: `outage.py` finds its begin
-    proof        it proves the loss                               the writer's
-    source       it writes the record                             the writer's
+    detection    the record's writer first sees no leader         several: another instance may have seen the loss
+    proof        the writer proves the loss                       the writer's
+    source       the writer writes the record                     the writer's
     restore      `formed.json` says that a quorum answers         S3's
 
-The *writer* is the agent that wrote the record. Agents of older releases do not record the time of the proof, so their
-second and third phase are shown as one. After an operator's `recover`, one phase takes the place of the first three.
+The *writer* is the agent that wrote the record. The first phase begins with the outage, whose time `outage.py` finds.
+Each other phase begins where the one before it ends.
+
+Agents of older releases do not record the time of the proof, so their second and third phase are shown as one. After
+an operator's `recover`, one phase takes the place of the first three.
 """
 
 from __future__ import annotations
@@ -33,8 +36,8 @@ SEVERAL_CLOCKS = "several"
 class Phase:
     """One phase of a recovery. None means unknown."""
 
-    name: str
-    text: str
+    name: str  # for `--json`, such as "detection"
+    text: str  # for the table
     began: datetime | None = None
     seconds: float | None = None
     clock: str | None = None  # of `began` and `seconds`: an instance's ID, `S3_CLOCK` or `SEVERAL_CLOCKS`
@@ -46,18 +49,18 @@ class Recovery:
     """The phases of the recovery that created a generation, in their order."""
 
     generation: GenerationNumber
-    at: datetime  # of its record, as in the line of that generation
+    at: datetime  # when its record was created, which is also the time of that generation's line in `history`
     phases: tuple[Phase, ...]
 
 
 def last_recovered(records: Sequence[GenerationRecord | Unknown]) -> GenerationRecord | None:
     """Return the newest record that a recovery wrote, or None. `records` are oldest first."""
     for record in reversed(records):
-        # The last recovery is unknown if a newer record cannot be read, or was lost and then written again by
-        # `recover --records`. Either may have been a recovery's.
+        # An unreadable record may be a recovery's. So may a lost one that `recover --records` has written again. An
+        # older recovery could then be shown as the last one by mistake, so show none.
         if isinstance(record, Unknown) or record.is_rewritten:
             return None
-        if record.cause.kind in ("quorum-lost", "operator"):
+        if record.cause.kind in ("quorum-lost", "operator"):  # an automatic recovery, or the command `recover`
             return record
     return None
 
@@ -73,6 +76,7 @@ def recovery_into(record: GenerationRecord, stored: StoredAt | None, begin: Begi
 
 
 def _by_operator(record: GenerationRecord, begin: Begin | None) -> Phase:
+    """Return the one phase of a manual recovery before its record. Without `begin`, its times are unknown."""
     text = "until an operator's `recover` wrote the record"
     if begin is None:
         return Phase("operator", text)
@@ -88,6 +92,8 @@ def _detection(writer: str, noticed_at: datetime | None, begin: Begin | None) ->
         # Another member's clock may be ahead of the writer's. The phase must not begin after its end.
         began = begin.at if noticed_at is None else min(begin.at, noticed_at)
         return _phase("detection", text, began, noticed_at, SEVERAL_CLOCKS)
+
+    # No member saw the loss. `begin.at` is only the last time at which the cluster served, so the length is a maximum.
     text = f"from the old cluster's last sign of life until the agent of {writer} noticed the loss"
     return replace(_phase("detection", text, begin.at, noticed_at, SEVERAL_CLOCKS), at_most=True)
 
@@ -96,6 +102,8 @@ def _before_the_record(record: GenerationRecord, begin: Begin | None) -> tuple[P
     """Return the phases of an automatic recovery up to the writing of its record."""
     writer = record.created_by
     written = record.created_at
+
+    # The record keeps the writer's own report, which says since when the writer had seen no leader.
     writers_report = (record.provenance.reports or {}).get(writer)
     leaderless = None if writers_report is None else writers_report.leaderless_since
     proven = record.provenance.proven_at
@@ -116,7 +124,8 @@ def _restore(record: GenerationRecord, stored: StoredAt | None) -> Phase:
     """Return the phase from the record to the first quorum, by the times at which S3 stored the two documents."""
     text = "restoring and starting the members, until a quorum answered"
 
-    # If S3's date is much later than the record's own, the object was copied later, and its date says nothing.
+    # S3 normally stores a record at once. If S3's time is much later than the record's own, the object is a later copy
+    # of the record, and its time does not show when the restore began.
     if stored is None or stored.record is None or stored.record - record.created_at > LARGEST_SKEW:
         return Phase("restore", text)
     if stored.formed is None:
@@ -141,4 +150,5 @@ def row(phase: Phase) -> tuple[str, str, str]:
 
 
 def _length(seconds: float) -> str:
+    """Return the length in seconds, or in larger units from ten minutes on."""
     return f"{seconds:g} s" if seconds < 600 else duration(timedelta(seconds=seconds))

@@ -1,4 +1,11 @@
-"""Turns the bucket's objects and an agent's changes into the entries of `history`. It reads nothing."""
+"""Turns the bucket's objects and the recorded changes into the entries of `history`. It reads nothing.
+
+Each `of_…` function words one kind of fact. A generation's record gives up to five entries: two about the lost
+generation (`of_loss`), one for the new generation (`of_generation`), and two about its data (`of_replay`). They come
+mostly from the record's `provenance`, in which each field is None if the record does not state it.
+
+`folded` shortens the finished timeline, which would otherwise be mostly snapshots.
+"""
 
 from __future__ import annotations
 
@@ -25,6 +32,7 @@ from agent.summary.changes import of_snapshot
 from agent.summary.intake.lost_writes import backup_at
 from agent.summary.replays import passed_over_in, replay_in
 
+# The subjects that only `history` uses. `model/change.py` has those that agents record too.
 RESTORE_TEST = "restore test"
 LAST_BACKUP = "last backup"
 LOSS = "loss"
@@ -44,10 +52,12 @@ class Entry:
 
 
 def of_change(change: Change) -> Entry:
+    """Return the entry for a change that an agent has seen."""
     return Entry(change.at, change.subject, change.text, "agent")
 
 
 def of_command(change: Change, by: str) -> Entry:
+    """Return the entry for a change that the operator `by` has made with a command."""
     return Entry(change.at, change.subject, change.text, "command", routine=change.subject == SNAPSHOT, by=by)
 
 
@@ -59,6 +69,8 @@ def of_loss(record: GenerationRecord) -> Iterator[Entry]:
     if record.cause.kind != "quorum-lost" or record.is_rewritten:
         return
 
+    # 1. Where the restored backup ends. A rescue has no such time, and so no entry. `replayed_until` is set if the log
+    # archive was replayed on the snapshot, and `replay_stopped` if that replay ended early.
     evidence = record.provenance
     source = source_snapshot_of(record)
     backed_up_at = backup_at(record)
@@ -70,9 +82,10 @@ def of_loss(record: GenerationRecord) -> Iterator[Entry]:
         text = f"{what}{of_source}, at revision {source.revision}"
         yield Entry(backed_up_at, LAST_BACKUP, f"{text}; generation {record.generation} has nothing later")
 
+    # 2. When the loss was proved, and where members' data was left.
     if evidence.lost_generation is not None and evidence.reports is not None:
-        # Name the members whose reports the proof used, and not the proof's list of members. After a total loss, that
-        # list may be as old as the last snapshot.
+        # Name the instances that reported a member's data. The proof also has a member list, but after the loss of all
+        # members, that list may be as old as the last snapshot.
         survivors = sorted(name for name, report in evidence.reports.items() if report.member_id)
         remains = f"members' data was left on {', '.join(survivors)}" if survivors else "none of its members reported"
 
@@ -99,6 +112,7 @@ def of_generation(record: GenerationRecord) -> Entry:
             record.created_at, GENERATION, f"generation {record.generation} was created {cause}, for a running cluster"
         )
 
+    # `seed` is the source snapshot, or None for a cluster that began empty.
     snapshot = record.seed
     data = "empty"
     if snapshot is not None:
@@ -115,12 +129,13 @@ def of_generation(record: GenerationRecord) -> Entry:
 
 def _imported_from(record: GenerationRecord) -> str | None:
     """Return the copy, path, URL or entry of quarantine/ that an operator gave to `recover`, or None."""
-    # Later records inherit `old_site`. Only the generation that it names was restored from the copy.
+    # `old_site` describes the bucket copy of `--from-copy`. All later records inherit it, but only the generation that
+    # it names was restored from that copy.
     if (site := record.old_site) is not None and site.generation == record.generation:
         return f"the copy {site.copy}"
 
-    # `source` is what the operator typed. For a time or a revision of this bucket's log archive, which is a *point*,
-    # that text is no snapshot's name either, and would be mistaken for a path.
+    # `provenance.source` is what the operator typed. Text that is no snapshot's name is normally a path or a URL. But
+    # with `--at` (`provenance.point`), it is a time or a revision in this bucket's log archive, and no import.
     given = record.provenance.source
     is_a_point = record.provenance.point is not None
     return given if given is not None and not is_a_point and is_outside_the_bucket(given) else None
@@ -139,7 +154,7 @@ def of_snapshots(listed: Collection[ListedSnapshot]) -> Iterator[Entry]:
     for snapshot in listed:
         name = snapshot.name
         text = of_snapshot(name)
-        if snapshot.sound:  # valid. An imported one is an event of its own
+        if snapshot.sound:  # it is valid. An imported snapshot is no routine backup, so it is never folded
             yield Entry(name.taken_at, SNAPSHOT, text, routine=name.generation != IMPORTED_GENERATION)
         elif snapshot.bad:  # its data does not match its manifest, or a rollback has undone it
             mark = "undone" if snapshot.undone else "bad"
@@ -149,7 +164,7 @@ def of_snapshots(listed: Collection[ListedSnapshot]) -> Iterator[Entry]:
 
 
 def of_restore_test(record: RestoreTestRecord, now: datetime) -> Entry:
-    """Return the entry for a restore test. The record has no time, only its age in the bucket."""
+    """Return the entry for a restore test. Its stored result has no time, so its age in the bucket is used."""
     at = (now - timedelta(seconds=record.age_seconds)).replace(microsecond=0)
     text = f"restore test {record.result} on {record.instance}"
     if record.result is RestoreTestResult.PASSED:
@@ -159,9 +174,9 @@ def of_restore_test(record: RestoreTestRecord, now: datetime) -> Entry:
 
 
 def folded(entries: Sequence[Entry]) -> list[Entry]:
-    """Return the entries, of which each run of routine ones keeps only its newest snapshot and its newest restore test.
+    """Return the entries, with each run of routine ones reduced to its newest snapshot and its newest restore test.
 
-    `entries` are oldest first.
+    Any entry that is not routine ends a run. `entries` must be oldest first.
     """
     kept: list[Entry] = []
     for routine, group in groupby(entries, key=lambda entry: entry.routine):
@@ -174,6 +189,6 @@ def folded(entries: Sequence[Entry]) -> list[Entry]:
 
 
 def _newest(run: Sequence[Entry]) -> Entry:
-    """Return the last entry, with a note of how many earlier ones it stands for."""
+    """Return the last of these entries of one subject, with a note of how many earlier ones it stands for."""
     more = f" (and {len(run) - 1} more since {timestamp(run[0].at)})" if len(run) > 1 else ""
     return replace(run[-1], text=run[-1].text + more, count=len(run))

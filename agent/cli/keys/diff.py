@@ -1,4 +1,9 @@
-"""Compares the keys of two snapshots."""
+"""Compares the keys of two snapshots, for `snapshot diff` and for the warning of `give-back` about newer data.
+
+A snapshot may not fit in memory, so both are read in the order of their keys, side by side. Each gives the newest
+`Version` of a key: the tuple (revision, key, content). If the key was deleted, the content is None and the revision is
+that of the deletion. After a compaction, a snapshot has no trace of such a key.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +18,7 @@ ABSENT: Version = (0, b"", None)
 """Stands in for a key of which a snapshot has no trace: like a deletion, but at revision 0."""
 
 _KEY: Final = 1
-"""The position of the key in a `Version`, which is the tuple (revision, key, content). A deletion has no content."""
+"""The position of the key in a `Version`."""
 
 
 class Kind(StrEnum):
@@ -27,19 +32,20 @@ class Kind(StrEnum):
 
 
 class Difference(NamedTuple):
-    """One key in both snapshots. None means that it does not exist there."""
+    """One key, as the first snapshot has it (`before`) and as the second does (`after`). None: it does not exist."""
 
     kind: Kind
     key: bytes
     before: KeyValue | None
     after: KeyValue | None
-    deleted_at: int | None = None  # None: it is not deleted, or the second snapshot does not have the deletion
+    deleted_at: int | None = None  # the revision of the deletion; None unless the second snapshot shows that deletion
 
 
 def differences(first: KeyIndex, second: KeyIndex) -> Iterator[Difference]:
-    """Yield each key that exists in either snapshot, in order.
+    """Yield a Difference for each key that exists in either snapshot, sorted by key, and also if it is unchanged.
 
-    Values are always compared: after a recovery, the same revision can stand for another write.
+    Equal revisions do not prove equal values: after a recovery, the same revision can stand for another write. So the
+    values are always compared.
     """
     for key, (written_at, _, before), (revision, _, after) in _side_by_side(first.newest(), second.newest()):
         if after is not None:
@@ -52,6 +58,7 @@ def differences(first: KeyIndex, second: KeyIndex) -> Iterator[Difference]:
 
 
 def _kind_of_write(before: KeyValue | None, after: KeyValue) -> Kind:
+    """Return what has happened to a key that exists in the second snapshot."""
     if before is None:
         return Kind.ADDED
     if before.value != after.value or before.lease != after.lease:
@@ -73,6 +80,7 @@ def _side_by_side(first: Iterator[Version], second: Iterator[Version]) -> Iterat
         else:
             yield key, version, ABSENT
 
+    # The first stream has ended, so the remaining keys are only in the second.
     while pending is not None:
         yield pending[_KEY], ABSENT, pending
         pending = next(second, None)

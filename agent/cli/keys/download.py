@@ -1,4 +1,10 @@
-"""Downloads and indexes the snapshot that an operator names, for the commands that read keys."""
+"""Downloads and indexes the snapshot that an operator names, for the commands that read keys.
+
+The snapshot goes into a temporary file, and is verified against its manifest. A `KeyIndex` then sorts its keys, and
+reads their values from that file. So an index can be used only inside the `with` block that provides it.
+
+`wanted` is always a test of a key. Only the keys that pass it are indexed, which saves time and disk space.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +31,7 @@ class Source(NamedTuple):
     """A snapshot as the operator names it: NAME or NAME@REVISION. The name may be `latest`, and is not checked yet."""
 
     name: str
-    revision: int | None = None  # None: its newest
+    revision: int | None = None  # an earlier state within the snapshot's history; None: the snapshot's last revision
 
     def __str__(self) -> str:
         return self.name if self.revision is None else f"{self.name}@{self.revision}"
@@ -50,7 +56,7 @@ class Snapshots:
     def __init__(self, clients: Wiring) -> None:
         self.bucket = clients.bucket
         self._store = clients.store
-        self.head = self.bucket.head(None)
+        self.head = self.bucket.head(None)  # the newest record, or None; the argument says that no record is known yet
         self.listed = self.bucket.snapshots()
 
     def resolve(self, source: Source) -> SnapshotName:
@@ -59,7 +65,7 @@ class Snapshots:
 
     @contextmanager
     def open(self, source: Source, wanted: Callable[[bytes], bool]) -> Iterator[KeyIndex]:
-        """Download and verify a snapshot, and provide an index of the wanted keys. The file is removed on exit."""
+        """Provide an index of the wanted keys in this snapshot. Its downloaded file is removed on exit."""
         with (
             self.download(self.resolve(source)) as (manifest, file),
             indexed(manifest, file, source.revision, wanted) as index,
@@ -68,7 +74,10 @@ class Snapshots:
 
     @contextmanager
     def download(self, name: SnapshotName) -> Iterator[tuple[Manifest, IO[bytes]]]:
-        """Provide a verified snapshot in a file, which is removed on exit."""
+        """Provide the snapshot's manifest, and its verified data in a file that is removed on exit.
+
+        A snapshot that is marked as bad gets only a warning. Its data must match its manifest like any other's.
+        """
         manifest = self.bucket.manifest(name)
         if manifest is None:
             raise Refused(f"{name} is unfinished, so it cannot be verified: use another one from `snapshot list`")
@@ -80,6 +89,7 @@ class Snapshots:
             yield manifest, file
 
     def _download_and_verify(self, manifest: Manifest, file: IO[bytes]) -> None:
+        """Fill the file. `fetch_into` does the verifying, and `scratch.refusing` turns a failed write into Refused."""
         with scratch.refusing(), progress("downloading", manifest.size_bytes) as on_bytes:
             self._store.fetch_into(manifest, file, on_bytes)
 
@@ -94,7 +104,8 @@ def indexed(
 ) -> Iterator[KeyIndex]:
     """Provide an index of the wanted keys in a database, at this revision or else its newest.
 
-    `replayed_until` is set if the file is the result of a replay on that snapshot, and is the time that it reached.
+    Normally `file` is the snapshot that `manifest` describes. If the caller has replayed the log archive on that
+    snapshot, `file` is the result, and `replayed_until` is the time that the replay reached.
     """
     with closing(KeyIndex(manifest, file.fileno(), revision, replayed_until)) as index:
         with progress("reading keys", index.database.size_bytes) as on_bytes:
@@ -103,4 +114,5 @@ def indexed(
 
 
 def starting_with(prefix: bytes) -> Callable[[bytes], bool]:
+    """Return a `wanted` test for the keys with this prefix."""
     return lambda key: key.startswith(prefix)

@@ -2,6 +2,16 @@
 
 etcd stores its writes in the order of their revisions, and a snapshot may not fit in memory. So the writes are copied
 into a temporary SQLite database on disk, without their values. A value is read from the snapshot's file when needed.
+
+That database has two tables. `records` has each write or deletion that the snapshot still has, and serves questions
+about history. `keys` is made from it, and has only the newest record of each key. A *record* here is always such a
+version of a key, and never a generation's record.
+
+A replay of the log archive can be involved in two ways:
+
+- This command has just replayed the archive on a snapshot. The manifest is then that of the snapshot before the
+  replay, and the caller passes `replayed_until`.
+- An earlier `snapshot take --at` has stored the result of a replay as a snapshot. Its manifest then has `replayed`.
 """
 
 from __future__ import annotations
@@ -25,7 +35,7 @@ from agent.model.known import UnknownReason
 # ---- building the two tables -----------------------------------------------------------------------------------------
 
 RECORDS = "CREATE TABLE records (key, revision, deleted, value_bytes, stored_bytes, at, length)"
-"""One row for each write or deletion, oldest first. The columns are those of a `Record`; `at` is an offset."""
+"""One row for each write or deletion, oldest first. `Entry` explains the columns, and calls `at` the `offset`."""
 
 KEYS = """CREATE TABLE keys AS
 SELECT key, revision, deleted, value_bytes, stored_bytes, at, length,
@@ -37,10 +47,10 @@ With `max`, SQLite takes the plain columns from the row that has the maximum: th
 that record's place among all records, which gives the keys in the order in which etcd stores them.
 """
 
-ROW = "(?, ?, ?, ?, ?, ?, ?)"
-COLUMNS = 7
+ROW = "(?, ?, ?, ?, ?, ?, ?)"  # the placeholders for one row of `records`
+COLUMNS = 7  # of `records`
 BATCH_ROWS = 16
-"""How many records one INSERT takes. Several are faster than one, but a single key may have megabytes."""
+"""How many records one INSERT takes. Several are faster than one. It is only a few, as a key may have megabytes."""
 
 # ---- reading them ----------------------------------------------------------------------------------------------------
 
@@ -92,6 +102,7 @@ def generation_of(base: Manifest) -> GenerationNumber:
 
 
 def describe_state(base: Manifest, revision: int, *, is_replayed: bool) -> str:
+    """Return the words by which a message names this data. `is_replayed`: this command has replayed on `base`."""
     what = f"the log archive of generation {generation_of(base)}" if is_replayed else base.name
     return f"{what} at revision {revision}"
 
@@ -105,9 +116,10 @@ class KeyIndex:
     def __init__(
         self, manifest: Manifest, descriptor: int, revision: int | None = None, replayed_until: datetime | None = None
     ) -> None:
-        """Open the database. `revision` is one in its history; by default the newest.
+        """Open etcd's database in the file `descriptor`, which must stay open while the index is used.
 
-        With `replayed_until`, the database is a replay of the log archive on the snapshot.
+        The index shows the keys as they were at `revision`, by default the newest. Raise Refused if the database lacks
+        that revision. `replayed_until` is the time that this command's replay has reached, or None without a replay.
         """
         self._base = manifest
         self.name = name = manifest.name
@@ -131,10 +143,14 @@ class KeyIndex:
         return describe_state(self._base, self.revision, is_replayed=self.is_replayed)
 
     def build(self, wanted: Callable[[bytes], bool], on_bytes: Callable[[int], None] = lambda _: None) -> None:
-        """Read the whole snapshot once, and sort the wanted keys."""
+        """Read the whole snapshot once, and fill both tables with the wanted keys, up to the index's revision.
+
+        All other methods see only those keys. `on_bytes` is for a progress display.
+        """
 
         def on_progress(read_bytes: int) -> None:
-            scratch.require_room(0)  # the table grows as it reads: stop before only the spare room is left
+            # The table grows on a disk that etcd may be using. Even for 0 bytes, this demands a reserve of free space.
+            scratch.require_room(0)
             on_bytes(read_bytes)
 
         records = self.database.records(on_progress)
@@ -197,7 +213,8 @@ class KeyIndex:
         """Yield each revision that deleted keys, after the last compaction and up to `last`.
 
         A tuple has the revision, the number of keys that it deleted, the lowest of those keys, and the newest revision
-        at which one of them had been written.
+        at which one of them had been written. `give-back` lists the deletions from these. By the last number, it sees
+        whether an earlier state has the last values of the deleted keys.
         """
         return self._rows(DELETIONS, self.database.compact_revision, last)
 
@@ -215,7 +232,8 @@ class KeyIndex:
         try:
             return self.database.read(entry.offset, entry.length)
         except (Damage, OSError):
-            with self._translating():  # entered only after a failure: for each key it would cost too much time
+            # Enter `_translating` only after a failure. This method runs for each key, so that would be slow otherwise.
+            with self._translating():
                 raise
 
     def lease_ttl(self, lease: int) -> int | None:
@@ -230,6 +248,8 @@ class KeyIndex:
 
     def defragmented_bytes(self, *, compacted: bool) -> int:
         """Estimate the database's size after a defragmentation. With `compacted`, all history is compacted before."""
+        # Pass the sizes in the order in which etcd stores the records. A full compaction leaves only the newest record
+        # of each key that exists.
         source = "keys WHERE NOT deleted ORDER BY position" if compacted else "records ORDER BY rowid"
         rows = self._rows(f"SELECT stored_bytes FROM {source}")  # noqa: S608
         return self.database.defragmented_bytes(map(itemgetter(0), rows))
@@ -237,8 +257,10 @@ class KeyIndex:
     # ---- errors ------------------------------------------------------------------------------------------------------
 
     def _rows(self, query: str, *parameters: object) -> Iterator[Any]:
+        """Yield the rows of a query on the temporary tables."""
         with self._translating():
-            # `yield from` would close the cursor when an unfinished generator is discarded, maybe after `close`.
+            # With `yield from`, discarding an unfinished generator would close the cursor. That may happen after
+            # `close` has closed the connection, and would then fail.
             for row in self._tables.execute(query, parameters):  # noqa: UP028
                 yield row
 

@@ -1,4 +1,12 @@
-"""Writes the answer to a command line that does not parse. The package's docstring has the rules for a suggestion."""
+"""Writes the answer to a command line that does not parse: the usage, the error and, if possible, a corrected line.
+
+`commands.py` yields the commands that may be meant, each as a `Meant`. Its `path` is the real command with its verb,
+such as ("snapshot", "list"), and its `typed` is what the operator wrote for that. `arguments.py` corrects the other
+words. The first command for which that gives a valid line is suggested, and nothing is ever run.
+
+An operator may paste a suggestion without reading it. So a suggestion has no option that confirms a change, and has
+`--dry-run` if the command can change a cluster and has that option. The package's docstring lists all such rules.
+"""
 
 from __future__ import annotations
 
@@ -19,9 +27,10 @@ PASS_ON = (("etcdctl",), ("lab", "on"), ("lab", "etcdctl"))
 """The commands whose arguments belong to another program, and so are not corrected."""
 
 CHANGE_NO_CLUSTER = (("snapshot", "save"), ("adopt", "status"), ("release", "status"))
-"""The commands that need no `--dry-run` in a suggestion, although their parser has it."""
+"""The commands that get no `--dry-run` in a suggestion, because they change no cluster. Their parser has the option."""
 
 EXCLUDE = "--exclude gives up an instance's data. To retire a member of a serving cluster, use `replace`."
+"""The warning above a suggestion that adds `--exclude`."""
 
 MOST_NAMED = 4
 """How many commands are named as having an option that this command lacks."""
@@ -39,8 +48,9 @@ class _Reading:
 def answer(program: Program, argv: Sequence[str], misuse: Misuse) -> Iterator[str]:
     """Yield the usage of the command meant, what is wrong, and the corrected line if that is clear.
 
-    `misuse` is the parser's own error for `argv`.
+    `argv` is the line with its passwords already hidden, and `misuse` is the parser's own error for that line.
     """
+    # Set a request for help aside. If there is one, the suggestion is the command with `--help`.
     words = [word for at, word in enumerate(argv) if not _asks_for_help(argv, at)]
     wants_help = len(words) < len(argv)
     reading = _best(program, words, wants_help=wants_help)
@@ -56,8 +66,8 @@ def answer(program: Program, argv: Sequence[str], misuse: Misuse) -> Iterator[st
     for word in reading.arguments.unexplained:
         yield from _hint_for_option(program, meant, word)
 
-    # The line began with one of etcdctl's own commands, such as `get`, or with a typo of `etcdctl`. But no line
-    # can be suggested.
+    # The line began with one of etcdctl's own commands, such as `get`, or with a typo of `etcdctl`. If no whole line
+    # can be suggested, as when it had a password, at least say how to run etcdctl.
     if meant.path == ("etcdctl",) and meant.typed != meant.path and not reading.lines:
         yield "To run a command of etcdctl, put `etcd-asg-agent etcdctl` before it."
 
@@ -79,8 +89,8 @@ def answer(program: Program, argv: Sequence[str], misuse: Misuse) -> Iterator[st
 
 def _asks_for_help(argv: Sequence[str], at: int) -> bool:
     """Return whether the word at this index asks for help."""
-    # As one of the first two words, `help` does: `help status`. Later it may be a value, as in `hold on --why help`.
-    # So there it counts only at the end of the line, and not after an option: `snapshot prune help`.
+    # The word `help` asks for help as one of the first two words: `help status`. Later it may be an option's value, as
+    # in `hold on --why help`. So it then counts only as the last word, and not after an option: `snapshot prune help`.
     if argv[at] == "help" and at > 1:
         return at == len(argv) - 1 and not argv[at - 1].startswith("-")
     return argv[at] in HELP
@@ -103,14 +113,16 @@ def _best(program: Program, words: Sequence[str], *, wants_help: bool) -> _Readi
 
 
 def _reading_of(meant: Meant) -> _Reading:
-    """Correct the arguments for this command."""
-    if verbs_of(meant.parser):  # the verb is missing, so no line can be suggested
+    """Return the reading for this command: its corrected arguments, and the valid lines that they give."""
+    if verbs_of(meant.parser):  # the parser still expects a verb, so the line lacks one, and nothing can be suggested
         return _Reading(meant, Corrected(), [])
     if meant.path in PASS_ON:
         return _with_valid_lines(meant, Corrected(operands=list(meant.rest)))
 
     translation = meant.translation or Translation(command="")  # an empty one changes nothing
     arguments = corrected(meant.parser, meant.rest, translation)
+
+    # Add `--dry-run`, so that a pasted suggestion changes nothing.
     is_harmless = (*meant.path, *arguments.operands)[:2] in CHANGE_NO_CLUSTER  # `status` is an operand of `adopt`
     if "--dry-run" in options_of(meant.parser) and not is_harmless:
         arguments.required.append(("--dry-run",))
@@ -119,7 +131,7 @@ def _reading_of(meant: Meant) -> _Reading:
 
 def _with_valid_lines(meant: Meant, arguments: Corrected) -> _Reading:
     """Return the reading, with those of its lines that the real parser accepts."""
-    # A line in which a password was hidden would run with the wrong password.
+    # `HIDDEN` stands where a password was typed. Such a line is not suggested, because it would use a wrong password.
     complete = (line for line in arguments.lines() if not any(HIDDEN in word for word in line))
     lines = [(*meant.path, *line) for line in complete if misuse_of(meant.parser, line) is None]
     return _Reading(meant, arguments, lines)
@@ -162,7 +174,7 @@ def _hint_for_option(program: Program, meant: Meant, word: str) -> Iterator[str]
 
 
 def _owners(program: Program, option: str) -> list[str]:
-    """Return the commands that have this option. The lab's are left out, because they concern no real cluster."""
+    """Return the commands that have this option, without those of the lab and of systemd's units."""
     commands = verbs_of(program.parser_for(set(program.names) - {"lab"}))
     parsers = (parser for command in commands.values() for parser in (command, *verbs_of(command).values()))
     return [

@@ -1,10 +1,12 @@
 """Corrects the options and operands of one command, once `commands.py` has found which command is meant.
 
-The words are read in two passes. The first takes each option with its value. The words that remain are *strays*. The
-second pass gives each stray to an operand, or to the option that it looks like: `history 2h` becomes `--since 2h`.
+An *operand* is a positional argument. The words are read in two passes. The first takes each option with its value.
+The words that remain are *strays*. The second pass gives each stray to an operand, or to the option that it looks
+like: `history 2h` becomes `history --since 2h`.
 
-A word whose meaning is not clear is *unexplained*, and then no line is suggested. Most knowledge comes from what the
-command's parser declares. `hold` and `recover` have a few rules of their own.
+A word whose meaning is not clear is *unexplained*. No line is then suggested, because that word may have been a
+precaution. Most knowledge comes from what the command's parser declares. In argparse, an `Action` describes one option
+or operand, and `nargs == 0` marks an option without a value. `hold` and `recover` have a few rules of their own.
 
 Two terms come from `vocabulary.py`. A value's *shape* is what it looks like, such as an instance ID, a time or a name.
 A *label* is another tool's option that only says what its value is, such as `--instance-id`.
@@ -52,6 +54,7 @@ class Corrected:
     left_out: list[str] = field(default_factory=list)
     """The typed options that would confirm a change, such as `--yes`. No line has them."""
     unexplained: list[str] = field(default_factory=list)
+    """The typed words whose meaning is not clear."""
 
     def lines(self) -> list[tuple[str, ...]]:
         """Return the arguments for each combination of alternatives. There are none if a word is unexplained."""
@@ -75,7 +78,8 @@ class Corrected:
 def corrected(parser: argparse.ArgumentParser, words: Sequence[str], translation: Translation) -> Corrected:
     """Return the corrected arguments for this command's parser. `words` are the line without the command.
 
-    `translation` is empty unless the operator has typed another tool's command.
+    `translation` is empty unless the operator has typed another tool's command. Its `operand` is our option for that
+    command's first operand, and a suggestion must have one of the options in its `needs`.
     """
     # 1. Take the options.
     result = Corrected()
@@ -102,7 +106,8 @@ def corrected(parser: argparse.ArgumentParser, words: Sequence[str], translation
 
     # Another tool's command may need one of several options here: `restore` is `recover` with `--from` or `--at`.
     if translation.needs and not any(map(result.has, translation.needs)):
-        # A stray may have been meant as the missing value: in `restore prod`, that word is a cluster or a file.
+        # A stray may have been meant as the missing value. In `restore prod`, "prod" may be a cluster or the file to
+        # restore. So even the strays that were placed above count as unexplained.
         result.unexplained += strays
         required.append(translation.needs[0])
     result.required = [(option, str(options_of(parser)[option].metavar)) for option in required]
@@ -110,10 +115,11 @@ def corrected(parser: argparse.ArgumentParser, words: Sequence[str], translation
 
 
 def _possible_names(words: Sequence[str]) -> set[str]:
-    """Return the words that may be a name, such as a cluster's, although no option of ours says so.
+    """Return the words that may be a name, such as a cluster's, if they turn out to be strays.
 
-    These are the words before the first option or number, and the values of labels such as `--name`. A later word may
-    belong to the option before it, as in `--watch forever`, or be a number's unit, as in `10 minutes`.
+    Almost any word looks like a name, so its position decides. The words before the first option or number count, and
+    so do the values of labels such as `--name`. A later word may instead belong to the option before it, as in
+    `--watch forever`, or be a number's unit, as in `10 minutes`.
     """
     parts = [part for word in words for part in word.split("=", 1)]
     labelled = (value for label, value in pairwise(parts) if label in vocabulary.NAME_LABELS)
@@ -158,7 +164,7 @@ def _take_option(parser: argparse.ArgumentParser, word: str, rest: list[str], re
     if (takes_value or is_format or is_label) and not equals and following is not None:
         rest.pop(0)
 
-    # 3. Translate it.
+    # 3. Translate it. The first case that fits decides, which matters for `-w` and `-f`: they have several meanings.
     if is_format:  # `-o json` becomes `--json`. `-w table` is dropped, because text is the default
         if output_format == "json":
             result.add("--json")
@@ -179,7 +185,10 @@ def _take_option(parser: argparse.ArgumentParser, word: str, rest: list[str], re
 
 
 def _take_values(parser: argparse.ArgumentParser, option: str, value: str, rest: list[str], result: Corrected) -> None:
-    """Add the option with its value to `result`, and remove from `rest` the further words that may belong to it."""
+    """Add the option with its value to `result`, and remove from `rest` the further words that may belong to it.
+
+    Those words become part of a reason, or more values of a repeatable option, or else are unexplained.
+    """
 
     def may_belong_to_value(word: str) -> bool:
         is_operand = any(accepts(parser, operand, word) for operand in operands_of(parser))
@@ -188,6 +197,8 @@ def _take_values(parser: argparse.ArgumentParser, option: str, value: str, rest:
     further = list(takewhile(may_belong_to_value, rest))
     del rest[: len(further)]
 
+    # Further words are more values only if they have the first value's shape. A name's shape proves nothing, because
+    # almost any word has it.
     is_list = is_repeatable(options_of(parser)[option]) and shape_of(value) != vocabulary.NAME
     values = [value]
     if option == "--why" and _is_hold(parser):  # a reason without quotes: `--why kernel patch`
@@ -240,7 +251,7 @@ def _choice(parser: argparse.ArgumentParser, option: str, value: str) -> str:
 def _place(parser: argparse.ArgumentParser, strays: list[str], names: Collection[str], result: Corrected) -> None:
     """Add each stray to `result`: as an operand, as the value of the option that it looks like, or as unexplained.
 
-    `names` is the result of `_possible_names`.
+    `names` are the words that stand where a name may stand. Only those can become a value such as a cluster's name.
     """
     # 1. Offer each stray to the next operand that is still free.
     free_operands = operands_of(parser)
@@ -263,8 +274,8 @@ def _place(parser: argparse.ArgumentParser, strays: list[str], names: Collection
         else:
             others.append(word)
 
-    # If an operand takes any word, it has taken the first stray. With strays left over, that may be the wrong one: in
-    # `snapshot save prod out.db`, "prod" is not the file. So suggest nothing.
+    # An operand without fixed choices accepts almost any word, so it has simply taken the first stray. If strays are
+    # left over, that may be the wrong one: in `snapshot save prod out.db`, "prod" is not the file. So suggest nothing.
     if result.operands and not _operands_with_choices(parser):
         result.unexplained += others
         return
@@ -279,7 +290,8 @@ def _place(parser: argparse.ArgumentParser, strays: list[str], names: Collection
         else:
             result.unexplained.append(value)
 
-    # 3. In `recover survivor i-0abc`, the instance may be the one to keep. Never guess that it is to be excluded.
+    # 3. In `recover survivor i-0abc`, step 2 has made "survivor" the value of `--from`, and the instance that of
+    # `--exclude`. But the instance may be the survivor to keep, so take that guess back.
     if result.has("--exclude") and result.has("--from"):
         result.unexplained += [word for word in others if [("--exclude", word)] in result.options]
 
@@ -297,11 +309,11 @@ def _options_for(parser: argparse.ArgumentParser, word: str, result: Corrected, 
         for option, action in options_of(parser).items()
         if action.nargs != 0 and accepts(parser, action, word) and (is_repeatable(action) or not result.has(option))
     }
-    if not _needs_reason(parser, result):
+    if not _needs_reason(parser, result):  # only `hold on` takes a stray as its reason
         free.pop("--why", None)
 
     # 1. An option that lists the word among its choices: `iam-policy operator`. A number could mean anything, and is
-    # left to step 2. A word of `NO_NAMES`, such as "now", is never given to any other option.
+    # left to step 2. A word of `NO_NAMES`, such as "now", says how or what to do. It is a value only as such a choice.
     with_that_choice = [option for option, action in free.items() if action.choices and not word.isdigit()]
     if with_that_choice or word.lower() in vocabulary.NO_NAMES:
         return with_that_choice

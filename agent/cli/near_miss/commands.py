@@ -1,7 +1,10 @@
 """Finds the commands that a mistyped line may mean, the likeliest first.
 
 The line may have a typo (`stauts`), another order (`take snapshot`), or another tool's words (`member list`). This
-module finds only the command and its verb. `arguments.py` corrects the other words.
+module finds only the command and its *verb*, which is its subcommand, such as `list` in `snapshot list`.
+
+The candidates are only guesses, and their order matters: `answer.py` takes the first one for which `arguments.py` can
+correct the other words. The tables of words are in `vocabulary.py`.
 """
 
 from __future__ import annotations
@@ -25,9 +28,10 @@ class Program:
     names: Collection[str]
     only_reading: Collection[str]  # the commands that change nothing, whatever their arguments
     ambiguous: Collection[str]  # words such as "rollback": no command is guessed, and the parser's error explains them
-    parser_for: Callable[[Collection[str]], argparse.ArgumentParser]
+    parser_for: Callable[[Collection[str]], argparse.ArgumentParser]  # the main parser, with these commands' arguments
 
     def parser_of(self, name: str) -> argparse.ArgumentParser:
+        """Return the parser of one command. `verbs_of` gives a parser's subparsers, which here are the commands."""
         return verbs_of(self.parser_for([name]))[name]
 
 
@@ -37,7 +41,7 @@ class Meant:
 
     parser: argparse.ArgumentParser  # of the verb if one was found, and otherwise of the command
     path: Words  # the command and its verb, such as ("snapshot", "list")
-    rest: Words
+    rest: Words  # the line without `typed`
     typed: Words  # the words that stand for `path`, such as ("get", "snapshots")
     translation: Translation | None = None  # set if `typed` is another tool's command
 
@@ -52,14 +56,14 @@ class _Pair(NamedTuple):
 
 
 def candidates(program: Program, argv: Sequence[str]) -> Iterator[Meant]:
-    """Yield each command that the line may mean. If its verb is missing, `parser` is the command's, which has verbs."""
+    """Yield each command that the line may mean, the likeliest first. A candidate may still lack its verb."""
     for word, rest in _leading_words(argv):
         # First try two words as the command, because that explains more of the line.
         for pair in _pairs(program, word, rest):
             yield from _translated(program, f"{_noun(pair.first)} {pair.second}", pair.typed, pair.rest)
             yield from _as_pair(program, pair)
 
-        # Then try the one word.
+        # Then try the one word. One of etcdctl's commands, such as `get`, becomes the first argument of our `etcdctl`.
         yield from _translated(program, word.lower(), (word,), rest)
         if word in ETCDCTL:
             yield Meant(program.parser_of("etcdctl"), ("etcdctl",), (word, *rest), (word,))
@@ -78,9 +82,10 @@ def _pairs(program: Program, word: str, rest: Words) -> Iterator[_Pair]:
 
 
 def _leading_words(words: Sequence[str]) -> Iterator[tuple[str, Words]]:
-    """Yield each word that may be the first that belongs to no option, together with all the other words.
+    """Yield each word that may be the first plain word, which is neither an option nor an option's value.
 
-    It is unknown which options take a value. So for `-o json status`, both "json" and "status" may be that word.
+    Each comes with all the other words. It is not known here which options take a value. So for `-o json status`, both
+    "json" and "status" are yielded.
     """
     for at, word in enumerate(words):
         if not word.startswith("-"):
@@ -114,7 +119,8 @@ def _translated(program: Program, phrase: str, typed: Words, rest: Words) -> Ite
 def _as_pair(program: Program, pair: _Pair) -> Iterator[Meant]:
     """Yield the commands that two words may mean, of which one is a verb and the other a noun."""
     first, second, typed, rest = pair
-    # A verb that only reads is dropped before or after a command that only reads: `get members`, `member list`.
+    # A verb such as `get` or `list` is dropped, in either position: `get members` and `member list` mean `members`. The
+    # command must only read, so that a request to see something never becomes a suggestion to change it.
     for verb, noun in ((first, second), (second, first)):
         if verb in READING and _only_reads(program, _noun(noun), rest):
             yield Meant(program.parser_of(_noun(noun)), (_noun(noun),), rest, typed)
@@ -153,5 +159,6 @@ def _with_verb(command: Meant) -> Iterator[Meant]:
 
 
 def _without(words: Words, word: str) -> Words:
+    """Return the words without the first occurrence of this one."""
     at = words.index(word)
     return (*words[:at], *words[at + 1 :])

@@ -1,4 +1,11 @@
-"""What etcdctl, kubectl and the AWS CLI call our commands and options, and which option a value looks like."""
+"""What etcdctl, kubectl and the AWS CLI call our commands and options, and which option a value looks like.
+
+These tables serve the suggestion for a command line that does not parse. A suggestion is only printed, and never run.
+`commands.py` uses the first section to find the command, and `arguments.py` the others to correct its arguments.
+
+A short option can be in several tables. For example, `-f` means `--watch` if the command has that. Otherwise it is a
+label if a value follows, and else a consent. `_take_option` in `arguments.py` decides that order.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +43,11 @@ TRANSLATIONS = {
     "cluster-health": Translation("status"),
     "demo": Translation("lab demo"),
 }
-"""By the words that were typed. The first of two words has been looked up in `NOUNS`, so `member` is "members" here."""
+"""The translations, by the other tool's command.
+
+Of two typed words, the first is replaced through `NOUNS` before the lookup. So the key for `member remove` is
+"members remove".
+"""
 
 ETCDCTL = frozenset(
     {"get", "put", "del", "txn", "watch", "lease", "lock", "elect", "alarm", "defrag", "compaction"}
@@ -53,7 +64,7 @@ NOUNS = {
     "settings": "config",
     "volume": "volumes",
 }
-"""Other nouns for the subject of a command."""
+"""Our command for each other noun that an operator may type for its subject."""
 
 READING = ("list", "status", "show", "ls", "get", "describe", "info", "view", "health")
 """Verbs that only ask to see something."""
@@ -94,13 +105,16 @@ SAME_OPTIONS = {
     "-n": ("--namespace", "--dry-run"),
     "-j": ("--json",),
 }
-"""Our options for another tool's option. Of several, the first that the command has is meant."""
+"""Our options for another tool's option. Of several, the first is meant that the command has and that fits."""
 
 LABELS = frozenset(
     {"-c", "-f", "--name", "--id", "--file", "--path", "--instance", "--instance-id", "--instance-ids", "--node"}
     | {"--member", "--candidate", "--snapshot", "--backup", "--time", "--timestamp", "--rev", "--revision", "--version"}
 )
-"""Other tools' options that only say what their value is. The label is dropped, and the value placed by its shape."""
+"""Other tools' options that only say what their value is.
+
+The label is dropped, and `SHAPES` finds the option for its value. So `--instance-id i-0abc` may become `--to i-0abc`.
+"""
 
 NAME_LABELS = ("--name", "-c")
 """The labels whose value is a name, such as a cluster's."""
@@ -119,13 +133,13 @@ VERSION = r"v?\d\.\d+(\.\d+)?"
 SHAPES: tuple[tuple[str, list[tuple[str, ...]]], ...] = (
     (r"\w+\.\w+=.*", [("--set",)]),  # log.level=debug
     (r"[a-z]{2}(-[a-z]+)+-\d", [("--region",)]),  # eu-west-1
-    (r"i-[0-9a-f]+", [("--to",), ("--exclude",)]),
+    (r"i-[0-9a-f]+", [("--to",), ("--exclude",)]),  # an instance ID
     (VERSION, [("--to",)]),
-    (r"\d+", [("--lines",), ("--number",), ("--instances",), ("--at",), ("--from",)]),
+    (r"\d+", [("--lines",), ("--number",), ("--instances",), ("--at",), ("--from",)]),  # a count or a revision
     (r"(\d+[smhdw])+|\d{4}-\d\d-\d\d.*|\d\d?:\d\d.*", [("--since",), ("--at",), ("--from",)]),  # an age, date or time
     (r"latest(@\d+)?|survivor|empty|snapshots/.*", [("--from",), ("--snapshot",)]),
-    (r"s3://.*\.(db|gz|zst)", [("--from",)]),
-    (r"s3://.*", [("--from-copy", "--cluster")]),
+    (r"s3://.*\.(db|gz|zst)", [("--from",)]),  # a snapshot's file
+    (r"s3://.*", [("--from-copy", "--cluster")]),  # a cluster's folder in a bucket
     (r"https?://.*", [("--endpoint",), ("--from",)]),
     (r".*\.(toml|conf|cfg|ya?ml)", [("--config",)]),
     (r".* .*", [("--why",)]),  # several words
@@ -133,11 +147,13 @@ SHAPES: tuple[tuple[str, list[tuple[str, ...]]], ...] = (
     (r".*[./].*", [("--from",), ("--prefix",), ("--out",)]),  # more likely a file
     (NAME, [("--client",), ("--namespace", "--cluster", "--why")]),
 )
-"""For each shape of a value, the options that such a value may belong to. The first pattern that matches counts.
+"""For each shape of a value, the options that such a value may belong to.
 
-The options are in groups, and the first group of which the command has an option is meant. Within a group, all are
-equally likely, and each gives a suggestion. So a name is `--client` for `tls issue`. `hold on` has no `--client`, and
-gets one suggestion with `--cluster` and one with `--why`.
+The first pattern that matches the whole value counts, so a narrow pattern must stand before a wider one.
+
+Each tuple in a pattern's list is a group of options. The first group of which the command has an option is meant.
+Within a group, all options are equally likely, and each gives a suggestion. So a name is `--client` for `tls issue`.
+`hold on` has no `--client`, and gets one suggestion with `--cluster` and one with `--why`.
 """
 
 
@@ -147,7 +163,7 @@ def shape_of(value: str) -> str:
 
 
 def options_for(value: str, present: Collection[str]) -> list[str]:
-    """Return the options that this value may belong to, among those that are `present` in the command."""
+    """Return the options that this value may belong to: the first group for its shape with any that are `present`."""
     groups = dict(SHAPES).get(shape_of(value), [])
     present_groups = ([option for option in group if option in present] for group in groups)
     return next(filter(None, present_groups), [])
@@ -171,7 +187,7 @@ def slip_of(word: str, known: Collection[str]) -> str | None:
 
     Return None if there is no such word, or if there are several.
     """
-    close = [other for other in known if len(word) > 1 and _differs_once(word, other)]
+    close = [other for other in known if len(word) > 1 and _differs_once(word, other)]  # one letter is too few to guess
     return close[0] if len(close) == 1 else None
 
 

@@ -1,7 +1,15 @@
 """`etcd-asg-agent replace INSTANCE`: terminates one instance through its group, and waits for its successor.
 
 The command checks that the cluster can spare the member (`plan.py`), asks Auto Scaling for the termination, and
-follows it. The agents do the rest. The command steps in only to complete the hook of an agent that does not work.
+follows it until the cluster is *whole*: the instance is gone, and no instance or member is missing or still changing.
+The agents do the rest. The command steps in only to complete the hook of an agent that does not work.
+
+It keeps no state between runs, and decides by two sets of facts:
+
+- `plan.State` is the fleet, the members and the instance's agent, and is read in each poll. `has_begun` says that the
+  instance's termination is under way or over. `exists` stays true during that termination while a hook keeps the
+  instance, until EC2 itself begins to terminate it.
+- `plan.Setup` has the further facts that are read only before a change, such as the group's hook and the kept volume.
 """
 
 from __future__ import annotations
@@ -40,6 +48,7 @@ It needs a route to the members, and an operator's credentials: the instance rol
 follow a termination that has begun. You can interrupt it and run it again. Exit code 0 once the cluster is whole."""
 
 GOES_ON = "The group and the agents go on: see `status`, or run this command again to follow them"
+"""Shown if the command ends before the replacement does, at a timeout or after Ctrl-C."""
 HOOK_WAITS = f"its hook gets {duration(plan.ABANDONED_AFTER)}"
 """Shown while the command gives a silent agent time to complete its hook itself."""
 
@@ -70,6 +79,7 @@ def _instance_id(text: str) -> InstanceId:
 
 
 def _replace(args: argparse.Namespace) -> int:
+    """Run the command with the real clients."""
     settings = load_settings(args, needs=("autoscaling.hooks",))
     clients = Wiring(settings).require_discovery()
     reader = Reader(clients, args.instance)
@@ -79,8 +89,10 @@ def _replace(args: argparse.Namespace) -> int:
 def replace_with(args: argparse.Namespace, reader: Reader, clock: Clock, cluster: str, ask: Callable[[], None]) -> int:
     """Check, ask, check again, terminate and wait. For an instance that is already terminating, only ask and wait.
 
-    This is the command with its clients passed in. `cluster` is the text that names the cluster.
+    This is the command with its clients passed in. `cluster` is the text that names the cluster, and `ask` raises
+    Refused unless the operator agrees.
     """
+    # These first facts are only shown. A termination relies on those that are read after the prompt.
     state, setup = _checked(*reader.before_a_change())
     console.say(f"Replacing {state.instance} of {cluster}.")
     console.say(*plan.consequences(state, setup))
@@ -120,7 +132,7 @@ def _read_fresh(reader: Reader, clock: Clock) -> tuple[plan.State, plan.Setup]:
 
 
 def _checked(state: plan.State, setup: plan.Setup) -> tuple[plan.State, plan.Setup]:
-    """Return the facts as they are. Raise Refused if the termination has yet to begin, and must not."""
+    """Return the facts unchanged. Raise Refused if the termination has not begun, and something forbids it."""
     if not state.has_begun and (obstacles := plan.obstacles(state, setup)):
         raise Refused(f"{NOTHING_CHANGED}{state.instance} cannot be replaced now: {'; '.join(obstacles)}")
     return state, setup
@@ -129,13 +141,15 @@ def _checked(state: plan.State, setup: plan.Setup) -> tuple[plan.State, plan.Set
 def _concerns(facts: tuple[plan.State, plan.Setup]) -> Iterator[Concern]:
     """Yield what the operator accepts with a termination.
 
-    `confirmed` refuses if a concern is new after the prompt. So each text says what would have changed meanwhile.
+    `confirmed` reads the facts again after the prompt, and refuses if they have a concern with a new key. Each text
+    appears only in that refusal, after "things changed meanwhile".
     """
     state, setup = facts
     if state.has_begun:  # the command only follows
         return
 
-    # An operator who agreed to follow a termination has not agreed to begin one.
+    # This concern is new if the instance was terminating before the prompt, and is not terminating after it. An
+    # operator who agreed to follow a termination has not agreed to begin one.
     yield Concern("termination", f"{state.instance} is not terminating")
     if state.member is not None:
         yield Concern(state.member.id, f"it has the member {state.member.id}")
@@ -161,7 +175,8 @@ class Follower:
     """Follows a termination until the cluster is whole.
 
     If the instance's agent does not work, its terminating hook would wait until it times out, and the successor could
-    not join meanwhile. So the follower completes a hook that stays abandoned for `plan.ABANDONED_AFTER`.
+    not join meanwhile. A hook is *abandoned* if it waits for such an agent, and a silence is not just this machine's
+    lack of a route. The follower completes a hook that stays abandoned for `plan.ABANDONED_AFTER`.
     """
 
     reader: Reader
@@ -175,12 +190,13 @@ class Follower:
     outcome: str = HOOK_WAITS  # of the last attempt, in words
 
     def wait(self, timeout: timedelta) -> None:
+        """Poll until nothing is missing, and show what still is. Raise if the timeout passes first."""
         wait_for(self._poll, self.clock, timeout, GOES_ON)
 
     def _poll(self) -> list[str]:
         """Read the state, complete the hook if that is due, and return a line for each thing that is still missing."""
-        # The hook must be abandoned in every poll of the wait. So clear the time, and set it again only at the end:
-        # a read that raises, or a sign of the agent, then starts the wait again.
+        # The hook must be abandoned in every poll for `ABANDONED_AFTER`, without a gap. So clear the time now, and set
+        # it again only at the end. A read that raises, or a sign of the agent, then starts that period again.
         since = self.abandoned_since
         self.abandoned_since = None
 
@@ -190,6 +206,7 @@ class Follower:
         if not self.state.is_abandoned:
             return lines
 
+        # The hook is abandoned. Start the period, or try to complete the hook if the period is over.
         if since is None:
             since = self.clock.now()
             self.outcome = HOOK_WAITS
@@ -204,7 +221,11 @@ class Follower:
         return [*lines, f"the agent of {self.state.instance} has stopped or is silent: {self.outcome}"]
 
     def _complete_hook(self) -> str:
-        """Complete the hook if fresh facts still allow it, and return the outcome in words. Raise Refused at a risk."""
+        """Complete the hook if fresh facts still allow it, and return the outcome in words.
+
+        Completing the hook lets the instance end at once. So raise Refused if `plan.risks` has a reason against that,
+        such as a hold, or a member that the cluster cannot spare.
+        """
         state, setup = _read_fresh(self.reader, self.clock)
         if risks := list(plan.risks(state, setup)):
             raise Refused("; ".join(risks))
@@ -218,13 +239,17 @@ class Follower:
 
 
 def _report_end(args: argparse.Namespace, first: plan.State, follower: Follower, before: Collection[str] | None) -> int:
-    """Print the result with the successor, if one is known. `first` is the state before the wait."""
+    """Print the result with the successor, if one is known. `first` is the state before the wait.
+
+    `before` has the IDs of the instances before the termination. It is None if this run did not begin the termination,
+    and the successor is then found in the group's scaling activities.
+    """
     new = plan.successor(follower.state, follower.activities, before)
     if new is None:
         return _report(args, first, f"Done: {first.instance} is gone, and the cluster is whole.")
 
     member = follower.state.member_on(new.id)
-    moved = member is not None and first.member is not None and member.id == first.member.id
+    moved = member is not None and first.member is not None and member.id == first.member.id  # with its kept volume
     role = "no member" if member is None else f"{'the same' if moved else 'the'} member {member.id}"
     text = f"Done: {new.id} has replaced {first.instance}, with {role}. The cluster is whole."
     return _report(args, first, text, {"instance": new.id, "member": member and str(member.id)})
