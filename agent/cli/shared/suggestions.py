@@ -17,7 +17,8 @@ from agent.cli.shared.help_layout import FittingFormatter
 
 MOST_SUGGESTIONS = 3
 
-_raises = ContextVar("raises", default=False)  # true within `raising_misuse`
+_raises = ContextVar("raises", default=False)
+"""True within `raising_misuse`. It is no attribute of a parser, because the subparser that rejects must see it too."""
 
 
 def did_you_mean(typed: str, known: Collection[str]) -> str:
@@ -75,6 +76,7 @@ def misuse_of(parser: argparse.ArgumentParser, words: Sequence[str]) -> Misuse |
 
 def verbs_of(parser: argparse.ArgumentParser) -> Mapping[str, argparse.ArgumentParser]:
     """Return the subparsers by name: the commands of the main parser, or the verbs of a command. Empty without any."""
+    # Only the action of `add_subparsers` has a dictionary as its choices.
     return next((action.choices for action in parser._actions if isinstance(action.choices, dict)), {})  # noqa: SLF001
 
 
@@ -90,6 +92,7 @@ def operands_of(parser: argparse.ArgumentParser) -> list[argparse.Action]:
 
 
 def is_repeatable(action: argparse.Action) -> bool:
+    """Return whether the option collects a value each time it is given (`action="append"`)."""
     return isinstance(action, argparse._AppendAction)  # noqa: SLF001
 
 
@@ -107,10 +110,13 @@ class SuggestingParser(argparse.ArgumentParser):
     """A parser whose errors suggest a correction. Its subparsers are of this class too."""
 
     other_words: Mapping[str, str] = MappingProxyType({})
-    """Words that are no command or verb here, each with a text that says what to use instead."""
+    """Words that are no command here, each with a text that says what to use instead. `main.py` sets them."""
 
     divided: Callable[[Sequence[str]], tuple[list[str], list[str]]] | None = None
-    """Divides the arguments into this parser's and another program's, which become `args.passed_on`. For `etcdctl`."""
+    """A function that divides the arguments into this parser's own and those for another program.
+
+    The command `etcdctl` sets it, and gets the other program's arguments, unparsed, as `args.passed_on`.
+    """
 
     def __init__(self, *args: Any, **options: Any) -> None:
         options.setdefault("formatter_class", FittingFormatter)
@@ -122,19 +128,24 @@ class SuggestingParser(argparse.ArgumentParser):
         super().error(message)
 
     def _check_value(self, action: argparse.Action, value: Any) -> None:
-        """Check the value against the argument's choices, as argparse does, but add a suggestion to the error."""
+        """Check the value against the argument's choices, and add a suggestion to the error.
+
+        This overrides the private method with which argparse checks every choice, including a command's name.
+        """
         try:
             super()._check_value(action, value)
         except argparse.ArgumentError:
             if instead := self.other_words.get(str(value).lower()):
                 raise argparse.ArgumentError(action, f"there is no command {value!r}: {instead}") from None
-            general_options = {"--help", "--version"} & set(self._option_string_actions)  # typed without the dashes
+            # The operator may have left out the dashes, as in `etcd-asg-agent version`.
+            general_options = {"--help", "--version"} & set(self._option_string_actions)
             known = [*map(str, action.choices or ()), *general_options]
             if question := did_you_mean(str(value), known):
                 raise argparse.ArgumentError(action, f"invalid choice: {value!r}.{question}") from None
             raise
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> tuple[Any, list[str]]:
+        """Parse as argparse does, but first take out the arguments that `divided` passes on to another program."""
         own, passed_on = (args, None) if self.divided is None else self.divided(args)
         parsed, unknown = super().parse_known_args(own, namespace)
         if passed_on is not None:

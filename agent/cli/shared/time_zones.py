@@ -1,7 +1,8 @@
 """Finds the moment at which the clocks of a time zone showed a given time, for `times.py`.
 
-`shown` is always that time as the operator typed it, without a zone. When daylight saving begins or ends, clocks skip
-or repeat an hour. The public functions raise ValueError unless there is exactly one such moment.
+`shown` is always that time as the operator typed it, without a zone. A moment is a datetime with a zone or an offset.
+When daylight saving begins or ends, clocks skip or repeat an hour, so they may have shown a time never or twice. The
+public functions raise ValueError unless there is exactly one such moment.
 """
 
 from __future__ import annotations
@@ -21,7 +22,8 @@ def in_zone(shown: datetime, zone: tzinfo | None) -> datetime:
 def with_zone(shown: datetime, name: str, local: tzinfo | None, *, prefer_zone: bool) -> datetime:
     """Return the moment for a text that has a zone. `name` is an offset, the name of a zone, or an abbreviation.
 
-    An abbreviation counts if the `local` zone uses it at that time, or if it has one meaning in the world.
+    An abbreviation counts if the `local` zone uses it at that time, or if it has one meaning in the world. If `local`
+    is None, it is this machine's zone.
 
     A few abbreviations are also names of zones, and can then have two meanings. On a machine in Algiers, "CET" is
     +01:00 all year, but the zone CET has +02:00 in July. Such a name means the zone if `prefer_zone` is set, and
@@ -59,6 +61,7 @@ def _zone(name: str) -> ZoneInfo | None:
 def _moments(shown: datetime, zone: tzinfo | None) -> list[datetime]:
     """Return when the zone's clocks showed this time: never, once or twice."""
     # `fold` chooses between the two readings of a time near a change of the clocks. At other times both are the same.
+    # A timestamp is a float. So the microseconds are left out of it, and put back afterwards without any rounding.
     timestamps = sorted({shown.replace(tzinfo=zone, microsecond=0, fold=fold).timestamp() for fold in (0, 1)})
     candidates = (datetime.fromtimestamp(seconds, UTC).astimezone(zone) for seconds in timestamps)
     exact = (moment.replace(microsecond=shown.microsecond) for moment in candidates)
@@ -68,7 +71,7 @@ def _moments(shown: datetime, zone: tzinfo | None) -> list[datetime]:
 
 
 def _with_abbreviation(name: str, moments: list[datetime]) -> list[datetime]:
-    """Return the moments that have this abbreviation, each with a fixed offset."""
+    """Return the moments whose zone has this abbreviation at that moment, each with its offset in place of the zone."""
     fitting = (moment for moment in moments if str(moment.tzname()).upper() == name.upper())
     return [moment.replace(tzinfo=timezone(offset)) for moment in fitting if (offset := moment.utcoffset()) is not None]
 
@@ -91,7 +94,8 @@ def _abbreviated(shown: datetime, name: str) -> datetime:
         """Return a moment for each zone that has this abbreviation on that day."""
         return _with_abbreviation(name, [moment for zone in zones for moment in _moments(day, zone)])
 
-    # Look at January and July too, to find the zones that use the abbreviation only in another season.
+    # An abbreviation is also ambiguous if a zone uses it for another offset in another season. So look at January
+    # and July too.
     then = uses_at(shown)
     winter = uses_at(shown.replace(month=1, day=15))
     summer = uses_at(shown.replace(month=7, day=15))
@@ -102,4 +106,4 @@ def _abbreviated(shown: datetime, name: str) -> datetime:
     if not then:
         why = f"{name} is not in use on that date" if offsets else f"this machine does not know the time zone {name!r}"
         raise ValueError(f"{why}: {HINT}")
-    return then[0]
+    return then[0]  # all have the same offset, so they are the same moment

@@ -1,7 +1,9 @@
 """Reads a time as an operator types or pastes it. Every option that takes a time uses `read_time`.
 
-A text must match one of the forms in full, and have one meaning. docs/reference/times.md lists the forms. The module
-reads no clock.
+A *form* is one way to write a time, as a regular expression. A text must match a form in full, and have one meaning.
+docs/reference/times.md lists the forms. `_read` tries Unix time, then dates and times of day, then relative times such
+as "10m". For a date or a time of day, `_from_parts` fills in what the text leaves out, such as the year or the zone,
+and notes each assumption for the operator. The module reads no clock: the caller passes `now`.
 """
 
 from __future__ import annotations
@@ -53,6 +55,7 @@ _ISO_DATE = rf"{_YEAR}-(?P<month>\d\d)-(?P<day>\d\d)"
 _STAMP = rf"{_YEAR}(?P<month>\d\d)(?P<day>\d\d)T(?P<hour>\d\d)(?P<minute>\d\d)(?P<second>\d\d)"  # "20261218T130330"
 _DATES = (rf"{_WEEKDAY}{_MONTH} {_DAY}", rf"{_WEEKDAY}{_DAY} {_MONTH}")  # "Fri Dec 18", "Fri, 18 Dec"
 
+# The whole forms. They are two lists only because they read a zone such as "CET" differently (see `_from_parts`).
 ISO_FORMS = (
     rf"{_ISO_DATE}[T ](?P<hour>\d\d):(?P<minute>\d\d){_SECOND}{_ZONE}",  # RFC 3339, journalctl's short-iso
     rf"(?:snapshots/\d+/\d+-)?{_STAMP}{_ZONE}",  # as in the names of snapshots
@@ -77,7 +80,8 @@ SPELLINGS = (
 """Pairs of a pattern and its replacement, which simplify a text before the forms are tried."""
 
 UNIX = r"@(\d{1,19}(?:\.\d+)?)|(\d{10}\.\d+)"  # "@1798364700", or journalctl's short-unix: "1798364700.25"
-RELATIVE = r"(?:-|(?P<ahead>\+|in ))?(?P<length>\d.*?[a-z])(?P<ago> ago| old)?"  # "10m", "2 days ago", "in 1h"
+RELATIVE = r"(?:-|(?P<ahead>\+|in ))?(?P<length>\d.*?[a-z])(?P<ago> ago| old)?"
+"""A distance from now. "10m", "-10m" and "10m ago" all mean the past. Only "+10m" and "in 10m" mean the future."""
 
 
 # ---- reading a text --------------------------------------------------------------------------------------------------
@@ -93,7 +97,7 @@ class Reading:
 
     text: str
     moment: datetime  # in the zone that it was read in
-    assumed: str = ""  # what the text left open
+    assumed: str = ""  # what was assumed because the text left it open, in words for the operator; "": nothing
     is_whole_day: bool = False  # the text has no time of day, and `moment` is the day's start
 
     def echo(self, now: datetime) -> str:
@@ -104,7 +108,7 @@ class Reading:
 
 
 def describe_time(moment: datetime) -> str:
-    """Return the time with its own offset, and in UTC if that differs. A zone's name can be ambiguous."""
+    """Return the time with its own offset, and in UTC if that differs. It names no zone, which could be ambiguous."""
     if not moment.utcoffset():
         return timestamp(moment)
     offset = f"{moment:%z}"
@@ -112,7 +116,10 @@ def describe_time(moment: datetime) -> str:
 
 
 def read_time(text: str, now: datetime, local: tzinfo | None = None, *, iso_is_utc: bool = False) -> Reading:
-    """Return the one moment that the text means. Raise ValueError with the reason, or NotATime.
+    """Return the one moment that the text means.
+
+    Raise NotATime if the text has no known form. Raise a plain ValueError if it has a form but no single valid
+    meaning, such as 30 February.
 
     A time without a zone is in `local`, by default this machine's zone. `iso_is_utc` is the exception of
     `history --since`: an ISO 8601 time without a zone, such as "2026-12-18 14:03", is then in UTC.
@@ -122,7 +129,7 @@ def read_time(text: str, now: datetime, local: tzinfo | None = None, *, iso_is_u
         if iso_is_utc and (reading := _iso_in_utc(text, now)):
             return reading
         return _read(text, now, local)
-    except NotATime:
+    except NotATime:  # a ValueError too, but callers must be able to tell it from the others
         raise
     except (ValueError, OverflowError) as error:
         raise ValueError(f"{text!r} is not a valid time: {error}") from error
@@ -134,7 +141,9 @@ def _iso_in_utc(text: str, now: datetime) -> Reading | None:
         moment = datetime.fromisoformat(text)
         if moment.year in YEARS:  # with any other year, later arithmetic could overflow
             return Reading(text, moment) if moment.tzinfo else Reading(text, moment.replace(tzinfo=UTC), ISO_IN_UTC)
-    if _match(rf"{_ISO_DATE} {_CLOCK}", text):  # 9:03 means the same as 09:03
+
+    # `fromisoformat` rejects "2026-12-18 9:03". That must be in UTC as well, or it would differ from "… 09:03".
+    if _match(rf"{_ISO_DATE} {_CLOCK}", text):
         return replace(_read(text, now, UTC), assumed=ISO_IN_UTC)
     return None
 
@@ -156,14 +165,16 @@ def _read(text: str, now: datetime, local: tzinfo | None) -> Reading:
     if (offset := _from_now(plain)) is not None:
         return Reading(text, now.astimezone(UTC) + offset)
 
-    # A time that was pasted from `describe_time` has the same moment twice: with its offset, and in UTC.
+    # A time that was pasted from `describe_time` has the same moment twice: with its offset, and in UTC. If the
+    # operator has edited only one of them, it is unclear which is meant.
     if match := _match(r"([^()]+) \(([^()]+ UTC)\)", text):
         first, second = (_read(part, now, local) for part in match.groups())
         if first.moment.astimezone(UTC) != second.moment:
             raise ValueError("its two times differ: give one of them")
         return replace(first, text=text)
 
-    # No form matches. Two common mistakes, such as "03/04/2026" and "10", get a message of their own.
+    # No form matches. Two common mistakes, such as "03/04/2026" and "10", get a message of their own. The first is
+    # clearly meant as a date. The second raises NotATime, because a number may be something else, such as a revision.
     if _match(r"\d\d?([/.-])\d\d?\1\d\d(\d\d)?\b.*", text):
         raise ValueError("countries order the day and the month differently: write the date as YYYY-MM-DD")
     if _match(r"\d+", text):
@@ -183,8 +194,8 @@ def _from_now(text: str) -> timedelta | None:
     try:
         return read_duration(match["length"]) * (1 if match["ahead"] else -1)
     except NotAQuantity as cause:
-        # The exception has a message only if it can explain the mistake, as for "3 months". Report that only after
-        # "ago" or "old", because without such a word the text may be a name.
+        # The exception has a message only if it can explain the mistake, as for "3 months". Report that only if the
+        # text ends with "ago" or "old". Without such a word the text need not be a time: it may be a name.
         if match["ago"] and str(cause):
             raise
         return None
@@ -196,7 +207,7 @@ def _match(form: str, text: str) -> re.Match[str] | None:
 
 def _unix_time(number: str) -> datetime:
     seconds, _, fraction = number.partition(".")
-    if len(seconds) > 11:
+    if len(seconds) > 11:  # a present time has 10 digits in seconds, and 13 in milliseconds
         raise ValueError("Unix time counts seconds, not milliseconds or less")
     return datetime.fromtimestamp(int(seconds), UTC).replace(microsecond=_microseconds(fraction))
 
@@ -212,10 +223,10 @@ def _from_parts(text: str, parts: dict[str, str], now: datetime, local: tzinfo |
 
     def place(shown: datetime) -> datetime:
         """Return the moment at which the clocks of the text's zone, or else of the local zone, showed this time."""
-        if shown.year not in YEARS:
+        if shown.year not in YEARS:  # with any other year, applying a zone could overflow
             raise ValueError("check the year")
-        # A form such as that of `date` is pasted from a machine, so "CET" in it is first of all the local abbreviation.
-        # Beside an ISO time it is taken as the name of a zone.
+        # "CET" can be the local zone's abbreviation, or the name of a zone with daylight saving. Programs such as
+        # `date` print the local abbreviation, so that meaning comes first. Only after an ISO time does the zone.
         return in_zone(shown, local) if zone is None else with_zone(shown, zone, local, prefer_zone=is_iso)
 
     # Find the day. The text may lack the year, or the whole date.
@@ -226,14 +237,15 @@ def _from_parts(text: str, parts: dict[str, str], now: datetime, local: tzinfo |
         day = _last_date(_month(parts["month"]), int(parts["day"]), (now + AHEAD).date())
         assumed = [f"it has no year, so it is in {day.year}"]
     else:
-        # Which day is today depends on the zone. Only `place` can resolve a zone's name, so place any time to learn it.
+        # Which day is today depends on the zone. Only `place` can resolve the text's zone, and it needs a time. So
+        # place today's noon, only to get its `tzinfo`.
         noon = place(datetime.combine(now.date(), time(12)))
         today = now.astimezone(local if zone is None else noon.tzinfo).date()
         is_yesterday = parts.get("named_day", "").lower() == "yesterday"
         day = today - timedelta(days=1 if is_yesterday else 0)
         assumed = [] if "named_day" in parts else ["it has no date, so it is today"]
 
-    # A weekday in the text must agree with that day.
+    # A weekday in the text must agree with that day. Without one, the test passes: every name starts with "".
     weekday = WEEKDAYS[day.weekday()]
     if not weekday.startswith(parts.get("weekday", "").lower()):
         raise ValueError(f"{day} is a {weekday.title()}: correct the date or the weekday")
@@ -257,6 +269,9 @@ def _month(text: str) -> int:
 
 
 def _last_date(month: int, day: int, limit: date) -> date:
-    """Return the date with this month and day in the year up to `limit`. Raise ValueError if that year lacks it."""
+    """Return the latest date with this month and day that is not after `limit`.
+
+    Only the twelve months up to `limit` count. Raise ValueError if they have no such day, as with 29 February.
+    """
     is_after_limit = (month, day) > (limit.month, limit.day)
     return date(limit.year - 1 if is_after_limit else limit.year, month, day)

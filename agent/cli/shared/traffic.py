@@ -1,4 +1,13 @@
-"""Works out which clients use a member, from its metrics and from its machine's sockets. Reads nothing itself."""
+"""Works out which clients use a member, from its metrics and from its machine's sockets. Reads nothing itself.
+
+An operator needs that before a change that could cut clients off. There are three results:
+
+- `Usage`, from one sample of the metrics, says which kinds of client have used the member. `auth` shows it.
+- `Traffic`, from two samples, has the present rates of reads and writes. `adopt` shows it during a handover.
+- `Connections`, from the sockets, has the clients' addresses. `adopt` shows that too.
+
+The agents are clients of etcd as well. The metrics do not name a caller, so the agents' calls are subtracted by kind.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +29,7 @@ BY_VERSION = "etcd_server_client_requests_total"
 NO_VERSION = "unknown"
 """The version label of a client that sends none: the HTTP gateway, the agent, and every library but etcd's for Go."""
 
-WRITES = ("Put", "DeleteRange", "Txn")
+WRITES = ("Put", "DeleteRange", "Txn")  # the gRPC methods that can write a key
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +76,7 @@ def calls_in(page: str) -> Calls:
     counts = {STARTED: Counter[str](), HANDLED: Counter[str]()}
     with_version = Counter[str]()
     without_version = Counter[str]()
+    # Parse only the lines of the three metrics, which begin like `grpc_server_started_total{`.
     names = tuple(f"{name}{{" for name in (STARTED, HANDLED, BY_VERSION))
     wanted = "\n".join(line for line in page.splitlines() if line.startswith(names))
 
@@ -90,10 +100,10 @@ def calls_in(page: str) -> Calls:
 
 def usage_of(calls: Calls) -> Usage:
     """Return what one sample shows of the clients."""
-    running = calls.started - calls.handled
+    running = calls.started - calls.handled  # a stream is one call, which is handled only when it ends
 
-    # A call without a version may be an agent's. So count only what an agent's rounds never do: they open no stream
-    # other than a snapshot, and they write no key.
+    # Estimate the requests of clients other than Go's. They send no version, but neither does an agent. So count only
+    # what an agent's rounds never do: they open no stream other than a snapshot, and they write no key.
     streams = calls.without_version["stream"] - calls.started["Snapshot"]
 
     # etcd does not count writes by version. But with 100 writes in all, and 30 unary calls of Go clients, at least 70
@@ -134,7 +144,8 @@ def connections_to(
 ) -> Connections:
     """Return the connections to the member at `addresses`, from the socket tables of its machine.
 
-    `ignored` are the (address, port) of client ends that do not count. Raise Unavailable if nothing listens.
+    `addresses` are the member's own, and `port` is its client port. `ignored` has the (address, port) of each client
+    end that does not count: the caller passes this command's own. Raise Unavailable if nothing listens.
     """
     # 1. Find the addresses on which etcd listens, each with the ID of the user that etcd runs as.
     at_port = [socket for socket in dict.fromkeys(sockets) if socket.local[1] == port]  # a busy table repeats lines
@@ -146,9 +157,9 @@ def connections_to(
     if not listeners:
         raise Unavailable(UnknownReason.FAILED, f"nothing listens on port {port} there: is etcd in a container?")
 
-    # 2. Count the connections to those listeners by the client's address. etcd's HTTP gateway keeps up to one
-    # connection to each listener. The table names no process, so one connection whose other end is on the same
-    # machine, and belongs to etcd's own user, is taken for the gateway's.
+    # 2. Count the connections to those listeners by the client's address. etcd's HTTP gateway is no client, but keeps
+    # up to one connection to each listener. The table names no process. So for each listener, the first connection
+    # whose client end is on the same machine, and belongs to etcd's own user, is taken for the gateway's.
     wildcard = next((address for address in ANY if address in listeners), None)  # a listener on 0.0.0.0 or ::
     users = {(socket.local, socket.remote): socket.user_id for socket in sockets}
     by_address = Counter[str]()

@@ -1,13 +1,16 @@
 """Warns if a time that an operator names, as in `--at 12:00`, may select the wrong state because a clock was wrong.
 
-The time selects among the backups by the times that they state, which come from the instances' clocks. S3 also dates
-each object. Those dates select nothing, because an object that was copied or put back has a later one. But they show
-whether an instance's clock was wrong:
+A backup is a snapshot, or a chunk of the log archive. The operator's time selects among the backups by the times that
+they state, which come from the instances' clocks. S3 also dates each object. Those dates select nothing, because an
+object that was copied or put back has a later one. But they show whether an instance's clock was wrong:
 
 - A backup states 12:05, and S3 stored it at 11:59. The clock was fast, because nothing is stored before it is made.
   `--at 12:00` leaves this backup out, and so misses writes from before 12:00.
 - A backup states 11:59, and S3 stored it at 12:05. The clock may have been slow, and `--at 12:00` then includes later
   writes. That is no proof: a late upload or a copied object looks the same.
+
+This module never changes the selection. If a date cannot be compared, as with an unreadable chunk, it gives no warning.
+Each function that returns warnings returns a tuple with one or none.
 """
 
 from __future__ import annotations
@@ -26,7 +29,10 @@ from agent.model.bucket.snapshot import ListedSnapshot
 from agent.model.ids import GenerationNumber
 
 SNAPSHOT_UPLOAD = timedelta(seconds=30)
-"""A snapshot's normal delay. It gets its time before etcd hashes its keys, and S3 dates it when its upload begins."""
+"""The longest normal delay from a snapshot's own time to S3's date.
+
+A snapshot gets its time before etcd hashes its keys, and S3 dates it only when its upload begins.
+"""
 
 ROUNDING = timedelta(seconds=2)
 """How much two delays may differ only because the times have whole seconds."""
@@ -53,9 +59,10 @@ class _Dated:
 
 
 def check_present(point: Point, clock: Clock, store: ChunkStore) -> tuple[str, ...]:
-    """Compare the point with the present: raise Refused for a time in the future.
+    """Raise Refused if the point is a time in the future. Return a warning if this machine's clock differs from S3's.
 
-    That relies on this machine's clock. So return a warning if it differs from S3's, and else an empty tuple.
+    This machine's clock decides what the future is, and what a relative time such as "10m" means. A revision needs no
+    clock, and always passes.
     """
     doubts = own_clock_warnings(clock.wall, store.now) if isinstance(point, AtTime) else ()
     reject_future_time(point, clock.wall(), doubts)
@@ -67,7 +74,8 @@ def of_backups(
 ) -> tuple[str, ...]:
     """Return a warning if S3's times would select another state than the backups' own, or else an empty tuple.
 
-    Without `store`, only snapshots are compared.
+    The chunks of `generation` are compared first, unless `store` is None. If they give no warning, the `listed`
+    snapshots of `generation` and of all later ones are compared.
     """
     if not isinstance(point, AtTime):
         return ()
@@ -104,7 +112,7 @@ def _of_chunks(time: datetime, store: ChunkStore, generation: GenerationNumber) 
         header = store.header(generation, number)
         if not isinstance(header, ChunkHeader):
             return None
-        listed = next(store.listed(generation, number, 1), None)
+        listed = next(store.listed(generation, number, 1), None)  # S3's date, from a listing of just this chunk
         if listed is None or listed.stored_at is None:
             return None
         return _Dated(str(header), header.instance, header.revision, header.at, listed.stored_at)
@@ -116,7 +124,8 @@ def _of_chunks(time: datetime, store: ChunkStore, generation: GenerationNumber) 
     def was_stored(chunk: ChunkHeader) -> bool:
         return (read_chunk := read(chunk.number)) is not None and read_chunk.was_stored_by(time)
 
-    # Usually S3's dates of the two chunks around the time are within `TOLERANCE` of their own. Nothing more is read.
+    # `selected` is the last chunk that states no later time than the operator's. If S3 has dated that chunk and the
+    # next one close to their own times, the clock was right around that time, and nothing more needs to be read.
     selected = _number(last_or_oldest(store, end.header, lambda chunk: chunk.at <= time))
     if all(abs(chunk.delay) <= TOLERANCE for chunk in dated(selected, selected + 1)):
         return ()
@@ -135,7 +144,7 @@ def _number(result: ChunkHeader | int) -> int:
 def _disagreement(time: datetime, backups: Sequence[_Dated], upload: timedelta) -> tuple[str, ...]:
     """Return a warning about a fast or a slow clock, or an empty tuple.
 
-    `backups` are in the order of their writes. A delay of up to `upload` is normal.
+    `backups` are in the order of the cluster's history, oldest first. A delay of up to `upload` is normal.
     """
     # The time selects the last backup that states no later time. `included` counts the backups up to that one.
     included = max((count for count, backup in enumerate(backups, start=1) if backup.at <= time), default=0)
@@ -156,7 +165,8 @@ def _disagreement(time: datetime, backups: Sequence[_Dated], upload: timedelta) 
     if used is None or used.was_stored_by(time) or used.delay <= upload:
         return ()
 
-    # Two other causes can be recognised. An object that was put back has a later date than its successors.
+    # Two harmless causes of such a delay can be recognised, and get no warning. An object that was put back has a
+    # later date than its successors. And the whole bucket may have been copied.
     was_put_back = any(backup.stored_at < used.stored_at for backup in later)
     if was_put_back or _were_copied_after(time, backups):
         return ()

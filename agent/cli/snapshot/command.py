@@ -2,7 +2,8 @@
 
 - `list`, `verify` and `prune` use only the bucket, so they work on any machine with AWS credentials.
 - `take --at` also needs etcd's programs, but no running member.
-- On an instance, plain `take` and `drill` use its etcd and disk, and refuse to run while the agent runs a task.
+- On an instance, plain `take` and `drill` use its etcd and disk. They refuse to run while the agent runs a task,
+  because all tasks share one scratch directory.
 - Elsewhere, `take` streams from a voter.
 - Elsewhere, and for a bucket copy, `drill` uses this machine's etcd and records nothing.
 - `get`, `export` and `diff` are in `keys.py`, and `save` is in `saving.py`.
@@ -112,6 +113,7 @@ def _add_options(verb: str, parser: argparse.ArgumentParser) -> None:
 
 
 def _list(args: argparse.Namespace) -> int:
+    """`snapshot list`: print the snapshots, and the periods that `--at` can reach."""
     from agent.host.etcd_binary import EtcdBinary
     from agent.wiring.clients import Wiring
 
@@ -131,30 +133,36 @@ def _list(args: argparse.Namespace) -> int:
 
 
 def _verify(args: argparse.Namespace) -> int:
+    """`snapshot verify`: download and check one snapshot, or all."""
     from agent.wiring.clients import Wiring
 
     if args.mark and args.as_of is not None:
         raise Refused("--as-of only reads the bucket, so no snapshot can be marked: leave out --mark")
     clients = Wiring(load_settings(args, as_of=args.as_of))
+    # With --as-of, read the bucket as it was. `args.name` is passed only so that a time after --as-of is refused.
     if (backups := backups_as_of(clients, args.as_of, args.name)) is not None:
         clients = backups.clients
+    # `stored` turns a time or a revision into the newest snapshot up to that point, and leaves a name as it is.
     name = None if args.all else str(stored(clients, args.name))
     return verify(clients.bucket, clients.store, name, mark=args.mark, as_json=args.json)
 
 
 def _prune(args: argparse.Namespace) -> int:
+    """`snapshot prune`: delete what the retention settings do not keep."""
     from agent.wiring.clients import Wiring
 
-    # With --cluster, the retention settings are the published ones. They must be there, and are shown first.
+    # A named cluster (`--cluster`) must have published its retention settings. This version's defaults could delete
+    # what that cluster keeps. The operator has no file to look them up in, so they are shown first.
     clients = Wiring(load_settings(args, needs=RETENTION))
     if clients.settings.named is not None:
         console.note(*retention_lines(clients.settings, clients.settings.named.publication))
     if not args.dry_run:
-        name_subject(clients.settings)
+        name_subject(clients.settings)  # prints which cluster is about to change
     return prune(clients.bucket, clients.policy, chunks=clients.chunks, dry_run=args.dry_run, as_json=args.json)
 
 
 def _take(args: argparse.Namespace) -> int:
+    """`snapshot take`: store a snapshot of a point in time, of a remote voter, or of the local one."""
     from agent.cli.snapshot.point_replay import replay_with
     from agent.wiring.clients import Wiring
     from agent.wiring.instance import wire
@@ -177,14 +185,17 @@ def _take(args: argparse.Namespace) -> int:
 
 
 def _restore_test(args: argparse.Namespace) -> int:
+    """`snapshot drill`: run a restore test."""
     from agent.wiring.clients import Wiring
     from agent.wiring.instance import wire
     from agent.wiring.status_client import refuse_if_agent_is_busy
 
+    # `archive_interval` decides whether the test replays the log archive, so a named cluster must have published it.
     settings = load_settings(args, needs=("snapshots.archive_interval",))
     clients = Wiring(settings)
 
-    # A bucket copy, or a machine without an agent's disk, gets a test that records nothing.
+    # The recorded result stands for the cluster's own instances and bucket. So a test of a bucket copy, or on a
+    # machine that is no instance, records nothing.
     is_copy = is_a_copy(clients)
     if is_copy or not may_be_an_instance(settings):
         return restore_test_here(clients, str(stored(clients, args.name)), is_copy=is_copy, as_json=args.json)

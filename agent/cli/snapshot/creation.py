@@ -2,6 +2,9 @@
 
 On an instance the member is the local one (`local_voter`). On any other machine it is a voter that is reached over the
 network (`remote_voter`). With `--at` no member is needed (`take_at`).
+
+A snapshot is stored under a generation, and a recovery may restore it without asking. So both `local_voter` and
+`remote_voter` first check that the member has a quorum, and that its cluster is the newest generation.
 """
 
 from __future__ import annotations
@@ -46,7 +49,7 @@ def local_voter(wiring: InstanceWiring) -> tuple[GenerationNumber, MemberStatus]
         raise Refused("this instance has no member: take the snapshot on another instance")
 
     generation = disk.identity.generation
-    head = clients.bucket.head(None)
+    head = clients.bucket.head(None)  # None: no earlier record is known to search from
     if head is None or head.generation != generation:
         newest = "none" if head is None else head.generation
         raise Refused(f"this disk has generation {generation}, but the newest is {newest}: see `plan`")
@@ -58,14 +61,15 @@ def local_voter(wiring: InstanceWiring) -> tuple[GenerationNumber, MemberStatus]
     if status.is_learner:
         raise Refused("the local etcd is a learner and serves no snapshots: run this on a voter (see `members`)")
 
-    # A linearizable read: a member that is cut off may still name a leader, and its data may be outdated.
+    # A member that is cut off may still name a leader, and its data may be outdated. Reading the member list is
+    # linearizable, so it succeeds only with a quorum. The list itself is not needed.
     try:
         clients.etcd.membership(endpoint)
     except Unavailable as trouble:
         raise Unavailable(trouble.unknown.why, f"no quorum answers ({trouble}): {RESCUE_HINT}") from trouble
 
     # Data with another cluster ID was restored by hand. It belongs to no generation, so it is stored as an import,
-    # which no agent restores on its own.
+    # which no agent restores on its own. If the bucket has no cluster ID yet, the disk's generation is believed.
     formed = clients.bucket.formed(generation)
     return (generation if formed is None or formed.cluster_id == status.cluster_id else IMPORTED_GENERATION), status
 
@@ -89,12 +93,14 @@ def remote_voter(clients: Wiring) -> RemoteVoter:
     except Unavailable as trouble:
         raise Unavailable(trouble.unknown.why, f"{trouble}: {RESCUE_HINT}") from trouble
 
+    # Unlike `local_voter`, this has no identity file to read. Only the cluster ID can show the generation.
     head = clients.bucket.head(None)
     formed = None if head is None else clients.bucket.formed(head.generation)
     if head is None or formed is None or formed.cluster_id != membership.cluster_id:
         why = f"the bucket does not show that cluster {membership.cluster_id} is the newest generation"
         raise Refused(f"{why}, and only a member's disk shows that. {run_it_there(clients)}")
 
+    # Without the probe, a voter with a hung disk would seem to work.
     statuses = read_statuses(clients.etcd, membership, clients.policy.preferred, probe=True)
     working = [voter for voter in membership.voters if voter.id in statuses and statuses[voter.id].works]
     if not working:
@@ -104,14 +110,15 @@ def remote_voter(clients: Wiring) -> RemoteVoter:
     suspected = at_a_glance(membership.members, statuses.values()).differing()
     working = [voter for voter in working if voter.id not in suspected] or working
 
-    # Prefer the oldest etcd, and among equals a follower. The manifest may say that a restore needs the voter's
-    # version. During an upgrade the older version can still read the data, so naming the newer would ask too much.
+    # Prefer the oldest etcd, and among equals a follower. The manifest may give the voter's version as the one that a
+    # restore needs. During an upgrade the older etcd can still restore the data, so the newer would ask too much.
     def preference(voter: Member) -> tuple[Minor, bool]:
         return minor_of(statuses[voter.id].version) or (0, 0), statuses[voter.id].leads
 
     voter = min(working, key=preference)
 
-    # Only the name of an agent's member is an instance ID.
+    # The manifest names an instance. An agent's member is named after its instance, but an unmanaged member is not,
+    # so this machine is named in its place.
     instance = clients.me.instance if voter.is_unmanaged else InstanceId(voter.name)
     return RemoteVoter(head.generation, instance, clients.policy.preferred(voter.client_urls), statuses[voter.id])
 
@@ -126,10 +133,13 @@ def take_from_a_voter(clients: Wiring, *, as_json: bool) -> int:
 
 
 def take(tasks: Tasks | SnapshotTasks, generation: GenerationNumber, expected_bytes: int, *, as_json: bool) -> int:
-    """Upload a snapshot of the member that `tasks` is wired to, and print its manifest. Return the exit code."""
+    """Upload a snapshot of the member that `tasks` is wired to, and print its manifest. Return the exit code.
+
+    `expected_bytes` only scales the progress display.
+    """
     with progress("taking a snapshot", expected_bytes) as on_bytes:
         manifest = tasks.take(generation, Origin.DEMAND, None, on_bytes)  # None: it is no rescue
-    changed(SNAPSHOT, of_snapshot(manifest.name), manifest.name.taken_at)
+    changed(SNAPSHOT, of_snapshot(manifest.name), manifest.name.taken_at)  # for `history`
 
     if as_json:
         console.encoded([manifest.to_json()])
@@ -142,7 +152,7 @@ def take(tasks: Tasks | SnapshotTasks, generation: GenerationNumber, expected_by
 
 
 def take_at(replayed: ReplayedPoint, *, as_json: bool) -> int:
-    """Store a point in time as a snapshot and print its manifest."""
+    """Store a replayed point in time as an imported snapshot, and print its manifest. Return the exit code."""
     reached = replayed.reached
     manifest = replayed.store()
     changed(SNAPSHOT, of_snapshot(manifest.name), manifest.name.taken_at)
@@ -160,6 +170,7 @@ def take_at(replayed: ReplayedPoint, *, as_json: bool) -> int:
 
 
 def _print_manifest(manifest: Manifest, generation: GenerationNumber) -> None:
+    """Print the manifest. `generation` is that of the data, which for a replay is not the one in the name."""
     console.say(str(manifest.name))
     console.say(f"  revision  {manifest.name.revision} of generation {generation}, etcd {manifest.etcd_version}")
     console.say(f"      size  {size(manifest.size_bytes)}, {size(manifest.stored_bytes)} in the bucket")

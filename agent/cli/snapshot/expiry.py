@@ -1,4 +1,8 @@
-"""`snapshot prune`: deletes the snapshots and chunks that the retention settings do not keep."""
+"""`snapshot prune`: deletes the snapshots and chunks that the retention settings do not keep.
+
+This module only deletes and prints. `model/bucket/retention.py` chooses the snapshots, and `archive/expiry.py` the
+chunks. The guarantees are there too, such as that a snapshot goes only behind a newer valid one.
+"""
 
 from __future__ import annotations
 
@@ -36,19 +40,23 @@ def retention_lines(settings: Settings, publication: Publication) -> list[str]:
 
 
 def prune(bucket: S3Bucket, policy: Policy, *, chunks: ChunkStore | None = None, dry_run: bool, as_json: bool) -> int:
-    """Delete the snapshots that the retention settings do not keep, and print why the others are kept."""
+    """Delete the expired snapshots and then the expired chunks, and print why each other snapshot is kept.
+
+    Without `chunks`, the log archive is left alone. Return the exit code.
+    """
     head = bucket.head(None)
     listed = bucket.snapshots()
     if head is None:
         raise Refused("there is no generation in the bucket, so any snapshot may be needed: nothing was deleted")
 
+    # Each listed snapshot is in exactly one of these two. `to_keep` maps its name to the reason for keeping it.
     to_delete = expired(listed, head, policy)
     to_keep = kept_for(listed, head, policy)
     if not dry_run and to_delete:
         bucket.expire(to_delete)
         changed("prune", f"`snapshot prune` deleted {counted(len(to_delete), 'snapshot')}")
 
-    # Which chunks are needed depends on the snapshots that remain.
+    # Which chunks are needed depends on the snapshots that remain. `chunk_count` is None if the archive is not pruned.
     remaining = [snapshot for snapshot in listed if snapshot.name not in to_delete]
     chunk_count = None if chunks is None else _prune_chunks(bucket, chunks, remaining, head, policy, dry_run=dry_run)
     if chunk_count and not dry_run:
@@ -90,9 +98,11 @@ def _prune_chunks(
 ) -> int | None:
     """Delete the expired chunks, unless this is a dry run, and return their number.
 
-    Return None after a denial, with a warning: an operator's credentials may cover only the snapshots.
+    If S3 denies a request, warn and return None instead of failing: an operator's credentials may cover only the
+    snapshots.
     """
     try:
+        # Each run has the numbers of one generation's expired chunks.
         expired_runs = list(expired_chunks(chunks, remaining, bucket.manifest, head.generation, policy))
         if not dry_run:
             for run in expired_runs:

@@ -2,6 +2,10 @@
 
 The commands read the bucket, and do not touch the cluster. A point that needs a replay of the log archive also needs
 etcd's programs on this machine.
+
+Each verb takes the same steps. `_find` turns the operator's selector into a *state*: a stored snapshot (`Source`), or a
+point to replay to (`Point`). `States.keys` downloads or replays that state, and provides a `KeyIndex` of its keys. In a
+message, the index prints as a description of the state.
 """
 
 from __future__ import annotations
@@ -37,7 +41,7 @@ _DIFF = """Lists the keys that were added, changed or deleted from snapshot A to
 has changed if its value or its lease differs. Compaction drops the revision of a deletion; a range is then shown."""
 
 _LISTED = (Kind.ADDED, Kind.CHANGED, Kind.DELETED)
-"""The kinds of difference that get a line in `diff`. The others are only counted."""
+"""The kinds of difference that get a line in `diff`. Unchanged keys, even if written again, are only counted."""
 
 
 def add_verbs(verbs: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -72,7 +76,7 @@ def add_verbs(verbs: argparse._SubParsersAction[argparse.ArgumentParser]) -> Non
 
 
 def _find(args: argparse.Namespace, *selectors: Selector) -> tuple[States, list[Source | Point]]:
-    """Return the snapshot or point that each selector stands for, after the `States` with which to open them."""
+    """Return the `States` that can open a state, and the state that each selector stands for. Nothing is opened yet."""
     from agent.wiring.clients import Wiring
 
     clients = Wiring(load_settings(args))
@@ -98,7 +102,7 @@ def _get(args: argparse.Namespace) -> int:
 
     states, (source,) = _find(args, args.source)
     with states.keys(source, wanted=lambda stored_key: stored_key == key) as index:
-        entry = next(index.entries(), None)
+        entry = next(index.entries(), None)  # the index has only this key: its last version, or its deletion
         if entry is None or entry.deleted:
             raise Refused(f"{abridged(key)} is not in {index}: {_why_absent(entry, index, states.snapshots)}")
 
@@ -119,13 +123,15 @@ def _why_absent(deletion: Entry | None, index: KeyIndex, snapshots: Snapshots) -
 
     `deletion` is the key's deletion, or None if this state has no trace of the key.
     """
-    # Deleted after the last compaction: the same history still has the value, one revision earlier.
-    compacted = index.database.compact_revision
+    # Deleted after the last compaction: the same history still has the value, one revision earlier. NAME@REVISION
+    # reads that from a stored snapshot. A replay has no name, so a bare revision selects it.
+    compacted = index.database.compact_revision  # 0: never compacted
     if deletion is not None and deletion.revision > compacted:
         selector = deletion.revision - 1 if index.is_replayed else f"{index.name}@{deletion.revision - 1}"
         return f"it was deleted at revision {deletion.revision}; --from {selector} has its last value"
 
-    # Never compacted: the history is complete, so the key can only have been written later.
+    # Never compacted: the history is complete, so the key can only have been written later. After a stored snapshot,
+    # the log archive may have such a write.
     later = "" if index.is_replayed else "; for later writes in the log archive, try --from now"
     if not compacted:
         return f"it was never written up to that revision{later}"
@@ -198,7 +204,10 @@ def _diff(args: argparse.Namespace) -> int:
 
 
 def _counted_and_listed(all_keys: Iterable[Difference], counts: Counter[Kind]) -> Iterator[Difference]:
-    """Yield the differences that get a line, and add every one to `counts`. The counts are complete only at the end."""
+    """Yield the differences that get a line, and add every difference to `counts`.
+
+    `counts` is complete only once the caller has read the last one.
+    """
     for difference in all_keys:
         counts[difference.kind] += 1
         if difference.kind in _LISTED:
@@ -206,9 +215,10 @@ def _counted_and_listed(all_keys: Iterable[Difference], counts: Counter[Kind]) -
 
 
 def _line(difference: Difference, dropped: tuple[int, int] | None, *, spans_recovery: bool) -> str:
-    """Return one key's line. `dropped` is the first and the last revision that neither state has, or None."""
+    """Return one key's line. `dropped` is the first and the last revision that neither state's history has, or None."""
     if difference.after is not None:
         when = f"at revision {difference.after.mod_revision}"
+    # In the other cases the key is gone. `deleted_at` is known only if the second state's history has the deletion.
     elif difference.deleted_at is not None:
         when = f"at revision {difference.deleted_at}"
     elif dropped is None:

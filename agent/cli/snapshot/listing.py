@@ -1,4 +1,9 @@
-"""`snapshot list`: the snapshots with their states, and the periods that the log archive can replay."""
+"""`snapshot list`: prints the snapshots with their states, and the periods that the log archive can replay.
+
+The list is built once, as the entries of `--json`, and the table is made from those. A snapshot's state is `sound`
+(printed as "valid"), `bad` or `unfinished`. A valid snapshot may also be *archived*: S3 has moved it to a class such as
+Glacier, and must restore it before it can be read.
+"""
 
 from __future__ import annotations
 
@@ -41,12 +46,12 @@ def show_list(
     """
     head = bucket.head(None)
     listed = bucket.snapshots()
-    best = latest(head, listed)
+    best = latest(head, listed)  # the snapshot that a recovery would choose; None: there is none, or it is unclear
     manifests = _readable_manifests(bucket, listed)
     too_new = "" if best is None else _too_new(manifests.get(best), installed)
 
-    # The rows. Snapshots that a rollback has undone can have the highest revisions, but come last in their generation.
-    # Each row is an entry of `--json`: that of `_row`, plus the fields that need a manifest or `of`.
+    # The rows, newest first. Snapshots that a rollback has undone can have the highest revisions, but come last in
+    # their generation. Each row has the fields of `_row`, and those that need a manifest or `of`.
     shown = sorted(listed, key=lambda one: (one.name.generation, not one.undone, history_order(one)), reverse=True)
     rows = [
         _row(bucket, head, snapshot, snapshot.name == best, too_new)
@@ -62,6 +67,7 @@ def show_list(
         for snapshot in newest_first(listed)
         if not snapshot.archived and snapshot.name in manifests
     ]
+    # `reach` is a list of periods, or Unknown if the archive could not be read, or None if it was not asked for.
     reach = None if chunks is None else try_read(lambda: list(periods(chunks, usable)))
 
     if as_json:
@@ -78,6 +84,7 @@ def show_list(
     where = "" if of is None else f"in {of.name}, "
     console.say(f"{where}the newest generation is {head.generation if head else 'none'}; newest snapshots first")
     console.say(*table([("name", "age", "size", "state", "note"), *map(_cells, rows)]))
+    # If S3 has archived the best snapshot, say how to have it restored.
     if (awaited := archived_snapshot.find(best, listed)) is not None:
         console.say("", f"A recovery would wait for the newest: {archived_snapshot.what_to_do(awaited)}")
     if reach is not None:
@@ -100,6 +107,7 @@ def _readable_manifests(bucket: S3Bucket, listed: Iterable[ListedSnapshot]) -> d
             return bucket.manifest(name)
         return None
 
+    # `committed` means that the snapshot has a manifest.
     names = [snapshot.name for snapshot in listed if snapshot.committed and not snapshot.manifest_archived]
     with ThreadPoolExecutor(PARALLEL_READS) as pool:
         return {manifest.name: manifest for manifest in pool.map(read, names) if manifest is not None}
@@ -143,7 +151,8 @@ def _row(
 ) -> dict[str, Any]:
     """Return one entry of `snapshot list --json`. The table is made from the same entries.
 
-    `is_best` marks the snapshot that a recovery would choose. `too_new` says why the installed etcd cannot read it.
+    `is_best` marks the snapshot that a recovery would choose. `too_new` says why the installed etcd cannot read that
+    best snapshot, or is "". The field `seed_of_head` marks the snapshot that the newest generation began from.
     """
     state, why_unsound = _state(bucket, snapshot)
     problem = too_new if is_best else why_unsound  # the best one is always valid

@@ -1,4 +1,8 @@
-"""Creates a file that an operator has named. It appears whole or not at all, and only its owner may read it."""
+"""Creates a file that an operator has named. It appears whole or not at all, and only its owner may read it.
+
+Call `NewFile.check` before slow work, such as a download, so that a wrong path is refused early. Then write the file
+within `NewFile.writing`.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +38,10 @@ class NewFile:
     overwrite: bool = False
 
     def check(self, size_bytes: int = 0) -> None:
-        """Refuse early what `writing` would refuse, and a file that would nearly fill a disk which etcd may use."""
+        """Raise Refused if the path cannot be written, or if a file of this size would nearly fill its disk.
+
+        Some room must remain, because etcd may use the same disk.
+        """
         path = self.path
         folder = self.path.parent
         with durable_files.refusing(f"cannot write {path}"):
@@ -52,6 +59,8 @@ class NewFile:
     @contextmanager
     def writing(self) -> Iterator[IO[bytes]]:
         """Provide a file in a hidden folder beside the path, and move it to the path if the block succeeds."""
+        # A link or a rename works only within one filesystem, so the hidden folder is beside the path. It is deleted on
+        # every exit, also on SIGTERM, which `interrupted_by_signals` treats like Ctrl-C.
         with (
             interrupted_by_signals(),
             durable_files.refusing(f"{self.path} was not written"),
@@ -66,8 +75,8 @@ class NewFile:
 
     def _put_in_place(self, partial: Path) -> None:
         """Give the finished file its name."""
-        # Unlike a rename, a link fails if another process has created the file meanwhile. Without hard links, only
-        # the look just before the rename protects such a file.
+        # Unlike a rename, a link fails if another process has created the file meanwhile, so nothing is overwritten.
+        # A filesystem without hard links needs the rename, and only `_refuse_existing` then protects such a file.
         if not self.overwrite:
             try:
                 os.link(partial, self.path)
@@ -76,7 +85,7 @@ class NewFile:
                 if error.errno not in NO_HARD_LINKS:
                     raise
             else:
-                return
+                return  # the name `partial` is deleted with its folder
         partial.replace(self.path)
 
     def _refuse_existing(self) -> None:
@@ -85,4 +94,5 @@ class NewFile:
 
 
 def _refused(why: str) -> Refused:
+    """Return a refusal whose cause is on this machine, and not in AWS or etcd."""
     return Refused(why, UnknownReason.OURS)

@@ -1,6 +1,7 @@
-"""Reads the options that name a state in the past: `--at` takes a point, and a selector also takes a snapshot.
+"""Parses the options that name a state in the past.
 
-A point is a time or a revision. Each argument type says on standard error how it has read a point.
+A *point* is a time or a revision, as `--at` takes it. A *selector*, as `--from` takes it, is a point or the name of a
+snapshot. A text such as "812" or "14:00" could be misread, so parsing a point prints on standard error how it was read.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from agent.model.units import timestamp
 from agent.system.clock import SystemClock
 
 Selector = Source | Point
-"""A snapshot's name or a point. `states.choose` and `states.stored` find what it stands for in the bucket."""
+"""A snapshot's name (`Source`), or a point. `states.choose` and `states.stored` find its state in the bucket."""
 
 # For the commands' options: `METAVAR` and `HELP` go with `point_argument`, and the others with `selector_argument`.
 METAVAR = "TIME|REVISION"
@@ -61,11 +62,13 @@ def is_point(text: str) -> bool:
         return False
     except ValueError:
         pass  # it has the form of a point, but a wrong value, such as revision 0
+    # A snapshot's name ends with a time, and so has the form of a time too. As a selector it means the snapshot.
     return parse_name(text) is None
 
 
 def parse_point(text: str, now: datetime, local: tzinfo | None = None) -> tuple[Point, str]:
     """Return the point, and the line that says how it was read. Raise ValueError, or NotATime for an unknown form."""
+    # A bare number is always a revision. A Unix time needs an @.
     if re.fullmatch(r"[0-9]{1,19}", text.strip()):
         revision = int(text)
         if revision == 0:

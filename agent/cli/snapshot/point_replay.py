@@ -1,8 +1,11 @@
 """Replays the log archive to the point that `--at` names, for `snapshot take` and `recover`.
 
-The result is stored as an imported snapshot (generation 0). In the generation that it comes from, it would be a new
-snapshot with a lower revision than those before it. Agents up to release 0.4.0 would take that for a rollback, and
-treat the others as undone.
+`reach` makes the replay, and either refuses or collects the warnings about it. `replay_to` wraps that result, so that
+the caller can inspect it first, and then store it.
+
+The result is stored as an imported snapshot (generation 0). Under the generation that it comes from, it would be the
+latest snapshot, and yet have a lower revision than earlier ones. Agents up to release 0.4.0 would take that for a
+rollback, and treat those earlier snapshots as undone.
 """
 
 from __future__ import annotations
@@ -58,7 +61,8 @@ def replay_with(clients: Wiring, point: Point) -> Iterator[ReplayedPoint]:
 def replay_to(tasks: ArchiveTasks, point: Point) -> Iterator[ReplayedPoint]:
     """Replay the log archive to `point`, and provide the temporary database.
 
-    Nothing is uploaded unless the caller calls `store`. Raise Refused if exactly this point cannot be reached.
+    Nothing is uploaded unless the caller calls `store`, which works only within the `with` block. Raise Refused if
+    exactly this point cannot be reached.
     """
     with tasks.replayer(on_bytes=lambda _: None) as replayer:
         replay, reached = reach(tasks, replayer, point)
@@ -78,25 +82,30 @@ def reach(
     """Return the replay to `point`, and its description. Raise Refused if exactly this point cannot be reached."""
     clock_warnings = clocks.check_present(point, tasks.clock, tasks.chunks)
     console.note(f"replaying the log archive to {describe_point(point)} ...")
-    # Only a time selects a generation here. It is None for a revision, and for a time before the first generation.
+
+    # A time must be replayed in the generation that served then. `generation` is None for a revision, and for a time
+    # before the first generation. The replayer then takes the newest generation that has the point.
     generation = generation_at(point.time, tasks.records()) if isinstance(point, AtTime) else None
 
     try:
         replay = replayer.to_point(point, generation)
     except Refused as refused:
-        # Tell the operator which points nearby can be reached, and whether a wrong clock may be the cause.
+        # No replay could be made. Add to the refusal which points nearby can be reached, and whether a wrong clock may
+        # be the cause. Without a generation, the snapshots of all generations are compared with S3's dates.
         before = newest_before(point, replayer.listed, generation)
         snapshot = f"the newest snapshot up to that point is {before}" if before else oldest_hint(replayer.listed)
         hints = (*_earliest_after(point, replayer), snapshot)
         clock_warnings += clocks.of_backups(point, tasks.chunks, replayer.listed, generation or FIRST_GENERATION)
         raise Refused("; ".join((str(refused), *hints, *clock_warnings)), refused.unknown.why) from refused
 
-    if replay.stopped:  # the reason why it ended before the point
+    # A replay that ended early is another state than the operator asked for. `stopped` has the reason, or is "".
+    if replay.stopped:
         nearest = f"the nearest point before it is --at {replay.database.revision}"
         raise Refused(f"{describe_point(point)} cannot be reached: {replay.stopped}; {nearest}")
 
-    # A time selects the generation by the times in the records, which may be wrong too. So compare S3's times for the
-    # snapshots of the later generations as well.
+    # Check the clocks behind this result. It was selected by the chunks' times, so compare those with S3's dates.
+    # Its generation was selected by the records' times, which may be wrong too. So also compare the snapshots of the
+    # later generations: if S3 had one of them by that time, that generation was already serving.
     reached = _describe_result(tasks, point, replayer, replay)
     of_later_generations = [snapshot for snapshot in replayer.listed if snapshot.name.generation > reached.generation]
     clock_warnings += clocks.of_backups(point, tasks.chunks, of_later_generations, reached.generation)
@@ -131,14 +140,15 @@ def _describe_result(
         asked=describe_point(point),
         base=replay.base.name,
         revision=revision,
-        at=replay.facts.at,
+        at=replay.facts.at,  # the time of the chunk with the last applied entry, or else of the snapshot
         etcd_version=replay.database.etcd_version,
     )
     if not isinstance(point, AtTime):
         return reached
 
-    # For a time, the result is as of that chunk's time. The next chunk shows whether the archive goes on without a gap.
-    # It may also be missing, or unreadable.
+    # For a time, the result is as of the time of `chunk`, the last one up to the point. Only the next chunk can show
+    # whether writes between those two times are missing. Its `header` is None if there is no such chunk, and is no
+    # ChunkHeader if the chunk cannot be read.
     header = tasks.chunks.header(chunk.generation, chunk.number + 1)
     next_chunk = header if isinstance(header, ChunkHeader) else None
     is_damaged = header is not None and next_chunk is None

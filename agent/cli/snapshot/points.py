@@ -1,4 +1,8 @@
-"""Finds the snapshots around a point in the past, and describes how exactly a replay has reached it. Pure."""
+"""Finds the snapshots around a point in the past, and describes how exactly a replay has reached it. Pure.
+
+A point is a time (`AtTime`) or a revision (`AtRevision`). Snapshots' names sort by generation, then by revision, then
+by time. So `max` of some names is the newest in the cluster's history, and `min` the oldest.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +22,7 @@ from agent.model.units import timestamp
 
 @dataclass(frozen=True, slots=True)
 class Reached:
-    """The state that `--at` stands for."""
+    """The state that a replay has reached for `--at`."""
 
     asked: str  # the operator's point, in words
     base: SnapshotName  # the snapshot that the entries were applied to
@@ -40,6 +44,7 @@ def generation_at(time: datetime, records: Iterable[GenerationRecord | Unknown])
     writes that a recovery had undone by then.
     """
     for record in reversed(tuple(records)):
+        # The unreadable record may be the one that served then, so it must not be skipped.
         if isinstance(record, Unknown):
             raise Refused(f"cannot tell which generation served at that time: {record.detail}; use --at REVISION")
         if record.serving_since <= time:
@@ -82,12 +87,15 @@ def oldest_hint(listed: Iterable[ListedSnapshot]) -> str:
 
 
 def _own_valid(listed: Iterable[ListedSnapshot]) -> list[SnapshotName]:
-    """Return the valid snapshots without the imported ones, whose names do not have the time of their data."""
+    """Return the names of the valid snapshots, except imported ones: their names do not have the time of their data."""
     return [snapshot.name for snapshot in listed if snapshot.sound and snapshot.name.generation != IMPORTED_GENERATION]
 
 
 def reach_of(chunk: ChunkHeader) -> str:
-    """Return how far the log archive reaches. A chunk's revision is a lower bound, and 0 if its agent knew none."""
+    """Return words for how far a log archive reaches that ends with this chunk, such as "to TIME (at least …)".
+
+    A chunk's revision is a lower bound, and 0 if its agent knew none.
+    """
     return f"to {timestamp(chunk.at)}{f' (at least revision {chunk.revision})' if chunk.revision else ''}"
 
 
@@ -111,7 +119,7 @@ def gap_warnings(
     """Return warnings if writes from before the point may be missing in a replay that ended with the chunk `used`.
 
     `revision` is the replay's result. `following` is the next chunk, or None if there is none or it is `damaged`.
-    A pause between two chunks proves nothing, because an idle cluster ships none.
+    A long pause between two chunks is no gap, because an idle cluster ships none. Only a new series shows a gap.
     """
     missing = f"writes between {timestamp(used.at)} and that time"
     warnings = []
@@ -120,8 +128,9 @@ def gap_warnings(
     if following is not None and following.series != used.series:
         warnings.append(f"the log archive has a gap until {timestamp(following.at)}: {missing} may be missing")
 
-    # A snapshot from before the point may have more than the replay. That is normal if the archive goes on without a
-    # gap soon after the point: the snapshot then only has writes that were waiting for the next chunk.
+    # `ahead` are the snapshots from before the point that have more writes than the replay. That is normal if the
+    # archive goes on without a gap within `CLEARLY_AFTER` of the point: those writes were only waiting for the next
+    # chunk. Otherwise the archive lacks them, and such a snapshot is nearer to the point than the replay.
     earlier = newest_first(snapshot for snapshot in listed if snapshot.name.taken_at <= point.time)
     names = (snapshot.name for snapshot in earlier)
     ahead = [name for name in names if (name.generation, name.revision) > (used.generation, revision)]

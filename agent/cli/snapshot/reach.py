@@ -1,8 +1,8 @@
 """Finds the periods in which every point in time can be replayed, for `snapshot list` and for hints about `--at`.
 
-A replay starts from a snapshot, and applies the chunks that follow its last raft entry. So each series of the log
-archive gives at most one period. Only a few chunks' headers are read, so a damaged or lost chunk within a period goes
-unnoticed.
+A replay starts from a snapshot, its *base*, and applies the chunks that follow the base's last raft entry. It cannot
+cross a gap between two series of the log archive. So each series gives at most one period: from its oldest base to its
+last chunk. Only a few chunks' headers are read, so a damaged or lost chunk within a period goes unnoticed.
 """
 
 from __future__ import annotations
@@ -36,6 +36,7 @@ def periods(store: ChunkStore, usable: Sequence[Manifest]) -> Iterator[Period]:
     for generation in sorted({manifest.name.generation for manifest in usable}, reverse=True):
         bases = [manifest for manifest in usable if manifest.name.generation == generation]
         end = archive_end(store, generation)
+        # A generation has no period if it has no chunk (`end` is None), or if its newest chunks cannot be read.
         if end is not None and end.header is not None:
             yield from filter(None, (_period(store, last, bases) for last in series_ends(store, end.header)))
 
@@ -62,11 +63,12 @@ def has_no_chunk_between(store: ChunkStore, generation: GenerationNumber, since:
 def _lowest_index(store: ChunkStore, last: ChunkHeader, wanted: int) -> int:
     """Return how far back the series of `last` still has chunks, as a raft index.
 
-    The search stops at the chunk with the index `wanted`, so a series may reach further back than a result that is at
-    most `wanted`. A higher result is the first index of the series' oldest remaining chunk.
+    `wanted` is the lowest index that the caller needs, and the search goes no further back. So a result of at most
+    `wanted` only says that the series reaches far enough. A higher result is exact: it is the first index of the
+    series' oldest remaining chunk.
     """
-    # Search backwards, which needs no listing. That ends at the chunk with `wanted`, at the series' first chunk, or
-    # just after a chunk that cannot be read.
+    # `descend` searches backwards without a listing, for the earliest chunk that is not too early. It ends at the chunk
+    # with `wanted`, at the series' first chunk, or just after a chunk that cannot be read.
     first_chunk = last.series.first_chunk
 
     def is_too_early(chunk: ChunkHeader) -> bool:
@@ -76,8 +78,8 @@ def _lowest_index(store: ChunkStore, last: ChunkHeader, wanted: int) -> int:
     if lowest.first_index <= wanted or lowest.number == first_chunk:
         return lowest.first_index
 
-    # The unreadable chunk may be where the archive begins after expiry, or only a gap. A listing shows whether older
-    # chunks of this series remain. It has the newest first, so it leaves the series at `first_chunk`.
+    # The chunk before `lowest` cannot be read. Either all older chunks have expired, or only a few are lost. A listing
+    # shows whether older chunks of this series remain. It has the newest first, so stop reading below `first_chunk`.
     earlier = (chunk.number for chunk in store.listed(last.generation, lowest.number - 1))
     oldest = min(takewhile(lambda number: number >= first_chunk, earlier), default=lowest.number)
     first = store.header(last.generation, oldest)
@@ -86,6 +88,7 @@ def _lowest_index(store: ChunkStore, last: ChunkHeader, wanted: int) -> int:
 
 def _period(store: ChunkStore, last: ChunkHeader, bases: Sequence[Manifest]) -> Period | None:
     """Return the period of the series that ends with `last`, or None if no replay can start from one of `bases`."""
+    # Keep the snapshots that are of this series' history, and whose last entry lies within the series.
     continued = [manifest for manifest in bases if leads_to(manifest, last)]
     if not continued:
         return None
@@ -97,13 +100,14 @@ def _period(store: ChunkStore, last: ChunkHeader, bases: Sequence[Manifest]) -> 
     if base is None:
         return None
 
-    # `--at` uses the last chunk up to its time, and that chunk must have reached the snapshot's last entry. So the
-    # period begins no earlier than the chunk with that entry. If that is unreadable, only `last` is known to be as far.
+    # `--at` uses the last chunk up to its time, and that chunk must have reached the base's last entry. So the period
+    # begins no earlier than the chunk with that entry. If that chunk is unreadable, its time is unknown. The period
+    # then begins with `last`, the only other chunk that is known to have reached the entry.
     with_base = store.header(last.generation, chunk_with(store, last, base.raft_index))
     since = max(base.name.taken_at, (with_base if isinstance(with_base, ChunkHeader) else last).at)
 
-    # A period must not end before it starts. In an idle cluster the snapshot can be later than the last chunk. And a
-    # chunk's revision is only a lower bound.
+    # Both `max` keep the period from ending before it starts. In an idle cluster the base can be later than the last
+    # chunk. And a chunk's revision is only a lower bound, so it can be below the base's.
     revision = base.name.revision
     return Period(
         generation=last.generation,

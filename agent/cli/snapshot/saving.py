@@ -79,7 +79,9 @@ def _save(args: argparse.Namespace) -> int:
     if (backups := backups_as_of(clients, args.as_of, args.at or args.source)) is not None:
         clients = backups.clients
 
-    # A file has a whole database. So a revision needs a replay, and cannot be read from a later snapshot's history.
+    # `--at` always replays. `--from` names a snapshot or a point, for which `choose` picks a snapshot or a replay.
+    # The file gets a whole database, which cannot be cut back to an earlier revision of its history. So `choose` must
+    # not use a later snapshot's history, and NAME@REVISION is refused.
     chosen = args.at or choose(clients, args.source or Source("latest"), in_history=False)
     if isinstance(chosen, Source) and chosen.revision is not None:
         raise Refused(
@@ -87,13 +89,17 @@ def _save(args: argparse.Namespace) -> int:
         )
 
     # 2. Get the state into a temporary file, measure it, and copy it to the target.
-    with States(clients).named(chosen) as (copy, _):
-        # Closing the index drops only its tables. Its revision, time and description are still used below.
+    with States(clients).named(chosen) as (copy, _):  # `_` is the revision of NAME@REVISION, which was refused above
+        # Index all keys at the newest revision, to count them. Closing the index drops only its tables: its revision,
+        # time and description are still used below.
         with copy.index(revision=None, wanted=lambda _: True) as index:
             keys = sum(1 for _ in index.existing())
 
         # A snapshot file ends with etcd's digest. A stored snapshot has that already, and a replay gets it in `_write`.
         size_bytes = (index.database.size_bytes + TRAILER_BYTES) if copy.replayed_until else copy.base.size_bytes
+
+        # Read from the database the oldest etcd that accepts it, or else take the manifest's version. Its accounts show
+        # whether root could log in after a restore.
         tree = Tree(copy.file.fileno())
         version = bolt.contents(tree).format_version or copy.base.etcd_version
         accounts = bolt.accounts_in(tree)
@@ -105,7 +111,7 @@ def _save(args: argparse.Namespace) -> int:
                 _verify(file, size_bytes, target.path)
 
     # 3. Describe the result.
-    etcd_line = minor_of(version)
+    etcd_line = minor_of(version)  # such as (3, 6); None: unknown
     if args.json:
         console.result(
             {
@@ -148,7 +154,7 @@ def _write(copy: Copy, file: IO[bytes], size_bytes: int) -> None:
 
 
 def _verify(file: IO[bytes], size_bytes: int, path: Path) -> None:
-    """Read the file again, and check it as etcdutl does."""
+    """Read the written file again, and raise Refused unless it matches the digest at its end, as etcdutl requires."""
     digest = SnapshotDigest()
     with progress("verifying", size_bytes) as on_bytes:
         for piece in _pieces(file):

@@ -1,8 +1,13 @@
 """Finds and opens the state that a selector names: a snapshot, or a replay of the log archive on one.
 
-Commands that read keys use `choose`. There a time means the last state that the bucket has up to then, and a revision
-means exactly that revision. Commands that need a stored snapshot, such as `verify` and `space`, use `stored`. There
-both mean the newest snapshot up to that point. If a snapshot stands in for a point, standard error says so.
+A selector is a snapshot's name (`Source`), or a `Point`: a time or a revision. There are two ways to find its state:
+
+- Commands that read keys use `choose`, and open the result with `States`. There a time means the last state that the
+  bucket has up to then, and a revision means exactly that revision.
+- Commands that need a stored snapshot, such as `verify` and `space`, use `stored`. There a time or a revision means the
+  newest snapshot up to that point.
+
+If a snapshot stands in for a point, standard error says so.
 """
 
 from __future__ import annotations
@@ -70,6 +75,8 @@ def choose(clients: Wiring, selector: Selector, *, in_history: bool = True) -> S
     if isinstance(selector, Source):
         return selector
 
+    # `doubts` are warnings about a clock, so only a time has any. They are printed only at the last exit below,
+    # because a replay checks the clocks again and has its own warnings.
     doubts = clocks.check_present(selector, clients.clock, clients.chunks)
     listed = _own_snapshots(clients)
     before = _before(clients, selector, listed)
@@ -85,8 +92,9 @@ def choose(clients: Wiring, selector: Selector, *, in_history: bool = True) -> S
     if before is None or _is_continued(clients, before, selector):
         return selector
 
-    # 3. Otherwise that snapshot stands in, if the bucket has nothing nearer to the point. If it may have, the replay
-    # either reaches the point or says why it cannot.
+    # 3. No replay can start from that snapshot. It stands in for a revision only if it has exactly that revision, and
+    # for a time only if no chunk lies between them. Otherwise return the point: a replay from an older snapshot may
+    # still reach it, and a failed replay says why it cannot.
     if isinstance(selector, AtRevision):
         if before.revision != selector.revision:
             return selector
@@ -149,7 +157,7 @@ class Copy:
 
     base: Manifest  # of the snapshot that was downloaded, or that the replay began with
     file: IO[bytes]
-    entry: int  # a lower bound of the index of its last raft entry
+    entry: int  # a lower bound of the index of its last raft entry; `give-back` reads the log archive from there on
     replayed_until: datetime | None = None  # None: this command has replayed nothing on `base`
 
     @property
@@ -187,7 +195,8 @@ class States:
     def named(self, chosen: Source | Point) -> Iterator[tuple[Copy, int | None]]:
         """Open what `choose` has returned: download the snapshot, or replay to the point.
 
-        Provide the copy, and the revision to read in it. That revision is None if it is the copy's newest.
+        Provide the copy, and the revision to read in it. That is the REVISION of NAME@REVISION, or None for the copy's
+        newest revision.
         """
         if isinstance(chosen, Source):
             with self.snapshots.download(self.snapshots.resolve(chosen)) as (manifest, file):
@@ -200,7 +209,8 @@ class States:
                 self._print_warning(one_line(f"warning: {warning}"))
 
             # `recover` stops writes with a NOSPACE alarm, and the replay may include it. That alarm does not mean that
-            # the database is full, so drop it. It has a member ID of its own, so real alarms stay.
+            # the database is full, but an etcd that is restored from a saved copy would reject writes. So drop it.
+            # It has a member ID of its own, so real alarms stay.
             with translate_copy_errors("the replayed database"):
                 space_alarms.drop(result.database.path, only_of=STOP_ALARM.member)
             return result
@@ -221,6 +231,7 @@ class States:
                 tasks = self._clients.archive_tasks(folder)
                 with tasks.replayer(on_bytes=lambda _: None) as replayer:
                     replay = run(tasks, replayer)
+                    # The outer `stack` owns the file, so the file stays open when the two inner blocks end.
                     with scratch.refusing():
                         file = stack.enter_context(replay.database.path.open("rb", buffering=0))
             yield Copy(replay.base, file, replay.index, replay.facts.at)

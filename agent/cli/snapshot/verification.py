@@ -1,4 +1,10 @@
-"""`snapshot verify` and `snapshot drill`: check that a snapshot is whole, and that etcd restores it."""
+"""`snapshot verify` and `snapshot drill`: check that a snapshot is whole, and that etcd restores it.
+
+`verify` only downloads a snapshot and checks its digests. `drill` runs a restore test. On an instance that is
+`restore_test`, whose result is recorded in the bucket. Elsewhere it is `restore_test_here`, which records nothing.
+
+`which` is always a snapshot's name as the operator gave it, or `latest`. These three functions return the exit code.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +31,10 @@ if TYPE_CHECKING:
 
 
 def verify(bucket: S3Bucket, store: SnapshotStore, which: str | None, *, mark: bool, as_json: bool) -> int:
-    """Download and check one snapshot, or all that have a manifest if `which` is None."""
+    """Download and check one snapshot, or all that have a manifest if `which` is None.
+
+    With `mark`, a corrupt snapshot is marked as bad in the bucket, and no agent uses it again.
+    """
     head = bucket.head(None)
     listed = bucket.snapshots()
     with_manifest = [snapshot.name for snapshot in listed if snapshot.committed]
@@ -56,9 +65,12 @@ def _verify_one(bucket: S3Bucket, store: SnapshotStore, name: SnapshotName, *, m
         with progress(str(name), manifest.size_bytes) as on_bytes:
             store.verify(manifest, on_bytes)
     except CallError as trouble:
-        # MALFORMED proves a snapshot bad in two cases: the manifest itself is invalid, or the check of the data has
-        # refused it. Data that was only unavailable may be fine.
-        conclusive_errors = (Refused, Unavailable) if manifest is None else Refused  # None: its read has failed
+        # A good snapshot must never be marked, so only proof of corruption counts. The reason must be MALFORMED, and:
+        # - If `manifest` is still None, reading the manifest has failed. MALFORMED then means an invalid manifest,
+        #   with either kind of error.
+        # - Otherwise reading the data has failed. Only Refused means that the data failed its check. With Unavailable,
+        #   the download itself went wrong, and the data may be fine.
+        conclusive_errors = (Refused, Unavailable) if manifest is None else Refused
         bad = isinstance(trouble, conclusive_errors) and trouble.unknown.why is UnknownReason.MALFORMED
         if bad and mark:
             bucket.mark_bad(name, str(trouble))
@@ -82,7 +94,8 @@ def restore_test(bucket: S3Bucket, tasks: Tasks, which: str, me: InstanceId, *, 
     with progress("fetching the snapshot", 0 if manifest is None else manifest.size_bytes) as on_bytes:
         tasks.restore_test(name, on_bytes)
 
-    # The task returns nothing, so read its result from the bucket. Another instance's test may have come after it.
+    # The task returns nothing, so read its result from the bucket. The bucket gives only the last test's result, which
+    # may be another instance's by now, and must not be printed as this one's.
     record = bucket.last_restore_test()
     if record is None or (record.name, record.instance) != (name, me):
         raise Unavailable(UnknownReason.FAILED, f"the restore test of {name} ran, but its result is not in the bucket")
@@ -94,6 +107,7 @@ def is_a_copy(clients: Wiring) -> bool:
 
     The bucket's tag would show that too, but reading it needs a further IAM permission.
     """
+    # The snapshots whose manifest exists (`committed`), and is not in a class such as Glacier.
     readable = (
         snapshot.name
         for snapshot in clients.bucket.snapshots()
@@ -123,9 +137,11 @@ def restore_test_here(clients: Wiring, which: str, *, is_copy: bool, as_json: bo
         raise Refused(f"{name} has no manifest, so it is not a snapshot: see `etcd-asg-agent snapshot list`")
 
     with room_for_etcd(clients, "`snapshot drill`") as folder:
+        # Build the agent's own restore test, with the scratch folder in place of an instance's data root.
         endpoint = ClientUrl("") if is_copy else _member_to_compare(clients)  # "": no member is compared
         context = TaskContext(settings.cluster.name, clients.me.instance, __version__, endpoint, settings.etcd.binary)
-        archive = clients.archive_tasks(folder) if clients.policy.archive_interval else None  # None: it is switched off
+        # Without a log archive, only the snapshot itself is tested.
+        archive = clients.archive_tasks(folder) if clients.policy.archive_interval else None
         root = DataRoot(folder, clients.clock, "")  # a restore test needs no boot ID
         tests = RestoreTests(context, bucket, clients.store, clients.etcd, root, archive, is_copy=is_copy)
         with progress("fetching the snapshot", manifest.size_bytes) as on_bytes:
@@ -141,11 +157,15 @@ def restore_test_here(clients: Wiring, which: str, *, is_copy: bool, as_json: bo
 
 
 def _member_to_compare(clients: Wiring) -> ClientUrl:
-    """Return the client URL of a member of the quorum. If there is none, say why and return ""."""
+    """Return the client URL of a member whose keys the test can compare with the snapshot's.
+
+    If no quorum answers, say why and return "". The test then runs without that comparison.
+    """
     from agent.cli.shared.reachability import reached_urls
 
     serving = try_read(lambda: require_one_quorum(clients.etcd, reached_urls(clients, "the comparison")).via)
     if isinstance(serving, Unknown):
+        # The refusal is worded for commands that change the cluster. Its `NOTHING_CHANGED` would mislead here.
         console.note(f"No member is compared: {serving.detail.removeprefix(NOTHING_CHANGED)}")
     return known_or(serving, ClientUrl(""))
 

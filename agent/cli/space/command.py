@@ -1,4 +1,13 @@
-"""`etcd-asg-agent space`: shows what fills the database, from a snapshot. It needs only the bucket."""
+"""`etcd-asg-agent space`: shows what fills the database, from a snapshot. It needs only the bucket.
+
+The command reads up to three states of the database:
+
+- The chosen snapshot, `report.now`, gives the sizes and the tree of prefixes. It may be hours old.
+- An earlier snapshot, `report.earlier`, gives the growth, and so the forecast of when the quota is reached.
+- The live database, `present`, shows whether the chosen snapshot is outdated. It is known only if an agent answers.
+
+`report.py` computes the figures. This module has the arguments, chooses the snapshots, and prints text or JSON.
+"""
 
 from __future__ import annotations
 
@@ -106,18 +115,20 @@ def _space(args: argparse.Namespace) -> int:
         since = None if args.since == Source(NONE) else _name(clients, snapshots, args.since)
 
     with ExitStack() as stack:
-        # The estimates for the whole database need all keys. The earlier snapshot is compared only below the prefix.
+        # The second argument of `open` selects the keys to index. The estimates for the whole database need all keys
+        # of the chosen snapshot. The earlier snapshot is compared only below the prefix.
         index = stack.enter_context(snapshots.open(Source(str(name)), lambda _: True))
         earlier_index = (
             None if since is None else stack.enter_context(snapshots.open(Source(str(since)), starting_with(prefix)))
         )
-        # The names decide between two snapshots of the same time.
+        # Growth needs the earlier snapshot to be the older one. If both have the same time, their names decide.
         if earlier_index is not None and (earlier_index.as_of, earlier_index.name) >= (index.as_of, index.name):
             raise Refused(
                 f"{earlier_index.name} is not earlier than {index.name}: pass --since with an older one, or `{NONE}`"
             )
 
         shape = Shape(args.depth, args.top, args.separator)
+        # If an agent answers, its summary has the quota that the members really run with. Otherwise the setting counts.
         summary = read_any_summary(clients)
         quota = quota_in_force(summary, settings)
         report = space_report(index, earlier_index, prefix, shape, quota)
@@ -167,11 +178,13 @@ def separator_hint(tree: Node, separator: bytes) -> Iterator[str]:
 
     With keys such as user:1 and user:2, the separator / gives a row for each key, and hides most of them in "others".
     """
-    # Find the most common mark in the keys that have rows of their own. One at the very start would divide nothing.
+    # The keys directly below the root are those that the separator has not grouped. Take the first punctuation mark in
+    # each, and find the most common. A mark at the very start of a key would divide nothing, and is skipped.
     keys = [child.path.removeprefix(tree.path) for child in tree.children if child.is_key]
     marks = (re.search(rb"[:/.|_-]", key[1:]) for key in keys)
     common = Counter(mark[0] for mark in marks if mark and mark[0] != separator).most_common(1)
 
+    # Advise only if more than half of the bytes are hidden in the row "others".
     if common and 2 * tree.others_usage.stored_bytes > tree.usage.stored_bytes:
         better, _ = common[0]
         yield ""
@@ -212,7 +225,7 @@ def _facts(report: SpaceReport, now: datetime, present: Present | None) -> Itera
 
 
 def _forecast(report: SpaceReport, now: datetime, present: Present | None) -> str:
-    """Return when the quota is reached, or why that cannot be said."""
+    """Return when the quota is reached, or why that cannot be said. `now` is the time; `report.now` is the snapshot."""
     # The live database decides if it is known, because the snapshot may be outdated.
     is_full = report.now.size.is_full(report.quota_bytes) if present is None else present.is_full
     if is_full:
@@ -245,6 +258,7 @@ def _rows(node: Node, level: int) -> Iterator[tuple[Usage, str]]:
 
 
 def _cells(usage: Usage) -> tuple[str | None, ...]:
+    """Return a row's cells: stored, history, keys, versions, versions per key, growth in bytes, and new keys."""
     per_key = f"{usage.versions / usage.keys:,.1f}" if usage.keys else None
     growth = (_signed(usage.stored_bytes - usage.earlier_stored_bytes), f"{usage.keys - usage.earlier_keys:+,}")
     return (
@@ -265,6 +279,7 @@ def _signed(count: int) -> str:
 
 
 def _document(report: SpaceReport, present: Present | None) -> dict[str, Any]:
+    """Return the output of `--json`. Its top level describes the chosen snapshot, and its "now" the live database."""
     return {
         **_snapshot_as_json(report.now),
         "now": present and {**asdict(present), "differs": present.differs_from(report.now.size, report.quota_bytes)},
@@ -296,6 +311,7 @@ def _snapshot_as_json(measured: Measured) -> dict[str, Any]:
 
 def _node_as_json(node: Node, *, with_growth: bool) -> dict[str, Any]:
     def sums(usage: Usage) -> dict[str, int | None]:
+        """Return the usage as JSON, with the growth in place of the fields that have the earlier snapshot's sums."""
         return {
             **{name: value for name, value in usage._asdict().items() if not name.startswith("earlier")},
             "growth_keys": usage.keys - usage.earlier_keys if with_growth else None,

@@ -1,4 +1,8 @@
-"""How fast a database grows, and when it reaches its quota."""
+"""Computes how fast a database grows, and when it reaches its quota, for `space`.
+
+The pace is the growth from an `earlier` snapshot to the chosen one. That is called `now`, although it may be hours old.
+The forecast assumes that the growth goes on at the same pace.
+"""
 
 from __future__ import annotations
 
@@ -21,10 +25,11 @@ class Size:
 
     at: datetime
     size_bytes: int  # of its file, which is what the quota limits
-    in_use_bytes: int
-    has_nospace: bool = False  # etcd raises this alarm before the write that would exceed the quota
+    in_use_bytes: int  # the file without its free pages
+    has_nospace: bool = False  # etcd has raised its NOSPACE alarm
 
     def is_full(self, quota_bytes: int) -> bool:
+        # etcd raises the alarm before the write that would exceed the quota, so a full database may be just below it.
         return self.has_nospace or self.size_bytes >= quota_bytes
 
 
@@ -33,7 +38,8 @@ def earlier_than(name: SnapshotName, listed: Iterable[ListedSnapshot]) -> Snapsh
 
     That is the newest one of the same generation that is at least `PERIOD` older, or else the generation's oldest.
     """
-    # Imported snapshots share a generation number, but need not come from one cluster.
+    # A candidate must be earlier in history, which is the order of the names, and also by its time: a clock may have
+    # been wrong. An imported snapshot has no candidate, because imports need not come from one cluster.
     older = [
         snapshot.name
         for snapshot in listed

@@ -36,7 +36,7 @@ class SpaceReport:
 
     # Of the keys below the prefix.
     tree: Node
-    most_versions: tuple[Entry, ...]
+    most_versions: tuple[Entry, ...]  # the keys with the most versions in the history
 
     @property
     def bytes_per_day(self) -> int | None:
@@ -51,7 +51,9 @@ def space_report(
     index: KeyIndex, earlier: KeyIndex | None, prefix: bytes, shape: Shape, quota_bytes: int
 ) -> SpaceReport:
     """Return the report for a snapshot. `index` must have all keys; the prefix limits only the tree and the list."""
-    # The file's size after a defragmentation, without and with a compaction. An estimate may exceed the present size.
+    # Estimate the file's size after a defragmentation alone, and after a compaction and a defragmentation. Their
+    # difference is the size of the history, which a compaction frees. An estimate may exceed the file's real size, so
+    # it is capped: no saving may come out negative.
     size_bytes = index.database.size_bytes
     defragmented = min(size_bytes, index.defragmented_bytes(compacted=False))
     compacted = min(size_bytes, index.defragmented_bytes(compacted=True))

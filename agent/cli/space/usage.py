@@ -2,6 +2,9 @@
 
 A snapshot may have millions of keys. They arrive sorted, so the keys of each prefix are adjacent, and one pass sums
 them. Each prefix keeps only its largest children, so the memory does not grow with the keys.
+
+The pass is a chain of iterators. `_leaves` sums each snapshot's keys into the tree's leaves. `tree` merges the two
+snapshots' leaves. `_node` and `_children` call each other to group those, one level at a time.
 """
 
 from __future__ import annotations
@@ -43,8 +46,8 @@ class Node(NamedTuple):
     is_key: bool
     usage: Usage
     children: tuple[Node, ...] = ()  # the largest first
-    others: int = 0  # the number of smaller children
-    others_usage: Usage = NO_USAGE
+    others: int = 0  # the number of children that were too small to be kept in `children`
+    others_usage: Usage = NO_USAGE  # their sums, which `usage` includes
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,12 +87,14 @@ def _leaves(prefix: bytes, sizes: Iterable[Sizes], shape: Shape) -> Keys:
     for /a/x, and /b gives its own.
     """
     # This loop runs for every key, so it adds plain numbers, and builds a Usage only for each leaf.
-    first_key = leaf_prefix = None  # of the leaf that is being summed; no prefix if that is a single key
+    # The leaf that is being summed. `first_key` is None before the first leaf. `leaf_prefix` is also None for a leaf
+    # that is a single key, so that the next key always begins another leaf.
+    first_key = leaf_prefix = None
     # The leaf's sums, as in `Usage`. `stored`, `current` and `data` are bytes, and `stored - current` is the history.
     keys = versions = stored = current = data = 0
     for key, its_versions, its_stored, its_current, its_data in sizes:
         if leaf_prefix is None or not key.startswith(leaf_prefix):
-            if not key.startswith(prefix):
+            if not key.startswith(prefix):  # outside the tree
                 continue
 
             # This key begins another leaf, so the last one is complete.
@@ -111,7 +116,10 @@ def _leaves(prefix: bytes, sizes: Iterable[Sizes], shape: Shape) -> Keys:
 
 
 def _last_level(prefix: bytes, key: bytes, shape: Shape) -> bytes | None:
-    """Return a key's prefix on the tree's last level, or None if the key itself is a node."""
+    """Return a key's prefix on the tree's last level, or None if the key itself is a node.
+
+    With depth 2 below the empty prefix, /a/b/c gives /a/b/, and /a/b gives None.
+    """
     for _ in range(shape.depth):
         prefix, is_key = child_of(prefix, key, shape.separator)
         if is_key:
@@ -145,6 +153,8 @@ def _node(prefix: bytes, keys: Keys, depth: int, shape: Shape) -> Node:
 
 def _children(prefix: bytes, keys: Keys, depth: int, shape: Shape) -> Iterator[Node]:
     """Yield each key and each prefix directly below `prefix`, in order."""
+    # `child_of` gives the child that a key belongs to: the next longer prefix, or the key itself if it has no further
+    # separator. `groupby` can collect each child's keys, because they are adjacent.
     for (path, is_key), group in groupby(keys, lambda item: child_of(prefix, item[0], shape.separator)):
         if is_key:
             yield Node(path, is_key=True, usage=_total(usage for _, usage in group))

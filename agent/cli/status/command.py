@@ -1,7 +1,8 @@
 """`etcd-asg-agent status`: prints the cluster's summary, and the latest round of one agent.
 
-On an instance it needs only one HTTP request. To start quickly, it imports the rules and the clients only if that
-fails.
+On an instance it needs only one HTTP request, to the local agent. If that agent does not answer, or the cluster was
+named, `fallback.py` gets the status in another way. Only then are the rules and the clients imported, so that the usual
+case starts quickly. Both ways give a `Shown`: the status as a JSON document and as lines, and what went wrong.
 """
 
 from __future__ import annotations
@@ -53,8 +54,8 @@ def show_status(args: argparse.Namespace) -> int:
 
 
 def _show(shown: Shown, args: argparse.Namespace) -> int:
-    """Print the status, and return the exit code."""
-    status = shown.document
+    """Print the status, and return the exit code. Only with `--check` does the cluster's health affect that code."""
+    status = shown.document  # None: nothing could be read
     if args.watch and not args.json:
         console.clear_screen()
     if status is not None and args.json:
@@ -65,6 +66,8 @@ def _show(shown: Shown, args: argparse.Namespace) -> int:
 
     if shown.warning:
         console.note(f"warning: {shown.warning}")
+    # `trouble` is why the command fails. It can come with a status, as when the local agent is down and the command has
+    # read the facts itself.
     if status is None or shown.trouble:
         console.note(f"etcd-asg-agent: {shown.trouble}")
         return EXIT_FAILED
@@ -75,7 +78,7 @@ def _show(shown: Shown, args: argparse.Namespace) -> int:
 
 def _statuses(settings: Settings, args: argparse.Namespace) -> Iterator[Shown]:
     """Yield a fresh status each time: the local agent's if it answers, and otherwise that of `Fallback`."""
-    fallback = None
+    fallback = None  # made when it is first needed, and kept, so that `--watch` reuses its session of AWS
     while True:
         # `local` is one of three things:
         # - a dictionary: the local agent's status;
@@ -83,6 +86,7 @@ def _statuses(settings: Settings, args: argparse.Namespace) -> Iterator[Shown]:
         # - None: the cluster was named, as by `--cluster`, so there is no local agent to ask.
         local = None if settings.named else _ask_local_agent(settings)
         if isinstance(local, dict):
+            # Another cluster's agent may listen at this address. Its status is shown, but with a warning.
             ours = settings.cluster.name
             theirs = local.get("cluster", settings.cluster.name)
             mismatch = f"the agent at http.listen is of cluster {theirs}, but the settings name {ours}"
@@ -96,6 +100,7 @@ def _statuses(settings: Settings, args: argparse.Namespace) -> Iterator[Shown]:
 
 
 def _ask_local_agent(settings: Settings) -> dict[str, Any] | Unavailable:
+    """Return the local agent's status with a newly made summary, or else why it did not answer."""
     try:
         return read_agent_status(settings, fresh=True)
     except Unavailable as trouble:
