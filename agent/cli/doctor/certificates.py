@@ -174,11 +174,11 @@ def check(mode: str, pairs: Sequence[Pair], account: Account | None, now: dateti
     if mode == "off":
         summary = "off: traffic is unencrypted, and any client that reaches etcd's ports can read and write"
         yield ok("tls", summary)
+    elif mode == "ca" and not pairs:
+        yield ok("tls", "ca: no certificates yet; the agent issues them before it starts etcd")
     elif not pairs:
         impact = "an expired certificate cuts this instance off from the cluster"
         yield unknown("tls", f'tls.mode is "{mode}", and no files are named', impact, "check the agent's metrics")
-    if mode == "ca" and not pairs:
-        yield ok("tls", "ca: no certificates yet; the agent issues them before it starts etcd")
 
     for pair in pairs:
         yield from _pair(pair, now)

@@ -122,3 +122,8 @@ def test_disabled_tls_is_mentioned() -> None:
 
 def test_an_unfinished_change_of_mode_is_a_warning() -> None:
     assert [each.level for also in ("", "off", "files") for each in check_change(also)] == [Level.WARNING] * 2
+
+
+def test_before_the_first_issue_there_is_one_finding() -> None:
+    (found,) = check("ca", (), None, NOON)
+    assert "no certificates yet" in str(found)
