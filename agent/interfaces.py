@@ -113,7 +113,7 @@ class Cloud(Protocol):
         ...
 
     def heartbeat_hook(self, transition: Transition) -> None:
-        """Call RecordLifecycleActionHeartbeat for this instance's hooks for the transition, if there are any."""
+        """Send a heartbeat to this instance's hooks for the transition. Raise `Refused` if it has none."""
         ...
 
     def protect(self, protected: bool) -> None:
