@@ -1,12 +1,16 @@
 """Password login to etcd, for clusters with authentication where no certificate identifies the agent.
 
-- A token is requested only after etcd has rejected a call. No token is used while authentication is off, or if the
-  certificate's common name is an administrator. etcd checks before it acts, so the call is safe to resend.
+A login exchanges the password for a token, which is then sent with each call. The client takes the token for a call
+from `Tokens.metadata`. If the call fails, `Tokens.renew` logs in, and says whether to send the call again.
+
+- A token is requested only after etcd has rejected a call. So none is used while authentication is off, or if the
+  certificate's common name is an administrator. A rejected call has had no effect, so it is safe to resend.
 - Raft replicates a token to every member. A member drops it five minutes after its last use there, and on exit.
 - A learner accepts tokens but issues none, so it is sent a token from another member.
 - A token names the raft index at which it was issued, and etcd waits until it has applied that index. A token from an
-  earlier cluster can therefore block calls, so it is dropped with the process or cluster that issued it. A restore
-  normally prevents that block by raising the raft index, but not if most initial members run older agents.
+  earlier cluster may name an index that the new cluster has not reached, and then blocks each call. So a token is
+  dropped when its member falls silent, or another cluster answers at its endpoint. A restore normally prevents that
+  block by raising the raft index, but not if most initial members run older agents.
 - The password is read from its file on each use and never kept.
 - A wrong password is a local fault, not a cluster failure. It is retried only after a pause, because each attempt costs
   etcd 0.1 s of CPU (bcrypt).
@@ -38,17 +42,18 @@ from agent.system.encoding import encoding_of
 Metadata = tuple[tuple[str, str], ...]
 
 RETRY_PAUSE: Final = timedelta(seconds=10)
-"""The time before a rejected password is sent to the same member again."""
+"""The time before a rejected password is sent to the same member again, and between two logins for learners."""
 
 LOGIN_TIMEOUT: Final = timedelta(seconds=3)
 
-# The ends of etcd's error messages.
+# The ends of etcd's error messages. `NOT_PERMITTED` are those for a user that lacks the permission, or does not exist.
 AUTH_DISABLED: Final = "authentication is not enabled"
 NOT_PERMITTED: Final = ("etcdserver: permission denied", "auth: permission denied", "name not found", "user not found")
 IS_A_LEARNER: Final = "rpc not supported for learner"
 
 HOW_TO_LOG_IN: Final = "put it into a file (mode 0600), and add --set auth.password_file=PATH"
-"""It advises a flag, because an environment variable would also apply to clusters that have no user."""
+"""The advice if no password file is set. It names a flag, because an environment variable would also apply to clusters
+that have no user."""
 
 GROUP_AND_OTHER_BITS: Final = stat.S_IRWXG | stat.S_IRWXO
 
@@ -61,11 +66,16 @@ class Login:
     password_file: Path | None  # None: for a named cluster (`--cluster`), whose published settings have no paths
 
     def password(self) -> str:
-        """Read the password. Raise Unavailable(OURS) if the file is unreadable, empty or open to other users."""
+        """Read the password. Raise LoginRefused if the file is unset, unreadable, empty or open to other users.
+
+        LoginRefused is an Unavailable with the reason OURS.
+        """
         path = self.password_file
         if path is None:
             raise LoginRefused(f"etcd needs the password of its user {self.user!r}: {HOW_TO_LOG_IN}")
 
+        # `encoding_of` chooses the encoding from the first bytes. One character more than the limit is read, so that a
+        # line that is too long is noticed.
         try:
             with path.open("rb") as file:
                 mode = stat.S_IMODE(path.stat().st_mode)
@@ -114,20 +124,26 @@ class Tokens:
         return () if token is None else (("token", token),)
 
     def forget(self, endpoint: ClientUrl) -> None:
-        """Drop the token of a member that has exited, or that the token blocks."""
+        """Drop the endpoint's token. The client calls this if Status gets no response there.
+
+        The member may have exited, and lost its tokens. Or the token itself may block the call.
+        """
         with self._lock:
             self._by_endpoint.pop(endpoint, None)
 
     def note_cluster(self, endpoint: ClientUrl, cluster: int) -> None:
-        """Drop the token if another cluster now answers. If Status needs no token, nothing else reveals that."""
+        """Take note of the cluster ID in a Status response, and drop the token if another cluster has issued it.
+
+        If Status needs no token, it succeeds with the old one, and nothing else would reveal the change of cluster.
+        """
         if self._by_endpoint and self._clusters.get(endpoint, cluster) != cluster:
             self.forget(endpoint)
 
     def renew(self, link: Link, error: Any, timeout: timedelta) -> bool:
         """Renew the token after a failed call, and return whether to resend the call.
 
-        Return False if the call failed for another reason or no login is configured. Raise Unavailable(OURS) if the
-        password cannot be read or etcd rejects it.
+        `error` is gRPC's error. Return False if a login cannot help, or none is configured. Raise LoginRefused if the
+        password cannot be read or etcd rejects it, and Unavailable if the login fails for another reason.
         """
         # A login helps if etcd wants a token, or if the certificate's user lacks the permission.
         details = error.details() or ""
@@ -147,17 +163,18 @@ class Tokens:
     def _authenticate(self, link: Link, login: Login, timeout: timedelta, failed_token: str) -> bool:
         """Get a token for the endpoint, unless authentication is off. Return True (resend), or raise Unavailable.
 
-        `failed_token` is the one that etcd has just rejected, or "" if the call had none.
+        `failed_token` is the one that etcd has just rejected, or "" if the call had none. The caller holds the lock.
         """
         try:
             self._by_endpoint[link.endpoint] = self._request_token(link, login, timeout)
         except lib.grpc.RpcError as error:
             details = error.details() or ""
             if details.endswith(AUTH_DISABLED):
-                return True  # 3.4 rejects an old token even while authentication is off
+                return True  # resend without a token: 3.4 rejects an old one even while authentication is off
             if details.endswith(IS_A_LEARNER) and self._borrow_token(link.endpoint, login, timeout, failed_token):
                 return True
 
+            # Only a rejected login starts the pause. After another failure, such as a timeout, the next call may retry.
             rejected = details.startswith(AUTHENTICATION)
             message = f"Authenticate as {login.user!r} at {link.endpoint}: {details or error.code().name}"
             fault = LoginRefused(message) if rejected else Unavailable(UnknownReason.FAILED, message)
@@ -165,7 +182,7 @@ class Tokens:
                 self._rejections[link.endpoint] = _Rejection(perf_counter(), fault.unknown.detail)
             raise fault from None
 
-        self._voter = link
+        self._voter = link  # it has issued a token, so it is no learner
         self._rejections.pop(link.endpoint, None)
         return True
 
@@ -178,7 +195,7 @@ class Tokens:
         return self._newest
 
     def _borrow_token(self, learner: ClientUrl, login: Login, timeout: timedelta, failed_token: str) -> bool:
-        """Give the learner another member's token. Return False if there is none."""
+        """Store another member's token for the calls to this learner. Return False if there is none."""
         # Ask a voter for a new token if there is none yet, or if the newest has just failed. A learner does not know
         # the tokens that were issued before it joined.
         if self._newest in ("", failed_token) and self._voter is not None and perf_counter() > self._borrow_after:
@@ -189,5 +206,5 @@ class Tokens:
         if not self._newest:
             return False
         self._by_endpoint[learner] = self._newest
-        self._clusters.pop(learner, None)  # that entry described the learner's previous token
+        self._clusters.pop(learner, None)  # that cluster ID belonged to the learner's previous token
         return True

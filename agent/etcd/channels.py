@@ -1,7 +1,10 @@
 """One gRPC channel per etcd endpoint, plain or TLS, created by python-etcd3.
 
-A channel is opened on first use. It is closed when it is the least recently used of a full pool, or when the TLS files
-change, because gRPC reads them only once. `Link` lists the available methods and their message types.
+A `Link` is one channel with the etcd calls that can be made on it. A `LinkPool` shares links between threads. It opens
+a link on first use, and closes the least recently used one when it is full. It closes all of them when the TLS files
+change, because gRPC reads those files only once for a channel.
+
+`lib` imports gRPC and python-etcd3 on first use. This file sets no deadlines and translates no errors of calls.
 """
 
 from __future__ import annotations
@@ -54,8 +57,10 @@ MessageLimits = tuple[tuple[str, int], ...]
 """gRPC's options for the largest message, as names and values. -1 means no limit."""
 
 SMALL_MESSAGES: Final = (("grpc.max_receive_message_length", 4 << 20), ("grpc.max_send_message_length", 64 << 10))
+"""The default: 4 MiB for a response, and 64 KiB for a request."""
+
 ANY_MESSAGES: Final = (("grpc.max_receive_message_length", -1), ("grpc.max_send_message_length", -1))
-"""For keys and values, which only etcd's `max-request-bytes` limits."""
+"""For `give-back`, which moves keys and values. Only etcd's `max-request-bytes` limits their size."""
 
 BATCH_SIZE: Final = 16
 """The number of endpoints that are queried at once. It exceeds the size of a cluster."""
@@ -74,8 +79,8 @@ class TlsFiles:
     cert: Path | None = None
     key: Path | None = None
     first_ca: Path | None = None
-    """The operator's CA during a change of the TLS mode (`tls.also`). `ca` is then a bundle of both modes' CAs, and
-    this file is trusted until that bundle has been written."""
+    """The operator's CA, set only while `tls.also` is "ca". `ca` is then a bundle of both modes' CAs, which may not
+    have been written yet. Until it has, this file is trusted in its place."""
     prepare: Callable[[], None] | None = field(default=None, compare=False)
     """Writes the files when a connection needs them, as on an operator's machine. It may raise Unavailable."""
 
@@ -105,7 +110,10 @@ class TlsFiles:
         return tuple((file.st_mtime_ns, file.st_ino, file.st_size) for file in files)
 
     def context(self, *, server: bool = False) -> ssl.SSLContext:
-        """Return a context that verifies the other side as etcd does. Raise Unavailable if a file is unusable."""
+        """Return a context that verifies the other side as etcd does. Raise Unavailable if a file is unusable.
+
+        This is for connections through Python's `ssl`. gRPC needs no context, and gets the paths of the files.
+        """
         try:
             self.stamp()  # only to prepare and check the files
             context = tls_contexts.verifying(self.trusted, server=server)
@@ -208,7 +216,7 @@ class Link:
 
 
 def _blob_of(message: bytes) -> bytes:
-    """Return field 3 of an etcdserverpb.SnapshotResponse, or no bytes if it is absent."""
+    """Return the snapshot's bytes in one etcdserverpb.SnapshotResponse. They are its field 3, which may be absent."""
     return bytes_fields(message).get(3, b"")
 
 
@@ -220,7 +228,7 @@ class LinkPool:
         self._limits = limits
         self._lock = threading.Lock()
         self._open: OrderedDict[ClientUrl, Link] = OrderedDict()  # the least recently used comes first
-        self._stamp: object = None  # of the TLS files that the open channels have read
+        self._stamp: object = None  # the `TlsFiles.stamp` of the files that the open channels have read
 
     def to(self, endpoint: ClientUrl) -> Link:
         """Return the shared channel to this endpoint. Raise Unavailable if the URL or the TLS files are unusable."""
@@ -237,13 +245,17 @@ class LinkPool:
             return link
 
     def is_open(self, endpoint: ClientUrl) -> bool:
+        """Return whether the pool has a channel to this endpoint. That does not show that the channel is connected."""
         with self._lock:
             return endpoint in self._open
 
     def dedicated(self, endpoint: ClientUrl) -> Link:
-        """Open an unshared channel for a long call. The caller closes it."""
+        """Open a channel outside the pool. The caller closes it.
+
+        The pool never closes this channel, so it suits a long call such as a snapshot. Nor does it evict a shared one.
+        """
         with self._lock:
-            self._close_if_tls_changed(endpoint)
+            self._close_if_tls_changed(endpoint)  # this also prepares and checks the TLS files
         return self._connect(endpoint)
 
     def close(self) -> None:
@@ -251,7 +263,10 @@ class LinkPool:
             self._close_all()
 
     def _close_if_tls_changed(self, endpoint: ClientUrl) -> None:
-        """Close all shared channels if a TLS file has changed. Another thread's call then fails as Unavailable."""
+        """Close all shared channels if a TLS file has changed. The caller holds the lock.
+
+        A call that another thread is making on one of them then fails as Unavailable.
+        """
         # A plain endpoint may be asked before there are any certificates, so the files must not be read for it.
         if self._tls is None or not is_tls(endpoint):
             return

@@ -1,4 +1,11 @@
-"""Makes the status if the local agent is down, or if this machine is no instance of the cluster."""
+"""Makes the status if the local agent is down, or if this machine is no instance of the cluster.
+
+Normally `status` only prints what the local agent answers. There are two ways to do without that answer:
+
+- Off an instance, ask the cluster's agents, or else show what AWS knows (`remote.py`).
+- On an instance, read etcd, EC2 and the bucket as its agent would. The command then fails, because the agent should
+  have answered, but it still prints the status.
+"""
 
 from __future__ import annotations
 
@@ -29,11 +36,15 @@ class Fallback:
 
     def __init__(self, settings: Settings, args: argparse.Namespace) -> None:
         self._wiring = Wiring(settings)
-        self._reader = reader_of(args, settings)
+        self._reader = reader_of(args, settings)  # rewords an agent's advice for a machine that is no instance
 
     def status(self, local_error: Unavailable | None) -> Shown:
-        """Return the status. `local_error` is why no agent answers at `http.listen`. None: the cluster was named."""
-        # Off an instance, ask the cluster's agents, or else show what AWS knows.
+        """Return the status, with `trouble` set if the command is to fail.
+
+        `local_error` is why no agent answers at `http.listen`. It is None if the cluster was named (`--cluster`),
+        because no local agent is asked then.
+        """
+        # Off an instance. For a named cluster, or if another agent has answered, the remote status is the result.
         if local_error is None or is_outside(self._wiring):
             shown = remote_status(self._wiring, self._reader)
             if local_error is None:
@@ -47,7 +58,7 @@ class Fallback:
                 return Shown(None, (), f"{local_error}; {shown.trouble}")
             return shown._replace(trouble=str(local_error))
 
-        # On an instance whose agent is down, read what that agent would. If that fails too, report only the agent.
+        # On an instance. If the direct read fails too, the only message is that the agent does not answer.
         try:
             return _read_directly(self._wiring.settings, local_error)
         except CallError:
@@ -59,8 +70,8 @@ def _read_directly(settings: Settings, local_error: Unavailable) -> Shown:
 
     This changes nothing. Raise Unavailable if IMDS does not answer.
     """
-    # Plan one round, and give it to the agent's own summariser. That is told the local agent's state, which the error
-    # shows: down after a refused connection, and otherwise unknown.
+    # Decide one round without carrying out its action, and summarise it with the agent's own code. The summary gets the
+    # local agent's state from the error: down after a refused connection, and otherwise unknown.
     wiring = wire(settings)
     history = known_or(history_file.read(settings.etcd.data_root), ())
     summariser = Summariser(wiring.policy, lambda: state_after(local_error), history)
@@ -68,6 +79,7 @@ def _read_directly(settings: Settings, local_error: Unavailable) -> Shown:
     summariser.note(planned, judge(planned, wiring.policy), carried_out=False)  # `judge` evaluates the proof of loss
     summary = summariser.refresh(summary_clients(wiring), watched=True)
 
+    # These are the fields of `/status` that can be filled without an agent. `agent_down` makes `screen` say so.
     status = {
         "cluster": wiring.policy.cluster,
         "instance": wiring.me.instance,
@@ -83,4 +95,5 @@ def _read_directly(settings: Settings, local_error: Unavailable) -> Shown:
         Kind.NO_CERTIFICATE.matches(problem) and wiring.me.instance in problem.what for problem in problems
     )
     trouble = CANNOT_SERVE_HTTPS if settings.http.tls and lacks_certificate else str(local_error)
+    # The warning from `unlisted` says that members may be missing, if EC2 did not list the instances.
     return Shown(status, screen(status), trouble, unlisted(planned.observation))

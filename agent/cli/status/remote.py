@@ -1,4 +1,9 @@
-"""Makes the status off an instance: that of the deciding agent, or else what EC2 and the bucket know."""
+"""Makes the status on a machine that is no instance of the cluster, such as an operator's laptop.
+
+The command asks the cluster's agents, which may disagree. It shows the status of the "deciding" agent: the best
+informed one, where evidence of a quorum wins. If no agent answers, it shows what EC2 and the bucket know. In both cases
+a `Reader` then rewords the advice, so that it can be followed from this machine.
+"""
 
 from __future__ import annotations
 
@@ -38,13 +43,14 @@ def remote_status(wiring: Wiring, reader: Reader) -> Shown:
     """Return the status for a machine that is no instance. It has `trouble` only if nothing at all could be read."""
     sight = look(wiring, read_fleet(wiring))
     agents = sight.agents
-    summary = sight.summary
-    state = sight.aws
+    summary = sight.summary  # the deciding agent's, if it has one; without an agent, it is made from `state`
+    state = sight.aws  # what EC2 and the bucket know; None if an agent has answered
     trouble = ""
 
     # 1. Lay out the deciding agent's status or, if no agent has answered, what AWS knows.
     if (status := agents.deciding) is not None:
-        unanswered = {} if reaches_quorum(status) else agents.unanswered  # with a quorum, the summary has their state
+        # With a quorum, the summary already shows the state of the agents that did not answer this command.
+        unanswered = {} if reaches_quorum(status) else agents.unanswered
         document = {**status, "unanswered": plain(unanswered)}
         lines = [*screen(status, reader), *_unanswered(unanswered)]
     else:
@@ -69,6 +75,7 @@ def remote_status(wiring: Wiring, reader: Reader) -> Shown:
 
 
 def _unanswered(unanswered: dict[str, Unknown]) -> Iterator[Text]:
+    """Yield a line for each instance whose agent gave no status, with the reason."""
     return fact_lines(("no answer", Text(f"{name}: {why.detail}", Tone.WARNING)) for name, why in unanswered.items())
 
 
@@ -82,7 +89,7 @@ def _log_in(summary: Summary | None, settings: Settings) -> Iterator[Text]:
 
 
 def _document(policy: Policy, summary: Summary, state: AwsState, agents: Agents) -> dict[str, Any]:
-    """Return the fields of an agent's `/status` that AWS can fill."""
+    """Return the output of `--json` if no agent has answered: the fields of an agent's `/status` that AWS can fill."""
     facts = as_observation(state)
     if state.chunk != NOT_ASKED:
         key = "unknown" if isinstance(state.chunk, Unknown) else "newest"
@@ -98,7 +105,7 @@ def _instances(state: AwsState) -> Iterator[Text]:
     if not isinstance(fleet, Fleet) or not fleet.instances:
         return
 
-    # Of a large fleet, show the oldest live instances.
+    # Only `MAX_INSTANCES` rows are shown. Live instances are chosen first, and among them the oldest.
     listed = sorted(fleet.instances, key=lambda instance: (not instance.live, instance.launched_at))
     shown = sorted(listed[:MAX_INSTANCES], key=lambda instance: instance.id)
     rows = [
@@ -144,11 +151,13 @@ def _facts(summary: Summary, state: AwsState, document: Status, policy: Policy) 
     for label, text in wording.facts(summary):
         yield label, Text(_newest_chunk(state)) if label == "log archive" else text
 
+    # `unknown_facts` lists the reads that failed. None says that no blockers of a recovery name any of them already.
     unseen = (ONLY_AGENTS_KNOW, *unknown_facts(document["observation"], None))
     yield from (("not seen", Text(fact, Tone.WARNING)) for fact in unseen)
 
 
 def _generation(state: AwsState) -> str:
+    """Return the newest generation's number and age, with a note if it is known not to run here."""
     head = state.observed.head
     formed = state.observed.formed
     if not isinstance(head, GenerationRecord):
@@ -162,6 +171,7 @@ def _generation(state: AwsState) -> str:
 
 
 def _newest_chunk(state: AwsState) -> str:
+    """Return the age of the log archive's newest chunk, in words."""
     if isinstance(state.chunk, ListedChunk):
         return f"newest chunk {duration(timedelta(seconds=state.chunk.age_seconds))} ago; an idle cluster ships none"
     return "no chunk of this generation" if state.chunk is None else "unknown"

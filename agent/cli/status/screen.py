@@ -1,4 +1,9 @@
-"""Lays out a status as the lines of the terminal."""
+"""Lays out a status as the lines of the terminal. A status is the JSON that an agent serves at `/status`.
+
+From top to bottom, the screen has the verdict with its advice, the further problems, the table of members, labelled
+facts about the cluster, the agent's own work, and the last changes. `agent.summary` chooses the words. Each line is a
+`Text`, whose tone says how bad its news is.
+"""
 
 from __future__ import annotations
 
@@ -19,12 +24,12 @@ CHANGES_SHOWN = 3
 
 
 class Shown(NamedTuple):
-    """One status, as JSON and as lines."""
+    """What the command prints for one status."""
 
-    document: Mapping[str, Any] | None  # None: nothing could be read
-    lines: Iterable[Text] = ()
-    trouble: str = ""  # why the command fails; "": it does not
-    warning: str = ""
+    document: Mapping[str, Any] | None  # the status as JSON; None: nothing could be read
+    lines: Iterable[Text] = ()  # the same for the terminal; it may be a generator, so read it only once
+    trouble: str = ""  # why the command fails, printed after the status; "": it does not fail
+    warning: str = ""  # printed after the status too, but does not make the command fail
 
 
 def screen(status: Mapping[str, Any], reader: Reader | None = None) -> Iterator[Text]:
@@ -39,7 +44,7 @@ def screen(status: Mapping[str, Any], reader: Reader | None = None) -> Iterator[
     else:
         yield from _cluster(summary, reader or reader_in(status))
 
-    if status.get("agent_down"):
+    if status.get("agent_down"):  # set by `fallback.py`, which has made this status in the agent's place
         yield Text("The agent here does not answer, so this command read etcd, EC2 and the bucket itself.", Tone.BAD)
     else:
         yield from map(Text, status_lines(status))
@@ -68,6 +73,7 @@ def _cluster(summary: Summary, reader: Reader) -> Iterator[Text]:
 
 def verdict_lines(summary: Summary, reader: Reader) -> list[Text]:
     """Return the verdict with its advice, then each further problem with its own, and last an empty line."""
+    # A briefing is what is shown of one problem. There is always one for the verdict, even without any problem.
     first, *further = briefings(summary, reader)
     lines = [
         Text(first.headline, wording.tone_of(summary)),
@@ -75,7 +81,7 @@ def verdict_lines(summary: Summary, reader: Reader) -> list[Text]:
         Text(wording.impact(summary)),
         *_instructions(first.alternatives),
     ]
-    if first.entry is not None:
+    if first.entry is not None:  # the name of the problem's entry in the runbook
         lines.append(Text(f"More: etcd-asg-agent runbook {first.entry}"))
 
     for briefing in further:
@@ -88,6 +94,7 @@ def verdict_lines(summary: Summary, reader: Reader) -> list[Text]:
 
 
 def _instructions(instructions: Iterable[Instruction], indent: str = "") -> Iterator[Text]:
+    """Yield each instruction's sentence, and below it any commands to paste, set off by empty lines."""
     for instruction in instructions:
         yield Text(indent + instruction.sentence)
         if instruction.script:

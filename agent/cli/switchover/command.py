@@ -1,4 +1,9 @@
-"""`etcd-asg-agent switchover [--to ID]`: transfers raft leadership to another voter, and confirms the result."""
+"""`etcd-asg-agent switchover [--to ID]`: transfers raft leadership to another voter, and confirms the result.
+
+1. Read what could make a voter unfit to lead: its status, its instance's state in EC2, and any spot notice.
+2. Choose the new leader (`plan.py`). Then probe the members, and choose again.
+3. Ask the old leader once to hand over, and poll the members until the new one leads.
+"""
 
 from __future__ import annotations
 
@@ -74,12 +79,17 @@ def switchover_with(
     clients: Wiring,
     with_spot_notice: Callable[[Sequence[Member]], frozenset[MemberId]],
 ) -> int:
-    """Transfer the leadership and print the result. A hold is reported, but does not prevent the transfer."""
+    """Transfer the leadership, print the result and return 0. A failure raises a CallError.
+
+    `with_spot_notice` returns those of the given voters whose instances have a spot interruption notice. A hold is
+    reported, but does not prevent the transfer.
+    """
     switchover = Switchover(clients.etcd, partial(clients.clock.sleep, CHECK_PAUSE), clients.policy.preferred)
 
     fleet = _read_fleet(clients)
     # This machine's own address is added, so that on an instance the command works while EC2 does not answer.
     addresses = [clients.me.private_ip, *(instance.private_ip for instance in (fleet.up if fleet else ()))]
+    # This refuses if members of two clusters answer at these addresses, because the wrong cluster could be changed.
     membership = require_one_quorum(clients.etcd, client_urls(clients.policy, addresses))
     transfer = switchover.run(membership, fleet, with_spot_notice(membership.voters), args.to)
 
@@ -96,7 +106,8 @@ def switchover_with(
 
 
 def _read_fleet(clients: Wiring) -> FleetDescription | None:
-    """Return the instances that EC2 describes, if any. Warn unless the listing is complete."""
+    """Return the instances that EC2 describes, or None if it does not answer. Warn unless the listing is complete."""
+    # The empty set asks for no instances beyond the fleet. `desired_capacity_too` makes it read the groups afresh.
     listing = try_read(lambda: clients.cloud.fleet(frozenset(), desired_capacity_too=True))
     if isinstance(listing, Unknown):
         _warn(f"EC2 did not list the instances, so a terminating one may be chosen: {listing.detail}")
@@ -118,14 +129,19 @@ class Switchover:
         spot_interrupted: frozenset[MemberId],
         wanted: str | None,
     ) -> Transfer:
-        """Choose the new leader, and return once it leads. Raise a CallError otherwise."""
+        """Choose the new leader, and return the transfer once that member leads. Raise a CallError otherwise.
+
+        `wanted` is the value of `--to`. If it names the present leader, nothing is sent, and the result has that member
+        as both the old and the new leader.
+        """
+        # `Fitness` has all that is known about the members' health. A member that differs has the wrong data.
         statuses = self._statuses(membership)
         differing = read_differing(self.etcd, membership, self.preferred, statuses)
         candidates = Fitness(membership, statuses, fleet, spot_interrupted, differing)
         choice = choose(candidates, wanted)
 
-        # An idle cluster shows no hung disk. So before a transfer, probe the members and choose again. The first choice
-        # saves that write if there is nothing to do.
+        # An idle cluster shows no hung disk. So before a transfer, probe the members and choose again. A probe writes
+        # to the raft log, so it is left out if the first choice already shows that there will be no transfer.
         if isinstance(choice, Transfer) and choice.new_leader != choice.old_leader:
             choice = choose(replace(candidates, statuses=self._statuses(membership, probe=True)), wanted)
         if isinstance(choice, NoTransfer):
@@ -164,7 +180,8 @@ class Switchover:
 
 
 def _read_hold(clients: Wiring, fleet: FleetDescription | None) -> Hold | Unknown | None:
-    """Return the hold in a group's tag, or else the one in the bucket."""
+    """Return the hold in a group's tag, or else the one in the bucket. It is only shown, and decides nothing."""
+    # A quorum has answered, so a generation exists. A tag with the value `adopt` is no hold from then on.
     tagged = cluster_holds(fleet, has_generation=True)
     return tagged[0] if tagged else try_read(clients.bucket.hold)
 

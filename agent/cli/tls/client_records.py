@@ -1,8 +1,11 @@
 """What `tls issue` and `tls forget` do with the records of clients' certificates.
 
 Nothing renews a client's certificate, so the bucket has a record of each, from which `status` warns before it expires.
-A record belongs to a "place": a client's name together with a machine. `console.record` is unrelated: it adds fields to
-the output of `--json`.
+A record belongs to a "place": a client's name together with a machine. Each place has one record, so a renewal replaces
+the record of the certificate before it.
+
+`console.record` has nothing to do with these records: it adds fields to the output of `--json`. `changed` adds a line
+to what the command `history` shows.
 """
 
 from __future__ import annotations
@@ -35,11 +38,15 @@ NOT_RECORDED = (
 
 
 def this_machine() -> str:
+    """Return this machine's hostname as a place's machine, which is the default of `--machine`."""
     return machine_named(socket.gethostname())
 
 
 def record_issue(store: ClientStore, place: ClientPlace, record: ClientRecord, life: timedelta) -> None:
-    """Record a certificate that is already written, and say what warns of its expiry. A failure is only a warning."""
+    """Record a certificate whose files are already written, and tell the operator what warns of its expiry.
+
+    `life` is the lifetime that `--life` asked for. A failure of S3 is only a warning, because the certificate works.
+    """
     console.record(machine=place.machine, recorded=False)
 
     # A short-lived certificate is for one task. It gets no record, so only `history` shows that it was issued.
@@ -48,17 +55,19 @@ def record_issue(store: ClientStore, place: ClientPlace, record: ClientRecord, l
         console.say(TOO_SHORT)
         return
 
-    # Only a place's first certificate enters `history`, because daily renewals would fill that.
-    before = try_read(partial(store.record, place))
+    # Only a place's first certificate enters `history`, because daily renewals would fill the history. If the earlier
+    # record cannot be read, this certificate may be the first, so it enters too.
+    before = try_read(partial(store.record, place))  # None: the place has no record
     if not isinstance(before, ClientRecord):
         _record_in_history(place, record)
 
-    failure = try_read(partial(store.write, place, record))
+    failure = try_read(partial(store.write, place, record))  # `try_read` turns a failed write into an Unknown too
     if isinstance(failure, Unknown):
         console.note(f"{NOT_RECORDED}: {failure.detail}")
     else:
         console.record(recorded=True)
         console.say(f"Recorded as {place} (client/machine): `status` warns before it expires.")
+        # The record that was just replaced is of a certificate that is still valid, and may still be in use.
         if isinstance(before, ClientRecord) and before.expires_at > record.issued_at:
             console.say(
                 f"Nothing warns any more of the earlier certificate of {place}, valid until "
@@ -77,7 +86,8 @@ def _record_in_history(place: ClientPlace, record: ClientRecord) -> None:
 def _warn_of_other_hostnames(store: ClientStore, new: ClientPlace) -> None:
     """Warn if this hostname has added a record beside others of the same client.
 
-    A job in a container may have another hostname in each run. It would leave a record each time, and each would page.
+    A job in a container may have another hostname in each run. Each run would leave a record that no later run
+    replaces, and each of those records would alert the operator before it expires.
     """
     places = known_or(try_read(store.places), [])
     others = [place.machine for place in places if place.client == new.client and place != new]
@@ -91,14 +101,14 @@ def _warn_of_other_hostnames(store: ClientStore, new: ClientPlace) -> None:
 
 
 def forget(store: ClientStore, client: str, machine: str | None) -> None:
-    """Delete the client's record of this machine, or of all. Raise Refused if there is none."""
+    """Delete the client's record for `machine`, or all its records if that is None. Raise Refused if there is none."""
     places = store.places()
     chosen = [place for place in places if place.client == client and machine in (None, place.machine)]
     if not chosen:
         wanted = client if machine is None else ClientPlace(client, machine)
         raise Refused(f"{wanted} has no record, so nothing was changed. {_recorded(places)}", UnknownReason.OURS)
 
-    # The JSON result keeps this list itself, so it shows each deletion even if a later one fails.
+    # `console.record` keeps a reference to this list. So `--json` shows each deletion, even if a later one fails.
     forgotten: list[dict[str, str]] = []
     console.record(forgotten=forgotten)
     for place in chosen:
@@ -113,5 +123,6 @@ def forget(store: ClientStore, client: str, machine: str | None) -> None:
 
 
 def _recorded(places: list[ClientPlace]) -> str:
+    """Return the sentence that lists the recorded places, for the error about a place that has no record."""
     more = "; `etcd-asg-agent tls status` lists all" if len(places) > MOST_NAMED else ""
     return f"Recorded (client/machine): {', '.join(map(str, places[:MOST_NAMED])) or 'none'}{more}"

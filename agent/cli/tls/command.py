@@ -2,9 +2,19 @@
 
 The instance role may read the CA. A rotation needs an operator's AWS credentials, and the members' handshakes.
 
-A rotation has the steps "authority", "issues" and "alone", which `agent.tls.authorities` describes. The modules of
-`agent.tls` are imported late, because they load `cryptography`. A variable `clients` holds the API clients; elsewhere,
-"clients" are the applications that connect to etcd.
+The CAs are numbered, and stored in Parameter Store. `Authorities` says which numbers are trusted, and which one issues.
+`Keys` has one CA's two root certificates with their keys: `peers` for connections between members, and `clients` for
+the client port. A rotation replaces a CA with the next one. Each `tls rotate` takes one of three steps:
+
+1. "authority" creates the next CA. Both are trusted, and the old one still issues.
+2. "issues" lets the new CA issue.
+3. "alone" ends the trust in the old CA, and so "shuts out" each client that still has a certificate of it.
+
+A change of mode is another procedure: it moves the cluster to another `tls.mode` ("off", "files" or "ca"). Meanwhile,
+`tls.also` names a second mode that the members accept. `settings.named` is set if the settings come from `--cluster`.
+
+The modules of `agent.tls` are imported late, because they load `cryptography`. A variable `clients` holds the API
+clients; elsewhere, "clients" are the applications that connect to etcd.
 """
 
 from __future__ import annotations
@@ -170,6 +180,7 @@ def clients_need(step: str, number: int, issuer: Keys, now: datetime) -> str:
 
     # Before `issues`. A client that keeps its old bundle still works if the servers present a chain to a CA in it.
     # That chain has the new CA signed by the old one, and then the `older` certificates, each one CA further back.
+    # For example, if CA 3 issues now and `older` is CA 3 signed by CA 2, a bundle with CA 2 or later will do.
     bundle = f"give each client the new bundle (tls bundle). {READS_ONCE}"
     if not can_cross_sign(issuer.clients, now):
         return f"{bundle} must then be restarted, because the old CA cannot sign the new one."
@@ -190,7 +201,7 @@ def _print_clients_need(when: str, step: str | None, authorities: Authorities, k
 
 
 def _shut_out_by(step: str | None, clients: Wiring) -> list[str]:
-    """Return the warnings about the recorded clients that this step of a rotation shuts out."""
+    """Return the warnings about the recorded clients that this step shuts out. Only "alone" shuts out any."""
 
     def afterwards() -> ClientRecords:
         """Return the clients' records as they would be if only the newest CA were trusted."""
@@ -217,10 +228,12 @@ def _status(args: argparse.Namespace) -> int:
     if authorities is not None and (expired := _why_expired(keys[authorities.issuer])):
         console.note(f"warning: {expired}")
 
+    # If this machine cannot reach the members, `membership` is None, and `unreached` lists the instances as unchecked.
     membership, unreached, why_unreached = _reach(clients)
     members = unreached if membership is None else check_members(membership, peer_port, keys)
 
-    # 2. Find the next step, and the warnings. `change` is None unless the mode is changing.
+    # 2. Find the next step, and the warnings. `change` is None unless the mode is changing. `refused` says which of the
+    # two modes the change must not end in, and why. `certificates` has the state of each recorded client certificate.
     change = plan.change_step(tls.mode, tls.also, members)
     refused = (
         plan.refused_steps(tls.mode, tls.also, try_read(partial(_in_use, clients, membership))) if tls.also else ()
@@ -352,6 +365,7 @@ def _issue(args: argparse.Namespace) -> int:
 
     clients = _wiring(args)
     settings = clients.settings
+    # With the mode `files`, a certificate without a common name could act as another user through etcd's HTTP gateway.
     if args.no_common_name:
         plan.refuse_nameless(settings.tls.mode, settings.tls.also, partial(_handshakes, clients))
 
@@ -452,7 +466,8 @@ def _rotate(args: argparse.Namespace) -> int:
         console.say("It is safe now for the members; nothing was changed.")
         return 0
 
-    # 3. Take it. Each step is a parameter that is written once, so another operator may have been first.
+    # 3. Say which cluster changes, and take the step. Each step is a parameter that is written once, so `written` is
+    # False if another operator was first. The step "issues" also stores the chain from the new CA to the older ones.
     name_subject(settings)
     if step == "authority":
         written = store.create(number, whoami())
@@ -480,7 +495,8 @@ def _check_key(clients: Wiring, authorities: Authorities) -> None:
     named = settings.named
     trusted = frozenset(authorities.trusted)
 
-    # The agents' value is in their published settings. None: it is unknown.
+    # The agents' value is in the settings that they have published in the bucket. `agents_key` stays None if those
+    # cannot be read, or do not have it.
     publication = named.publication if named else try_read(clients.publications.newest)
     agents_key = None
     if isinstance(publication, Unknown):
@@ -516,11 +532,11 @@ def _init(args: argparse.Namespace) -> int:
         return _replace_expired(clients, existing, args.number)
 
     # Parameter Store has no CA. If the agents have published one, that CA was lost. The next number must then come from
-    # an instance's certificates, so refuse `--cluster`. The message goes on with "must run on an instance".
+    # an instance's certificates, so `--cluster` is refused. `require_an_instance` completes the sentence below.
     if settings.named is not None and settings.named.authorities:
         require_an_instance(settings, "the next number follows from the members' certificates, so `tls init`")
 
-    root = clients.data_root
+    root = clients.data_root  # where an instance keeps its certificates
     number = first_unused(None if root is None else read_issued(root), args.number)
     name_subject(settings)
     written = store.create(number, whoami())
@@ -538,7 +554,8 @@ def _init(args: argparse.Namespace) -> int:
 def _replace_expired(clients: Wiring, existing: Authorities, wanted: int | None) -> int:
     """Make a new CA the only trusted one, in place of an expired issuer. Raise Refused if that has not expired.
 
-    This skips the waits and the step `issues` of a rotation: no valid certificate is left that it could shut out.
+    `wanted` is `--number`. This skips the waits and the step `issues` of a rotation: no valid certificate is left that
+    it could shut out.
     """
     store = clients.authorities
     newest = existing.trusted[-1]
@@ -568,6 +585,7 @@ def _replace_expired(clients: Wiring, existing: Authorities, wanted: int | None)
 
 
 def _why_expired(keys: Keys) -> str:
+    """Return a message if the CA's root certificate for clients has expired, and "" otherwise."""
     from agent.tls.signing import why_expired
 
     return why_expired(keys.clients, SystemClock().wall())
@@ -596,6 +614,7 @@ def first_unused(issued: IssuedCertificates | None, wanted: int | None) -> int:
 
 def _wiring(args: argparse.Namespace, *, needs_authority: bool = True) -> Wiring:
     """Return the API clients. Raise Refused if the TLS mode is "off", or lacks the CA that the command needs."""
+    # A named cluster must have published the settings in `needs`, because their defaults may not be its values.
     settings = load_settings(args, needs=("tls.kms_key_id", "auth.user"))
     if settings.tls.mode == "off" or (needs_authority and not settings.tls.uses("ca")):
         message = f'tls.mode is "{settings.tls.mode}": the cluster has its own CA only with "ca"'
@@ -628,7 +647,7 @@ def _reach(clients: Wiring) -> tuple[Membership | None, Sequence[plan.Unchecked]
 
 
 def _membership(clients: Wiring) -> Membership:
-    """Return the member list, read through a quorum."""
+    """Return the member list, read through a quorum. On an instance, it is read as a round of its agent would."""
     from agent.cli.shared.planned_round import observe
     from agent.wiring.instance import wire
 
@@ -641,6 +660,7 @@ def _membership(clients: Wiring) -> Membership:
 
 
 def _handshakes(clients: Wiring) -> list[plan.Handshakes | plan.Unchecked]:
+    """Return what each member's handshakes show."""
     _, keys = _read(clients.authorities)
     return check_members(_membership(clients), clients.settings.etcd.peer_port, keys)
 
@@ -650,9 +670,10 @@ def _in_use(clients: Wiring, membership: Membership | None) -> frozenset[Feature
     if membership is None:
         raise Unavailable(UnknownReason.UNREACHABLE, "no member was reached from here")
     settings = clients.require_discovery().settings
-    record = clients.bucket.head(None)
+    record = clients.bucket.head(None)  # the newest generation; None says that no earlier one is known
 
-    # With authentication on and no `auth.user`, the agents log in by certificate. `those` keeps the true features.
+    # With authentication on and no `auth.user`, the agents log in by certificate. `those` returns the features whose
+    # value is true. `of_handover` adds the features of a handover that is under way.
     needs_certificate = not settings.auth.user and clients.etcd.authenticates(membership.via)
     own = those({Feature.AUTH_WITHOUT_PASSWORD: needs_certificate, Feature.HTTPS: settings.http.tls})
     return own | of_handover(record, applying_to(record, clients.bucket.handover()))

@@ -1,6 +1,8 @@
 """Reads from each member's TLS handshakes which CAs it trusts, and which issued its certificates.
 
-`tls rotate` and `tls status` judge by the handshakes: a member's files may have CAs that its etcd has not loaded.
+`tls rotate` and `tls status` judge by the handshakes, and not by a member's files: etcd loads its trusted CAs only when
+it starts. A server that asks for a client's certificate lists the CAs that it accepts, so no certificate is needed to
+read them. `keys` has the cluster's trusted CAs by number, and the results name CAs by these numbers.
 """
 
 from __future__ import annotations
@@ -31,22 +33,26 @@ def check_members(membership: Membership, peer_port: int, keys: Mapping[int, Key
 def check_member(member: Member, peer_port: int, keys: Mapping[int, Keys], within: timedelta) -> Handshakes | Unchecked:
     """Return the CAs that the member trusts on both ports, and those that issued its certificates.
 
-    `UNKNOWN_AUTHORITY` stands for any CA that is not in `keys`, such as the operator's own or a retired one.
+    `UNKNOWN_AUTHORITY` stands for any CA that is not in `keys`, such as the operator's own or a retired one. The result
+    is `Unchecked` if the member has no TLS URL, or a handshake fails. `within` is the timeout of each socket operation.
     """
     from agent.tls.handshake import read_handshake
     from agent.tls.signing import issuer_of, subject_of
 
-    # A handshake names a CA by its subject. Each of the cluster's CAs has one for each port.
+    # A handshake names a CA by its subject. Each numbered CA has two root certificates, one for each port.
     peer_cas = {subject_of(ca.peers.certificate): number for number, ca in keys.items()}
     client_cas = {subject_of(ca.clients.certificate): number for number, ca in keys.items()}
 
+    # Find the member's TLS URL. During a change of mode it may have a plain one too. A member that has never started
+    # has no client URL at all.
     name = member.name or str(member)
     plain = not all(map(is_tls, member.client_urls))
     url = urlsplit(next(filter(is_tls, member.client_urls), ""))
     if url.hostname is None or url.port is None:
         return Unchecked(name, "answers only plain text" if plain else "was never started", plain, only_plain=plain)
 
-    # During a change from or to plain text, the peer port may have no TLS. The client port then stands in for it.
+    # During a change from or to plain text, the peer port may have no TLS. The client port's handshake and CAs then
+    # count for both ports.
     try:
         client = peer = read_handshake(url.hostname, url.port, within)
         if any(map(is_tls, member.peer_urls)):
@@ -62,13 +68,16 @@ def check_member(member: Member, peer_port: int, keys: Mapping[int, Keys], withi
     at_peer = frozenset(peer_cas.get(authority, UNKNOWN_AUTHORITY) for authority in peer.authorities)
     trusts = (at_client & at_peer) | ((at_client | at_peer) & {UNKNOWN_AUTHORITY})
 
-    client_issuer, client_end = issuer_of(client.certificate)
-    peer_issuer, peer_end = issuer_of(peer.certificate)
+    client_issuer, client_expiry = issuer_of(client.certificate)
+    peer_issuer, peer_expiry = issuer_of(peer.certificate)
     issuers = frozenset(
         {client_cas.get(client_issuer, UNKNOWN_AUTHORITY), peer_cas.get(peer_issuer, UNKNOWN_AUTHORITY)}
     )
 
-    # If the issuer has a chain to earlier CAs, the server should present it, for clients with an old bundle.
+    # After a rotation, a client with an old bundle accepts the server only by a chain that leads to an earlier CA. So
+    # if the issuer has such a chain, the server should present it.
     owes_chain = client_issuer in client_cas and bool(keys[client_cas[client_issuer]].chain_at(SystemClock().wall()))
     omits_chain = owes_chain and not client.has_chain
-    return Handshakes(name, trusts, issuers, min(client_end, peer_end), answers_plain=plain, omits_chain=omits_chain)
+    return Handshakes(
+        name, trusts, issuers, min(client_expiry, peer_expiry), answers_plain=plain, omits_chain=omits_chain
+    )

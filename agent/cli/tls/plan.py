@@ -1,7 +1,16 @@
 """Chooses the next step of a rotation or of a change of mode from what the members' handshakes show. Pure.
 
-A rotation replaces the cluster's CA in three steps (`agent.tls.authorities`). A change of mode moves the cluster to
-another `tls.mode`, and meanwhile `tls.also` names a second mode that the members accept (docs/tasks/tls.md).
+A rotation replaces the cluster's CA with the next number in three steps. "authority" creates the new CA, and both are
+trusted. "issues" lets the new CA issue. "alone" ends the trust in the old one.
+
+A change of mode moves the cluster to another `tls.mode`: "off" (plain text), "files" (the operator's own CA and the
+certificate `tls.cert`) or "ca" (the cluster's CA). Meanwhile `tls.also` names a second mode that the members accept.
+Each step is an instance refresh with a new pair (mode, also). The way back takes the same steps in reverse:
+
+    from plain text   ("off", "")   -> ("ca", "off")   -> ("ca", ""), and likewise to "files"
+    from "files"      ("files", "") -> ("files", "ca") -> ("ca", "files") -> ("ca", "")
+
+A member that is `Unchecked` delays each step of a rotation, and each step of a change while `tls.also` is set.
 """
 
 from __future__ import annotations
@@ -41,17 +50,17 @@ REFRESH_FIRST = "Set tls.kms_key_id on the instances, let their role use the key
 
 @dataclass(frozen=True, slots=True)
 class Handshakes:
-    """What a member's TLS handshakes show. CAs are numbers.
+    """What a member's TLS handshakes show. Each CA is given by its number.
 
     `UNKNOWN_AUTHORITY` stands for any CA that Parameter Store does not list as trusted, such as the operator's own.
     """
 
     name: str
-    trusts: frozenset[int]
+    trusts: frozenset[int]  # the CAs whose certificates it accepts
     shows: frozenset[int]  # the issuers of its certificates on both ports
     expires_at: datetime  # of the certificate that expires first
     answers_plain: bool = False  # it answers plain text as well as TLS
-    omits_chain: bool = False  # its issuer has a chain, and the client port does not present it
+    omits_chain: bool = False  # its issuer has a chain to the earlier CAs, and the client port does not present it
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,18 +150,20 @@ def key_refusal(own: str, published: str | None, *, by_name: bool, is_in_use: bo
     - `by_name` says that the command has its settings from `--cluster`, and not from a settings file.
     - `is_in_use` says that the trusted CAs are encrypted with `own`.
     """
-    # An omitted key means AWS's key, which must not expose the CA by accident. So an omission passes only if:
-    # - it is that of a settings file, because published settings may be those from before an instance refresh,
-    # - the trusted CAs have AWS's key already, and
-    # - the agents name no other key.
+    # An omitted key means AWS's key, with which many more principals can read the CA. That must not happen by accident.
+    # So an omission passes only if all of this is true:
+    # - The settings come from a file. Published settings may be those from before an instance refresh that sets a key.
+    # - The trusted CAs have AWS's key already.
+    # - The agents name no other key.
     if not own and (by_name or not is_in_use or not is_ssm_key(published or "")):
         return (
             f"tls.kms_key_id is empty here, so the new CA would get {OPEN_KEY}. {REFRESH_FIRST}; a settings "
             f"file needs it too. To accept AWS's key, add --set tls.kms_key_id={SSM_KEY}"
         )
 
-    # The agents must be able to decrypt the new CA. Every agent can with AWS's key. Agents that name no key can with
-    # the one that is in use, because decrypting needs no setting. An unknown value is left to `key_warnings`.
+    # The agents must be able to decrypt the new CA. Every agent can decrypt with AWS's key. Agents that name no key can
+    # decrypt with the key that is in use, because decrypting needs no setting. If the agents' value is unknown,
+    # `key_warnings` only warns.
     if is_ssm_key(own) or published is None or (is_in_use and not published):
         return ""
 
@@ -203,7 +214,8 @@ class ChangeStep(NamedTuple):
 
 def change_step(mode: str, also: str, members: Sequence[Handshakes | Unchecked]) -> ChangeStep | None:
     """Return the step that follows these values of `tls.mode` and `tls.also`. None if no change is under way."""
-    # Settings without `tls.also` may be the last step of a change, so members from the step before may still run.
+    # Settings without `tls.also` may be the last step away from plain text. That change is still under way while a
+    # member from the step before answers plain text.
     if not also:
         plain = tuple(f"{member.name} still answers plain text" for member in members if member.answers_plain)
         return ChangeStep("finish the instance refresh, which closes plain text", plain) if plain else None
@@ -230,15 +242,19 @@ def refused_steps(mode: str, also: str, in_use: Collection[Feature] | Unknown) -
 
 
 def gateway_risks(mode: str, also: str) -> list[str]:
-    """Return a warning if a member may present `tls.cert`. During a change, other members may have the other mode."""
+    """Return the warning about etcd's HTTP gateway (see `refuse_nameless`) if a member may present `tls.cert`.
+
+    `also` counts too, because during a change other members may have that mode.
+    """
     return [GATEWAY_WITH_FILES] if "files" in (mode, also) else []
 
 
 def refuse_nameless(mode: str, also: str, members: Callable[[], Sequence[Handshakes | Unchecked]]) -> None:
     """Raise Refused if a certificate without a common name could act as the user that `tls.cert` names.
 
-    etcd's HTTP gateway passes such a client's requests on with the server's certificate. That is dangerous at each
-    member that presents `tls.cert`. `members` makes the handshakes, and is called only if they matter.
+    This guards `tls issue --no-common-name`. etcd's HTTP gateway passes such a client's requests on with the server's
+    own certificate. At a member that presents `tls.cert`, the client thus has the rights of that certificate's user.
+    `members` makes the handshakes, and is called only if they matter.
     """
     if not gateway_risks(mode, also):
         return
@@ -260,6 +276,7 @@ def refuse_nameless(mode: str, also: str, members: Callable[[], Sequence[Handsha
 
 def _settings_shown(member: Handshakes) -> tuple[str, str]:
     """Return the `tls.mode` and `tls.also` that explain a member's handshakes. An unknown CA is the operator's."""
+    # The issuer of the member's certificates shows its mode. Whatever else it accepts shows its `tls.also`.
     mode = "files" if UNKNOWN_AUTHORITY in member.shows else "ca"
     if member.answers_plain:
         return mode, "off"

@@ -1,6 +1,14 @@
 """`etcd-asg-agent upgrade plan | back`: lists the steps to another etcd version, and drives etcd's downgrade.
 
 Neither command installs etcd or replaces an instance. The operator builds the image and starts the instance refresh.
+
+- `upgrade plan` changes nothing. It probes the members, and for some targets has their files searched for remains of
+  etcd's old v2 API, on which a newer etcd can fail. `plan.py` makes the steps from that.
+- `upgrade back` enables etcd's downgrade, in which the members convert their data to the older format. It then follows
+  the stages of `plan.Downgrade` until the older etcd has taken a snapshot, and verifies that snapshot.
+
+A `plan.Running` is one read of the cluster. `read_cluster` returns one only with a member list from a quorum, which the
+assertions on `Membership` rely on.
 """
 
 from __future__ import annotations
@@ -100,7 +108,7 @@ def _version(text: str) -> str:
 
 
 def _plan(args: argparse.Namespace) -> int:
-    """Read the cluster and show the plan. Files are read only if the target version can fail on them."""
+    """Read the cluster and show the plan. The members' files are read only if a step can fail on them."""
     from agent.cli.shared.remote_cluster import is_outside
     from agent.host.client import v2_requests_in
 
@@ -108,7 +116,7 @@ def _plan(args: argparse.Namespace) -> int:
     settings = clients.settings
     cluster = replace(probed(read_cluster(clients), clients.etcd), tls_problems=_tls_problems(clients))
 
-    # Reading the local raft log takes seconds for each of its segments.
+    # Search this instance's raft log for v2 requests only if the target panics on them: each segment takes seconds.
     if panics_on_v2_requests(args.to) and clients.data_root and not is_outside(clients):
         requests = try_read(partial(v2_requests_in, clients.data_root / "data"))
         cluster = replace(cluster, observed=replace(cluster.observed, v2_requests=requests))
@@ -126,6 +134,7 @@ def _checked_clients(args: argparse.Namespace) -> Wiring:
     settings = load_settings(args, needs=("snapshots.interval",))
     clients = Wiring(settings).require_discovery()
     require_members(clients, "`upgrade`")
+    # The checks of the flags need the cluster's real `etcd.extra`. `--cancel` has no `--to`, and checks no flags.
     if args.to and any(published.lacking(settings, ("etcd.extra",))):
         why = "the flags in etcd.extra must fit the other version, and they are not published"
         fix = "add --set etcd.extra=FLAGS, or --config with the image's settings"
@@ -134,7 +143,10 @@ def _checked_clients(args: argparse.Namespace) -> Wiring:
 
 
 def _tls_problems(clients: Wiring) -> tuple[Problem, ...] | Unknown:
-    """Return the failing TLS handshakes in an agent's summary. Unknown if TLS is on, and no agent gives a summary."""
+    """Return the failing TLS handshakes in an agent's summary. Unknown if TLS is on, and no agent gives a summary.
+
+    Each step restarts every member, and a restarted member must make new connections. So a failing handshake blocks it.
+    """
     from agent.cli.shared.remote_cluster import read_any_status
 
     status = read_any_status(clients)
@@ -142,14 +154,17 @@ def _tls_problems(clients: Wiring) -> tuple[Problem, ...] | Unknown:
     if summary is None and clients.settings.tls.mode != "off":
         return Unknown(UnknownReason.UNREACHABLE, f"no agent reports it on port {clients.settings.http.listen.port}")
 
-    # A problem's entry in the runbook shows its kind.
+    # A problem's kind is recognised by the name of its entry in the runbook.
     entries = (Kind.CLIENT_TLS_FAILS.entry, Kind.PEER_TLS_FAILS.entry)
     failing = (problem for problem in (summary.problems if summary else ()) if problem.entry in entries)
     return tuple(Problem(Blocker.CERTIFICATES, problem.what, problem.todo) for problem in failing)
 
 
 def _check_files(settings: Settings, cluster: plan.Running) -> dict[str, FilesCheck]:
-    """Check this instance's files, and have each other member's agent check its own."""
+    """Return, by member name, what each started member's files hold of the v2 API.
+
+    This instance's files are read here. Each other member's agent is asked to check its own.
+    """
     from agent.host.client import check_files
     from agent.wiring.status_client import ask_for_files
 
@@ -175,7 +190,7 @@ def _back(args: argparse.Namespace) -> int:
 
 
 def back_with(args: argparse.Namespace, clients: Wiring, tls_problems: tuple[Problem, ...] | Unknown) -> int:
-    """Begin, follow or cancel a downgrade."""
+    """Begin, follow or cancel a downgrade. `tls_problems` is read only once, because it can only block the start."""
     pause = partial(clients.clock.sleep, clients.policy.patient_interval)
     driver = Downgrader(
         lambda: replace(read_cluster(clients), tls_problems=tls_problems), clients.etcd, clients.store, pause
@@ -185,7 +200,7 @@ def back_with(args: argparse.Namespace, clients: Wiring, tls_problems: tuple[Pro
 
 def read_cluster(clients: Wiring) -> plan.Running:
     """Return the members of the newest generation with their statuses. Raise Unavailable without a quorum."""
-    # The reader of `recover` gathers all that is needed here too: the record, the snapshots and each member's status.
+    # The command `recover` reads all that is needed here too: the record, the snapshots and each member's status.
     report = read_recovery_report(clients)
     if report.invalid_documents:
         raise Unavailable(UnknownReason.MALFORMED, report.invalid_documents[0].detail)
@@ -249,12 +264,14 @@ def show_plan(cluster: plan.Running, target: str, *, as_json: bool) -> int:
 
 
 def _state_of(version: str | None) -> str:
+    """Return a member's version in words, with any known fatal bug. None means that the member is silent."""
     if version is None:
         return "does not answer"
     return f"etcd {version}" + (f", which must not be used: it {fault}" if (fault := fatal_bug(version)) else "")
 
 
 def _plan_lines(cluster: plan.Running, target: str, steps: Sequence[plan.Step]) -> Iterator[str]:
+    """Yield the numbered steps with their problems, and last what to do first."""
     if not steps:
         yield f"Every member runs etcd {target}: no step is left."
         return
@@ -285,7 +302,10 @@ def _problem_lines(step: plan.Step) -> Iterator[str]:
 
 @dataclass(frozen=True, slots=True)
 class Downgrader:
-    """The driver of one downgrade. It keeps no state: each read of the cluster gives the current stage."""
+    """The driver of one downgrade. It keeps no state: each read of the cluster gives the current stage.
+
+    So the command can be interrupted, and run again on any instance. `older` is the target's line, such as (3, 6).
+    """
 
     read: Callable[[], plan.Running]
     etcd: EtcdClient
@@ -296,7 +316,7 @@ class Downgrader:
         """Begin the downgrade unless it has begun, and follow it."""
         older = minor_of(target)
         cluster = self.read()
-        assert older is not None
+        assert older is not None  # `_version` has checked the target
         if not plan.is_one_step_back(cluster, older):
             raise Refused(
                 f"etcd {target} is not one minor version back: see `etcd-asg-agent upgrade plan --to {target}`"
@@ -334,6 +354,7 @@ class Downgrader:
         """
         last_shown = ""
         while True:
+            # A failed read, as while no quorum answers, does not end the wait. The stage is None then.
             cluster = try_read(self.read)
             stage = None if isinstance(cluster, Unknown) else plan.downgrade_stage(cluster, older)
             console.record(to=dotted(older), stage=stage and stage.name.lower())
@@ -353,8 +374,8 @@ class Downgrader:
     def _verify(self, cluster: plan.Running) -> int:
         """Download and check the newest snapshot, which is of the older version, and print the result."""
         manifest = cluster.observed.manifest
-        assert isinstance(manifest, Manifest)
-        self.store.verify(manifest, lambda _: None)
+        assert isinstance(manifest, Manifest)  # the stage DONE requires it
+        self.store.verify(manifest, lambda _: None)  # the callback ignores the progress
         console.say(f"Done: every member runs etcd {dotted(min(cluster.lines))}.")
         console.say(f"Verified: {manifest.name}, for etcd {manifest.etcd_version}.")
         return 0
@@ -364,9 +385,12 @@ class Downgrader:
         cluster = self.read()
         self.etcd.cancel_downgrade(_endpoint(cluster))
         changed("upgrade", "`upgrade back` cancelled any downgrade")
+
+        # Give the members a moment to apply the request, and check that they have.
         self.pause()
         if self.read().downgrade_to is not None:
             raise Refused("a member still reports the downgrade: check `members`, and run this command again")
+
         console.record(to=None, stage="cancelled")
         console.say("No downgrade is enabled now.")
         console.say(f"The cluster's version is {dotted(max(cluster.lines))} once every member runs it.")
@@ -392,6 +416,7 @@ def _progress(cluster: plan.Running | Unknown, stage: plan.Downgrade | None, old
     if stage is plan.Downgrade.SNAPSHOT_DUE:
         return f"Waiting for a snapshot by etcd {line}. {needs}"
 
+    # The stage is REPLACING. A silent member counts as left, because its version is unknown.
     remaining = [
         name for name, status in cluster.members.items() if status is None or minor_of(status.version) != older
     ]

@@ -35,7 +35,7 @@ class Running:
     observed: Observation  # the snapshots, the newest manifest, and this instance's `v2_requests`
     policy: Policy
     files: Mapping[str, FilesCheck] = field(default_factory=dict)  # by member name; read only if `depends_on_files`
-    tls_problems: tuple[Problem, ...] | Unknown = ()  # that keep a restarted member from reconnecting
+    tls_problems: tuple[Problem, ...] | Unknown = ()  # failing handshakes; a restarted member could not reconnect
 
     @property
     def lines(self) -> set[versions.Minor]:
@@ -65,7 +65,8 @@ class Step:
 
 def plan(cluster: Running, target: str) -> tuple[Step, ...]:
     """Return the steps to `target`, a line (`3.7`) or a release (`3.7.5`). Empty if every member runs it."""
-    # If the members run two lines, the first step starts from the one that is further from the target.
+    # `old` is the line from which a step starts. If the members run two lines, the first step starts from the one that
+    # is further from the target.
     goes_back = versions.is_newer_minor(versions.dotted(max(cluster.lines)), target)
     old = max(cluster.lines) if goes_back else min(cluster.lines)
 
@@ -116,6 +117,7 @@ def _is_a_release(target: str) -> bool:
 
 
 def _unchecked_files(cluster: Running) -> Iterator[Problem]:
+    """Yield a warning for each member whose files could not be checked. That does not block the step."""
     for name, files in cluster.files.items():
         if files.trouble:
             fix = "run this command there, or `etcdutl check v2store` of 3.5 on a backup of its data directory"
@@ -123,6 +125,7 @@ def _unchecked_files(cluster: Running) -> Iterator[Problem]:
 
 
 def _unchecked_tls(cluster: Running) -> Iterator[Problem]:
+    """Yield a warning if no agent has said whether TLS handshakes work. That does not block the step."""
     if isinstance(cluster.tls_problems, Unknown):
         fact = f"it is unknown whether a restarted member can reconnect with TLS: {cluster.tls_problems.detail}"
         yield Problem(Blocker.CERTIFICATES, fact, "check `status` on an instance whose agent runs")
@@ -174,7 +177,7 @@ def target_problems(version: str, line: versions.Minor, policy: Policy) -> Itera
 def _problems(cluster: Running, old: versions.Minor, line: versions.Minor, version: str) -> Iterator[Problem]:
     """Yield what blocks the step from the line `old` to `version`, which is of the line `line`."""
     yield from target_problems(version, line, cluster.policy)
-    if line <= old:
+    if line <= old:  # the checks below are only for an upgrade to a newer line
         return
 
     yield from checks.old_members(version, old, cluster.members)
@@ -197,15 +200,18 @@ def _not_ready(cluster: Running, old: versions.Minor, line: versions.Minor) -> I
     """Yield the problems in the cluster's current state that block the first step."""
     yield from checks.unhealthy_members(cluster.members)
     yield from checks.alarms(cluster.members)
-    yield from known_or(cluster.tls_problems, ())
+    yield from known_or(cluster.tls_problems, ())  # if they are unknown, `_unchecked_tls` warns
 
     # A change of version begins only after a fresh snapshot. If the members run two lines, it has begun already.
     if len(cluster.lines) == 1:
         yield from checks.snapshot_problems(old, cluster.members, cluster.head, cluster.observed, cluster.policy)
 
+    # A downgrade must not begin during a handover. `clash` returns that conflict, if there is one.
     handover = of_handover(cluster.head, known_or(cluster.observed.handover, None))
     if line < min(cluster.lines) and (conflict := clash({Feature.DOWNGRADE}, handover)):
         yield Problem(Blocker.HANDOVER, f"a handover is open: {conflict.why}", conflict.fix)
+
+    # While a downgrade is enabled in etcd, the only step that may follow is the one to its target.
     if cluster.downgrade_to is not None and line != cluster.downgrade_to:
         fact = f"a downgrade to {versions.dotted(cluster.downgrade_to)} is under way"
         yield Problem(Blocker.UPGRADE, fact, "finish it, or cancel it with `etcd-asg-agent upgrade back --cancel`")
@@ -229,7 +235,8 @@ def downgrade_stage(cluster: Running, older: versions.Minor) -> Downgrade:
     statuses = checks.answering(cluster.members)
     all_answer = len(statuses) == len(cluster.members)
 
-    # 1. The rollout is complete. The downgrade is done once the older etcd has also taken a snapshot.
+    # 1. The rollout is complete. The downgrade is done once it is no longer enabled in etcd, and the newest snapshot
+    # (`manifest`) is one of the older etcd. Until then, a recovery may restore a snapshot that needs the newer etcd.
     if all_answer and cluster.lines == {older}:
         manifest = cluster.observed.manifest
         saved = isinstance(manifest, Manifest) and versions.minor_of(manifest.etcd_version) == older
@@ -243,8 +250,9 @@ def downgrade_stage(cluster: Running, older: versions.Minor) -> Downgrade:
         return Downgrade.REPLACING if converted and (all_answer or has_older_member) else Downgrade.CONVERTING
 
     # 3. The downgrade is not enabled, but may still be under way. No member can join while it is enabled, so in an
-    # instance refresh the first joining agent cancels it. The cluster's version then stays low as long as a member runs
-    # the older etcd, or as long as one is silent, such as that agent's new learner.
+    # instance refresh the first joining agent cancels it. etcd still keeps the cluster's version at the older line
+    # while a member runs that line, or while a member is silent, such as that agent's new learner. The second case is
+    # told from an ordinary outage by the converted data of the members that answer.
     is_kept_down = has_older_member or (converted and not all_answer)
     return Downgrade.REPLACING if is_kept_down else Downgrade.NOT_BEGUN
 
@@ -252,5 +260,6 @@ def downgrade_stage(cluster: Running, older: versions.Minor) -> Downgrade:
 def is_one_step_back(cluster: Running, older: versions.Minor) -> bool:
     """Return whether a downgrade to `older` can begin, be under way, or have just ended."""
     newer = versions.next_minor(older)
-    # If all members run `older`, a downgrade may have just ended, unless no newer line is known.
+    # If all members run `older`, a downgrade may have just ended. That is impossible if `older` is the newest supported
+    # line, because there is no line to come back from.
     return cluster.lines <= {older, newer} and (newer in cluster.lines or older < versions.LINES[-1].minor)

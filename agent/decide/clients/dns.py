@@ -1,5 +1,7 @@
 """Keeps the cluster's DNS records pointed at the serving voters. The leader's agent does this, and never empties them.
 
+In this file, a record is a DNS record. `s.policy.dns` has the records' names, and is None if DNS is not configured.
+
     serving voters     published records   action
     at least one       unknown             read them (rarely: see `polling`)
     at least one       the same            none
@@ -51,12 +53,15 @@ def unchecked_for(observed: Observation, memory: Memory) -> timedelta | None:
     """
     changed_at = memory.cluster.members_since
     checked_at = memory.routing.dns_checked_at
-    turn = snapshot_turn(observed.membership, observed.local)  # any order will do on which all followers agree
+    turn = snapshot_turn(observed.membership, observed.local)  # 0, 1, 2…; any order will do on which all agree
+
+    # Only a voter with a quorum has a turn. A terminating one must not check, because it would add its own address.
     if changed_at is None or turn is None or memory.lifecycle.terminating_since is not None:
         return None
-    if checked_at is not None and checked_at > changed_at:
+    if checked_at is not None and checked_at > changed_at:  # a read since the change has found the records correct
         return None
 
+    # The leader's agent gets `STAND_IN_AFTER` to do the work itself. Then the followers become due one after another.
     waited = observed.now - changed_at
     return waited if waited >= STAND_IN_AFTER + turn * BETWEEN_FOLLOWERS else None
 
@@ -73,6 +78,7 @@ def _publish_as_follower(s: Situation) -> Decision | None:
     if names is None or isinstance(membership, Unknown) or isinstance(local, Unknown) or isinstance(published, Unknown):
         return None
 
+    # The correction adds this voter's address, and drops those of former voters. It is empty if nothing would change.
     wanted = names.correction(published, membership, local.member_id)
     if not wanted or unchecked_for(s.observed, s.memory) is None:
         return None
@@ -83,17 +89,18 @@ def _publish_as_leader(s: Situation) -> Decision | None:
     """Publish exactly the serving voters, unless the records as last read already name them."""
     names = s.policy.dns
     membership = s.observed.membership
-    published = s.memory.routing.published
+    published = s.memory.routing.published  # None: not read yet; a follower forgets it, so a new leader reads again
     if names is None or isinstance(membership, Unknown) or published is None:
         return None
-    if not s.may_try(PublishRecords):
+    if not s.may_try(PublishRecords):  # a pause follows each attempt
         return None
 
     endpoints = _endpoints(s, membership, _addresses(published, names))
     if not endpoints:
-        return None
+        return None  # an outdated record is better than none
 
-    # Compare only the records that say who serves. Each host also has a name of its own, but that never changes.
+    # Compare only the `watched` records: the addresses under the cluster's name, and the SRV records. Each host also
+    # has a name of its own, but that record never changes.
     wanted = names.of(endpoints)
     compared = frozenset(record_set for record_set in wanted if (record_set.name, record_set.type) in names.watched)
     if compared.issubset(published):
@@ -111,6 +118,7 @@ def _addresses(published: frozenset[RecordSet], names: DnsNames) -> frozenset[st
 
 def _endpoints(s: Situation, membership: Membership, in_dns: frozenset[str]) -> frozenset[tuple[str, int]]:
     """Return the address and port of each voter that belongs in DNS. `in_dns` are the addresses that are there now."""
+    # Members without an agent are never published. Terminating voters are left out too, if a listing shows them.
     fleet = s.memory.ec2.fleet
     voters = membership.managed_voters if fleet is None else remaining_voters(membership, fleet)
     candidates = ((voter, endpoint_of(url)) for voter in voters for url in voter.client_urls[:1])
@@ -122,12 +130,13 @@ def _endpoints(s: Situation, membership: Membership, in_dns: frozenset[str]) -> 
 
 
 def _serves(s: Situation, member: Member, *, is_in_dns: bool) -> bool:
-    """Return whether clients should be sent to this voter."""
+    """Return whether clients should be sent to this voter. One that answers must see a leader, and not be stalled."""
     status = s.observed.answers.of.get(member.id)
     if isinstance(status, MemberStatus):
         return status.leader is not None and member.id not in s.memory.health.stalled_since(s.observed.now)
 
-    # A silent voter may stay for a moment, but is never added. A restarted agent, or a new leader's, may count the
+    # A silent voter stays in DNS for `SILENT_FOR`. It also stays while this instance's own TLS fault explains the
+    # silence (`cannot_ask`). But a silent voter is never added: a restarted agent, or a new leader's, may count the
     # silence from zero, and would otherwise put a dead voter back.
     silent_since = s.memory.cluster.silent_since.get(member.id)
     is_brief = silent_since is not None and s.observed.now - silent_since < SILENT_FOR

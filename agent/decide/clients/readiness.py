@@ -1,4 +1,12 @@
-"""Decides whether clients should use this member. `/readyz` and the target group rules both rely on it."""
+"""Decides whether clients should use this member. `/readyz` and the target group rules both rely on it.
+
+There are two tests, and each returns None if it has no objection:
+
+- `why_to_avoid` needs evidence against the member. `/readyz` fails on such a reason, and otherwise asks etcd itself. So
+  a round that could not read something does not send clients away from a healthy member.
+- `why_not_ready` also needs evidence for the member, from this round. It decides whether to register with a target
+  group, and answers `/readyz` if etcd itself cannot tell.
+"""
 
 from __future__ import annotations
 
@@ -17,6 +25,8 @@ def why_to_avoid(observed: Observation, memory: Memory) -> str | None:
 
     A fact that this round could not read is no such reason.
     """
+    # New TLS connections to the client port fail. The refusal only chooses the wording: it may concern the agent's own
+    # certificate alone, and a client with another one may then still connect.
     if fault := observed.tls_fault(Port.CLIENT):
         refusal = observed.tls.unexplained_client_refusal(observed.wall) if isinstance(observed.tls, LocalTls) else None
         who = "the agent" if refusal is not None and refusal.is_of_agent else "a new client"
@@ -39,11 +49,13 @@ def why_to_avoid(observed: Observation, memory: Memory) -> str | None:
 def _has_leftover_alarm(observed: Observation, memory: Memory) -> bool:
     """Return whether the member still has the alarm with which `recover` stops puts, although no hold is in force.
 
-    Under a hold the alarm may last, so the member stays ready and clients keep their reads.
+    Without a hold, the leader's agent disarms the alarm, so the member is unready only until then. Under a hold the
+    alarm may last, so the member stays ready and clients keep their reads.
     """
     has_alarm = isinstance(observed.local, MemberStatus) and observed.local.refuses_puts_for_recovery
 
-    # This round must have read `hold.json`, because a new `recover` may have set a hold. `current_hold` adds the tags.
+    # A new `recover` may just have set a hold, so a remembered answer is not enough. `observed.hold` is None only if
+    # this round has found no hold in the bucket. `current_hold` also covers a hold that a tag sets.
     return has_alarm and observed.hold is None and current_hold(observed, memory) is None
 
 
@@ -53,10 +65,14 @@ def why_not_ready(observed: Observation, memory: Memory, policy: Policy) -> str 
         return why
     if not isinstance(observed.local, MemberStatus):
         return f"the local etcd's status is {observed.local}"
+
+    # The round's read of the member list through a quorum is the linearizable read. It shows that this member serves
+    # only if it went through the local etcd (`via`).
     if isinstance(observed.membership, Unknown):
         return f"no quorum answered through the local etcd: {observed.membership}"
     if observed.membership.via != policy.client_url(observed.me.private_ip):
         return f"a quorum answered, but not through the local etcd: only through {observed.membership.via}"
+
     if not any(voter.id == observed.local.member_id for voter in observed.membership.voters):
         return "this member is not a voter in the current member list"
     if observed.local.is_corrupt:

@@ -1,7 +1,7 @@
 """Keeps this instance registered in the configured target groups for as long as its member serves.
 
     this member                      registered   another healthy target   action
-    serves, by `/readyz`             no           -                        register
+    serves, by `why_not_ready`       no           -                        register
     serves                           yes          -                        none
     is briefly not serving           -            -                        none: health checks handle it
     is terminating                   yes          yes, and it remains      deregister before the member leaves
@@ -13,6 +13,7 @@
     any                              never read   -                        none
 
 This is for target groups that are not attached to the Auto Scaling group. Auto Scaling itself keeps the attached ones.
+In this file, `group` is a target group. The rules use its last read, which is None until one has succeeded.
 
 - Brief outages are left to the health checks, which poll `/readyz`. A Network Load Balancer takes minutes to register a
   target, which is too long to repeat at every election.
@@ -21,7 +22,8 @@ This is for target groups that are not attached to the Auto Scaling group. Auto 
   without an answer from EC2, none is known to remain.
 - A spot notice is visible only on its own instance, and every instance may have one. So such a target is deregistered
   only after its member has left, which the last voter never does.
-- Deregistration never blocks a termination: the agent makes one attempt per group and minute, and goes on in between.
+- Deregistration never blocks a termination. The agent makes one attempt per target group and minute (`may_try`), and
+  the later rules act in between.
 """
 
 from __future__ import annotations
@@ -69,7 +71,10 @@ def register(s: Situation) -> Decision | None:
 
 
 def _why_deregister(s: Situation) -> str | None:
-    """Return why this instance should leave its target groups now, or None. It needs a member list from a quorum."""
+    """Return why this instance should leave its target groups now, or None if it should stay.
+
+    It stays while no quorum gives the member list. The caller checks that another target remains.
+    """
     since = s.memory.lifecycle.terminating_since
     read_at = s.memory.routing.targets_read_at
     if isinstance(s.observed.membership, Unknown):
@@ -79,20 +84,29 @@ def _why_deregister(s: Situation) -> str | None:
     if _has_no_member(s, s.observed.membership):
         return "this instance has no member"
 
-    # The last case is a terminating instance whose etcd still answers. Health checks handle a mere reboot.
+    # The last case is a terminating instance whose etcd still answers. `s.terminating` is this round's view, and
+    # `since` is when the termination was first seen. A reboot or a spot stop does not count: health checks handle it.
     if not s.terminating or since is None or isinstance(s.observed.local, Unknown):
         return None
+
+    # The other targets' health must come from a read since the termination began. An older read may count on a target
+    # that has left meanwhile.
     if read_at is None or read_at < since:
-        return None  # the other targets' health must be read again first
+        return None
+
+    # `time_left` is set only under a spot notice. All other instances may have one too, so the target stays until its
+    # member has left, and `_has_no_member` applies.
     if s.time_left is not None:
-        return None  # all other instances may have a spot notice too
+        return None
 
     return "this instance is terminating: clients are drained before its member leaves"
 
 
 def _has_no_member(s: Situation, membership: Membership) -> bool:
     """Return whether this instance has had no member for `NO_MEMBER_TIMEOUT`, or has none and is terminating."""
-    waits_since = s.memory.etcd.unsettled_since
+    waits_since = s.memory.etcd.unsettled_since  # since when the local etcd has not been a working voter
+
+    # A running etcd, data on the disk, or an entry in the member list each count as a member.
     if s.running or s.holds_data or membership.named(s.me.instance) or waits_since is None:
         return False
     return s.terminating or s.observed.now - waits_since >= NO_MEMBER_TIMEOUT
@@ -100,7 +114,7 @@ def _has_no_member(s: Situation, membership: Membership) -> bool:
 
 def _has_another_healthy_target(s: Situation, group: TargetGroup) -> bool:
     """Return whether this instance is registered, and another target is healthy and known to remain."""
-    fleet = s.recent_fleet
+    fleet = s.recent_fleet  # None without a recent and complete listing; then no other target is known to remain
     if fleet is None or s.me.instance not in group.registered:
         return False
 
