@@ -39,6 +39,7 @@ SUBJECT_LENGTH = 40  # in characters
 TEXT_LENGTH = 380  # in characters
 
 CAUSES = {
+    # The keys are the values of `Cause.kind`.
     "first": "as the first cluster",
     "quorum-lost": "after the quorum was lost",
     "operator": "by `recover`",
@@ -52,11 +53,12 @@ CAUSES = {
 class Setback(StrEnum):
     """The kinds of trouble that `status` counts, in order to report one that recurs.
 
-    The kind is stored as the aspect of the subject and not in a field, so that older agents keep it and pass it on.
+    The kind is stored as the aspect of the subject, as in `i-0abc exit`. An older agent passes the subject on
+    unchanged, but would drop a new field.
     """
 
-    EXIT = "exit"
-    OUT_OF_MEMORY = "out-of-memory"
+    EXIT = "exit"  # etcd has exited
+    OUT_OF_MEMORY = "out-of-memory"  # etcd has exited for lack of memory
     LOST_LEADERSHIP = "lost-leadership"
 
     def of(self, instance: str, at: datetime, text: str) -> Change:
@@ -69,11 +71,11 @@ _SETBACKS = {setback.value: setback for setback in Setback}
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """One change that an agent saw or made."""
+    """One change that an agent saw or made, or that a command made."""
 
     at: datetime  # wall time
-    subject: str  # what changed, such as `leader` or `i-0abc etcd`; it relates the records of several agents
-    text: str
+    subject: str  # what changed, such as `leader` or `i-0abc etcd`; all who record this change use the same subject
+    text: str  # the words that the operator sees
 
     @property
     def setback(self) -> Setback | None:
@@ -96,6 +98,7 @@ class Change:
         return self.setback is not None or self.aspect in (LAST_ERROR, REPLACEMENT, REMOVAL)
 
     def clipped(self) -> Change:
+        """Return the change with its subject and text cut to the limits of a stored list."""
         return Change(self.at, clipped(self.subject, SUBJECT_LENGTH), clipped(self.text, TEXT_LENGTH))
 
     def to_document(self) -> dict[str, str]:

@@ -50,19 +50,20 @@ def dump(**fields: object) -> str:
 
 
 def load(text: str | bytes, limit: Limit = DOCUMENT) -> Any:
-    """Parse JSON within the limits of size and nesting. Raise ValueError only."""
+    """Parse JSON within the limits of size and nesting. Every kind of invalid input raises ValueError."""
     limit.check(len(text.encode(errors="replace") if isinstance(text, str) else text))
     return within_nesting_limit(lambda: json.loads(text, object_pairs_hook=_without_duplicates))
 
 
 def within_nesting_limit(parse: Callable[[], T]) -> T:
-    """Return the result of a recursive parser of lists and dicts. Raise OverLimit if it is nested too deeply."""
+    """Call `parse`, and return its result. Raise OverLimit, a ValueError, if its lists and dicts nest too deeply."""
     try:
         value = parse()
     except RecursionError:
         raise NESTING.exceeded() from None
 
-    # Descend one level at a time. `containers` has one level's lists and dicts, at first a list around `value`.
+    # The parser only fails at Python's recursion limit, which is far above `NESTING`. So measure the depth too, one
+    # level at a time. `containers` has one level's lists and dicts, at first a list around `value`.
     containers: list[Any] = [[value]]
     for _ in range(NESTING.most + 1):
         contents = (parent.values() if isinstance(parent, dict) else parent for parent in containers)
@@ -106,6 +107,7 @@ class Document:
         return value
 
     def _matching(self, key: str, pattern: re.Pattern[str], expected: str) -> re.Match[str]:
+        """Return the match of a text field that fits the pattern as a whole. `expected` describes it in the error."""
         match = pattern.fullmatch(self.text(key))
         if match is None:
             raise self.wrong(key, expected)
@@ -144,6 +146,7 @@ class Document:
         return PeerUrl(match[0])
 
     def choice(self, key: str, kind: type[Choice]) -> Choice:
+        """Return the member of the enum `kind` whose value the field has."""
         with suppress(ValueError):
             return kind(self.text(key))
         raise self.wrong(key, f"one of {', '.join(kind)}")
@@ -181,12 +184,16 @@ class Document:
 
     def sequence(self, key: str, read: Callable[[Document, str], T]) -> tuple[T, ...]:
         """Return a list, reading each element with an accessor: `doc.sequence("names", Document.text)`."""
+        # An accessor reads a field of a document, so each element is wrapped in one. Its errors then name the list.
         return tuple(read(Document({key: element}), key) for element in self._get(key, list))
 
     def table(
         self, key: str, read_key: Callable[[Document, str], Key], read: Callable[[Document, str], T]
     ) -> dict[Key, T]:
-        """Return a non-empty object, reading its keys and its values with the given accessors."""
+        """Return an object as a dict, reading its keys with `read_key` and its values with `read`.
+
+        An empty object is an error. Where that is allowed, the caller must test `mapping(key)` first.
+        """
         pairs = self.mapping(key).items()
         entries = {read_key(Document({key: name}), key): read(Document({key: value}), key) for name, value in pairs}
         has_duplicates = len(entries) < len(pairs)  # two keys may be read as one, such as the IDs `0a` and `a`

@@ -1,7 +1,8 @@
 """A handover: a running cluster moves from members without an agent to the fleet (`adopt`), or back (`release`).
 
-Its state is the last of the numbered entries below `generations/handover/`. Only an operator's command appends one.
-An entry is written once, so of two commands that go in opposite directions one wins.
+The bucket has the handover's state as numbered *entries* below `generations/handover/`. An entry (`Handover`) has the
+phase and the unmanaged members, and only the last entry counts. Only an operator's command appends one. Each number is
+written once, so if two commands race in opposite directions, only one succeeds.
 
 An *unmanaged* member has no agent. No agent removes it, and nothing that EC2 says about it proves anything.
 """
@@ -81,7 +82,9 @@ class Handover:
     members: tuple[UnmanagedMember, ...]  # as a quorum last listed them, and those that `release` is about to add
     by: str  # the operator
     at: datetime  # by the writer's clock; only for display
-    removed: tuple[MemberId, ...] = ()  # the unmanaged members that a quorum of this generation has removed
+    # The unmanaged members that a quorum of this generation has removed. An old member list may still name them, but
+    # the proof of loss need not account for their data.
+    removed: tuple[MemberId, ...] = ()
 
     @property
     def is_open(self) -> bool:
@@ -98,7 +101,7 @@ class Handover:
         return next((unmanaged for unmanaged in self.members if unmanaged.matches(member)), None)
 
     def without(self, managed: Collection[MemberId | None]) -> Handover:
-        """Return the entry without the members that have an agent after all.
+        """Return the entry without the members in `managed`: the IDs of those that have an agent after all.
 
         While EC2's listing lags, a new member of the fleet looks unmanaged, so an entry may name it by mistake.
         """
@@ -108,7 +111,7 @@ class Handover:
 
     @property
     def needs_learner_slot(self) -> bool:
-        """Whether no agent may be a standby learner, because new unmanaged members join as learners."""
+        """Whether no agent may be a standby learner: `release` adds its members as learners, and needs that slot."""
         return (self.direction, self.phase) == (Direction.RELEASE, Phase.SHARED)
 
     def name_of(self, member: Member) -> str:
@@ -144,19 +147,29 @@ class Handover:
 
 
 def applying_to(record: GenerationRecord | None, last: Handover | None) -> Handover | None:
-    """Return the last entry, or None if there is none or the record shows that its generation was replaced."""
+    """Return the bucket's last entry, or None if there is none or its generation has been replaced.
+
+    `record` is the newest record. Only the record of a later generation ends a handover. So without a record the entry
+    still applies, and its members stay protected from removal.
+    """
     return None if last is None or (record is not None and record.generation > last.generation) else last
 
 
 def named_members(record: GenerationRecord | None, handover: Handover | None) -> tuple[UnmanagedMember, ...]:
-    """Return the unmanaged members that the bucket names: in the entry, or before that in an adopted record."""
+    """Return the unmanaged members that the bucket names. `handover` is the result of `applying_to`.
+
+    `adopt` writes its record before its first entry. Until that entry exists, the record names the members.
+    """
     if handover is not None:
         return handover.members
     return () if record is None else record.adopted_members
 
 
 def marked(membership: Membership, named: Collection[UnmanagedMember]) -> Membership:
-    """Return the member list with `Member.in_handover` set for the `named` members, and cleared for all others."""
+    """Return the member list with `Member.in_handover` set for the `named` members, and cleared for all others.
+
+    The mark makes `Member.is_unmanaged` true, even if the member has no name yet or is named like an instance.
+    """
     members = (
         replace(member, in_handover=any(unmanaged.matches(member) for unmanaged in named))
         for member in membership.members

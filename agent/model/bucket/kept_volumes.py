@@ -1,7 +1,7 @@
 """Kept volumes: EBS volumes that outlive their instances, and their ledger in the bucket.
 
-Each volume has numbered entries below `generations/volumes/VOLUME/`. An entry is written once, so of two agents that
-append to the same ledger one wins. Only the last entry counts. It says one of two things:
+Each volume has numbered entries below `generations/volumes/VOLUME/`. Each number is written once, so if two agents
+append for the same volume, only one succeeds. Only the last entry counts. It says one of two things:
 
 - An instance uses the volume in a generation. It is written before that instance starts etcd on the volume.
 - The volume is retired: its data never starts again, and no recovery waits for it.
@@ -19,7 +19,10 @@ from agent.model.etcd.cluster import Member
 from agent.model.ids import GenerationNumber, InstanceId, MemberId, VolumeId
 
 SMALLEST_TO_MOVE = 3
-"""The fewest voters with which a member can move. Fewer have no quorum during the move, so the member is replaced."""
+"""The fewest voters with which a member can move to the next instance with its volume.
+
+The member is down during the move. One or two voters have no quorum without it, so there it is replaced instead.
+"""
 
 GUARD = "kept-volumes-need-a-newer-agent.json"
 """The name of an object that is put among a generation's exclusions, and is deliberately not a valid exclusion.
@@ -57,11 +60,15 @@ class VolumeEntry:
         return not self.retired and self.generation == generation
 
     def holds(self, member: Member, record: GenerationRecord | None, formed: Formed | None) -> bool:
-        """Return whether this member's data may be on the volume."""
-        # A member that has moved here keeps its old instance's name until it starts, so its ID counts too.
+        """Return whether this member's data may be on the volume. In doubt it is, so that the member can still move.
+
+        `record` is the newest record, and `formed` its `formed.json`. They identify the instance of an initial member
+        that has no name yet.
+        """
+        # A member that has moved keeps its old instance's name until it starts, so its ID counts too.
         matches = self.member_id == member.id or instance_of(member, record, formed) == self.instance
-        # Only the record of a later generation shows that the data is outdated.
-        # A record that is unread, deleted or older than this entry shows nothing.
+        # Only the record of a later generation shows that the data is outdated. Unlike `is_in_use`, this does not
+        # require the same generation: a record that is unread, deleted or older than this entry shows nothing.
         return matches and not self.retired and (record is None or record.generation <= self.generation)
 
     def retirement(self, why: str, at: datetime) -> VolumeEntry:

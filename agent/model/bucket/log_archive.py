@@ -4,6 +4,10 @@
 - A series is a part of the chain without a gap. A new one begins after a gap, a rollback or a change of the cluster's
   version. Its first chunk has one entry, and only a snapshot that holds this entry can be replayed with it.
 - A replay is a snapshot plus the entries after it, applied by etcd itself.
+- One agent at a time *ships*: its shipper thread reads the local member's raft log, and writes the next chunk.
+
+This file has the values: first the chunks and what they show, then the shipper's input and state, and last the targets
+of a replay. `agent.archive` does the work.
 """
 
 from __future__ import annotations
@@ -22,7 +26,10 @@ from agent.model.ids import ClientUrl, ClusterId, GenerationNumber, InstanceId
 from agent.model.known import Unknown
 
 CLEARLY_AFTER = timedelta(seconds=30)
-"""Longer than a serving member lags behind the others. `ArchiveEnd.extends` uses it to detect a rollback."""
+"""Longer than a serving member lags behind the others.
+
+So if a snapshot is this much later than a chunk and still lacks its entries, the cause is a rollback and not a lag.
+"""
 
 CHUNKS_PER_CHECK = 20
 """The shipping agent checks for deleted chunks at most once in this many intervals (see `check_every`)."""
@@ -40,7 +47,9 @@ class Series:
     first_chunk: int  # the number of its first chunk
     first_index: int  # the raft index of its first entry
     cluster_id: ClusterId
-    etcd_version: str  # needed to read it (`versions.version_needed`); up to release 0.2.0, the shipping member's own
+    # The etcd version that is needed to read it (`versions.version_needed`). Agents up to release 0.2.0 wrote the
+    # version of the shipping member instead.
+    etcd_version: str
     rolled_back_at: datetime | None = None
     """When the last rollback before this series was noticed, or None if there was none.
 
@@ -50,6 +59,7 @@ class Series:
     def continues(self, manifest: Manifest) -> bool:
         """Return whether this series, if it reaches that far, has the entries that follow the snapshot."""
         same_history = self.rolled_back_at is None or manifest.name.taken_at >= self.rolled_back_at
+        # A rescue or a replay has the raft indexes of a temporary etcd, which say nothing about this series.
         same_log = manifest.is_of_a_running_member and manifest.cluster_id == self.cluster_id
         return same_history and same_log and manifest.raft_index >= self.first_index
 
@@ -161,7 +171,10 @@ class ArchiveEnd:
         return None if self.has_archived else self.header
 
     def extends(self, manifest: Manifest, listed: Iterable[ListedSnapshot]) -> bool:
-        """Return whether the archive has entries that the snapshot lacks, and that no rollback has undone."""
+        """Return whether the archive has entries that the snapshot lacks, and that no rollback has undone.
+
+        `listed` are the bucket's snapshots. They give this snapshot's age in S3, and the marks of rollbacks.
+        """
         header = self.header
         listed = tuple(listed)
         if header is None or manifest.name.generation != header.generation or header.end <= manifest.end:
@@ -171,14 +184,15 @@ class ArchiveEnd:
         # last chunk, and yet has fewer entries, although a quorum has confirmed its raft index.
         # It must be later by both clocks: a slow upload or a copied bucket distorts S3's dates, and an instance's clock
         # may be wrong.
+        # A snapshot that is not listed counts as just stored.
         ages = (snapshot.age_seconds for snapshot in listed if snapshot.name == manifest.name)
         later_by_s3 = timedelta(seconds=self.newest.age_seconds - min(ages, default=0.0))
         later_by_instances = manifest.name.taken_at - header.at
         raft_log_went_back = manifest.is_of_a_running_member and min(later_by_s3, later_by_instances) >= CLEARLY_AFTER
 
         # The second sign: a snapshot was marked as undone after the last chunk was stored.
-        # Skip the snapshots from before a rollback that the series already follows. They may be marked after its last
-        # chunk, but their marks are about the history before the series.
+        # Ignore snapshots that were taken before the series' own `rolled_back_at`. The series began after that
+        # rollback, so their marks say nothing against it, even if they were written after its last chunk.
         noticed_at = header.series.rolled_back_at
         since_noticed = (snapshot for snapshot in listed if noticed_at is None or snapshot.name.taken_at >= noticed_at)
         ended_before_a_mark = seconds_since_rollback(since_noticed, header.generation) < self.newest.age_seconds
@@ -193,7 +207,7 @@ class Continuation:
 
     snapshot: SnapshotName
     first_chunk: int  # the number of the chunk with the first entry that the snapshot lacks
-    is_whole: bool  # no chunk is missing
+    is_whole: bool  # no chunk is missing from that one on
 
 
 def check_every(base: Manifest | None, end: ChunkHeader | None, interval: timedelta, now: datetime) -> timedelta | None:
@@ -239,23 +253,35 @@ class SnapshotStart:
 
 @dataclass(frozen=True, slots=True)
 class Assignment:
-    """The member whose raft log this agent may ship, as the last round saw it."""
+    """What a round tells the shipper: the local member whose raft log it may ship, as that round saw it."""
 
+    # The member.
     generation: GenerationNumber
     cluster_id: ClusterId
     endpoint: ClientUrl
     etcd_version: str
     applied_index: int
+
+    # Which agent ships.
     turn: int  # the member's position in the voters' turns for snapshots; a later one waits longer to take over
-    voters: int  # their number
+    voters: int  # the number of voters that have an agent
+
+    # Where a new series can begin (see `start`).
     snapshot: Manifest | None  # a recent snapshot of this generation; None: it has none yet
     begun: SnapshotStart | None = None  # the last snapshot of this generation that this agent began, stored or not
-    current_at: datetime | None = None  # when the member last answered a linearizable read, and so had every write
-    is_current: bool = True  # the member answered such a read in the last round
+
+    # Whether the member has all of the cluster's writes. If it is cut off, its whole raft log may still lack some, so
+    # `Shipping.saved_at` then does not pass `current_at`.
+    current_at: datetime | None = None  # when it last answered a linearizable read, and so had every write
+    is_current: bool = True  # it answered such a read in the round that last confirmed it as a working voter
 
     @property
     def start(self) -> SnapshotStart | None:
-        """Where a new series can begin, so that a snapshot already covers its start. None: it needs a new snapshot."""
+        """Where a new series can begin, so that a snapshot already covers its start. None: it needs a new snapshot.
+
+        That is the stored snapshot, unless it is a rescue or a replay, which no series continues. Otherwise it is the
+        snapshot that this agent began, so that shipping need not wait for its upload.
+        """
         stored = self.snapshot
         if stored is None or not stored.is_of_a_running_member:
             return self.begun
@@ -276,7 +302,11 @@ class ShippingState(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Shipping:
-    """The state of this agent's shipper."""
+    """The state of this agent's shipper.
+
+    `unsaved_since` and `saved_at` can both be None: an agent that knows of no missing write has not thereby seen that
+    the archive is complete.
+    """
 
     state: ShippingState = ShippingState.OFF
     newest: ChunkHeader | None = None  # the newest chunk that it wrote or read; on a standby, some seconds old

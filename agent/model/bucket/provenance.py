@@ -3,8 +3,8 @@
 The evidence is a JSON object that says why the generation began, and from which data. Each field below names the key
 that stores it, and the function that reads that key.
 
-- None means that the record does not say: the key is missing or invalid, or was `left_out`. An invalid key does not
-  affect the other fields.
+- None means that the record does not say: the key is missing or invalid, or the record was too large and dropped it
+  (`Provenance.left_out`). An invalid key does not affect the other fields.
 - Writing adds to the evidence, so the keys of a newer agent are kept, and so are details that only people read.
 """
 
@@ -72,10 +72,10 @@ class _Stored:
 
 @dataclass(frozen=True, slots=True)
 class UsedReport(_Stored):
-    """What a proof of loss took from one `Report`."""
+    """What a proof of loss took from one agent's report. Most fields mean the same as in `generation.Report`."""
 
-    data: str | None = _at("data", Document.text)
-    seat: str | None = _at("seat", Document.text)
+    data: str | None = _at("data", Document.text)  # a value of `ReportedData`
+    seat: str | None = _at("seat", Document.text)  # a value of `InitialSlot`
     member_id: str | None = _at("member_id", Document.text)
     voters: Sequence[str] | None = _at("voters", _list(Document.text))
     position: LogPosition | None = _at("position", _object(LogPosition.from_document))
@@ -94,9 +94,13 @@ class UsedReport(_Stored):
 
 @dataclass(frozen=True, slots=True)
 class Provenance(_Stored):
-    """Where a generation's data came from, what chose it, and what may be lost."""
+    """Where a generation's data came from, what chose it, and what may be lost.
 
-    # Decisions depend on these, so even an oversized record keeps them.
+    A record sets only the fields that fit its cause. For example, an automatic recovery has a proof of loss, but no
+    operator in `by`. Fields may overlap: `point` is a whole object, and `point_revision` is one key within it.
+    """
+
+    # Even an oversized record keeps these four. Decisions depend on the first three.
     # `agentless_groups` are the Auto Scaling groups that did not count when the first cluster formed.
     agentless_groups: Sequence[str] | None = _at("groups_without_agent", _list(Document.text))
     old_site: OldSite | None = _at("old_site", _object(OldSite.from_document))
@@ -127,18 +131,21 @@ class Provenance(_Stored):
     point_revision: int | None = _at("point.revision", Document.integer)
     kept_locks: bool | None = _at("kept.locks", Document.flag)
     kept_prefixes: Sequence[str] | None = _at("kept.prefixes", _list(Document.text))
-    # `recover` has added the kept keys to a snapshot, which gave the source. This is that snapshot's manifest key.
+    # To make the source, `recover` added the kept keys to a snapshot. This is the manifest key of that snapshot.
     kept_in: str | None = _at("kept.in", Document.text)
     gave_up: str | None = _at("gave_up", Document.text)  # the value of `--give-up`
 
-    # `recover --records`. Its notes are for people.
+    # `recover --records`. Apart from `serving_since`, the content of the two mappings is only for people.
     rewritten: Mapping[str, object] | None = _at("rewritten", Document.mapping)  # the record was written again
     serving_since: datetime | None = _at("rewritten.serving_since", Document.time)
     supersedes: Mapping[str, object] | None = _at("supersedes", Document.mapping)  # it is filed after invalid records
 
 
 def inherited(evidence: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the keys of the evidence that the next record takes over, as they are stored."""
+    """Return the keys of the evidence that each record passes on to the next, as they are stored.
+
+    They are those of `agentless_groups` and `old_site`, which still matter after the generation that noted them.
+    """
     return {key: evidence[key] for key in ("groups_without_agent", "old_site") if key in evidence}
 
 
@@ -150,6 +157,7 @@ def _with_value(document: object, path: Sequence[str], value: object) -> dict[st
 
 
 def _as_json(value: object) -> object:
+    """Return a field's value in the form that JSON can store."""
     match value:
         case datetime():
             return value.isoformat()

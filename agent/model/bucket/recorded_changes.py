@@ -3,8 +3,8 @@
 - Each object has one `Batch` of changes. No decision reads these objects, and none is ever overwritten.
 - COUNTDOWN is a large number minus the time of the object's newest change. S3 lists keys in ascending order, so a
   listing begins with the newest objects.
-- A viewer's role can read them, but not etcd's data. So a text from etcd is stored without what may be a key, a value
-  or a secret.
+- A viewer's IAM role can read these objects, but must not see etcd's data. etcd's log can quote that data. So
+  `for_viewers` removes from such a text whatever may be a key, a value or a secret.
 """
 
 from __future__ import annotations
@@ -39,6 +39,7 @@ _COUNTDOWN_FROM = 10**18 - 1
 _LAST_TICK = (datetime(YEARS.stop, 1, 1, tzinfo=UTC) - _EPOCH) // _TICK  # the end of the years that documents accept
 _KEY = re.compile(rf"{FOLDER}(\d{{18}})\.([\w-]{{1,64}})\.(\w{{1,64}})\.json", re.ASCII)
 
+# The parts of etcd's log that `for_viewers` replaces with "…".
 _MAY_BE_DATA = re.compile(
     r"""
       "(?:\\.|[^"\\])*"?                # Go quotes a key or a value; a clipped text lacks the second quote
@@ -56,9 +57,9 @@ _MAY_BE_DATA = re.compile(
 class BatchName:
     """What an object's key says."""
 
-    newest_at: datetime  # of its changes
-    writer: str
-    nonce: str
+    newest_at: datetime  # the time of the object's newest change
+    writer: str  # an instance ID, or `COMMAND`
+    nonce: str  # keeps two objects with the same time and writer from having the same key
 
     @property
     def key(self) -> str:
@@ -76,9 +77,9 @@ class BatchName:
         return cls(_EPOCH + ticks * _TICK, match[2], match[3]) if ticks < _LAST_TICK else None
 
     def is_plausible(self, stored_at: datetime | None) -> bool:
-        """Return False if the key's time is clearly after the object was stored.
+        """Return False if the key's time is clearly after the object was stored. Without `stored_at`, return True.
 
-        Such an object would stay the newest, and fill every screen of `history`.
+        An object that is dated in the future would stay the newest, and fill every screen of `history`.
         """
         return stored_at is None or self.newest_at - stored_at <= LARGEST_SKEW
 
@@ -91,19 +92,22 @@ class Batch:
     by: str = ""  # the operator who ran the command; empty for an agent's
 
     def named(self, writer: str, nonce: str) -> BatchName:
+        """Return the name under which this batch is stored. The batch must have at least one change."""
         return BatchName(max(change.at for change in self.changes), writer, nonce)
 
     def to_json(self) -> str:
+        """Return the newest `MOST_KEPT` changes as JSON, in the form that a viewer may see."""
         entries = [for_viewers(change).to_document() for change in self.changes[-MOST_KEPT:]]
         return dump(by=clipped(self.by, TEXT_LENGTH), changes=entries)
 
     @classmethod
     def from_json(cls, name: BatchName, text: str) -> Batch:
-        """Raise ValueError if the object is invalid, or contradicts its key."""
+        """Parse the object with this name. Raise ValueError if it is invalid, or contradicts its key."""
         document = Document(text)
         changes = changes_in(document.value)[-MOST_KEPT:]
         if any(change.at > name.newest_at for change in changes):
             raise document.wrong("changes", "none that is later than the key says")
+        # Only a command has an operator. In an agent's object, `by` is ignored.
         by = document.text("by") if name.writer == COMMAND else ""
         return cls(tuple(map(for_viewers, changes)), clipped(by, TEXT_LENGTH))
 

@@ -1,7 +1,10 @@
 """Says why a restore test did not pass, and keeps a snapshot's failure in force until a later test disproves it.
 
 A later test that passes is not always such a disproof. Once the cluster has overwritten a key and compacted its
-history, no test can see that the snapshot has a wrong value for that key. The snapshot is still wrong.
+history, no test can see that the snapshot has a wrong value for that key. The snapshot is still wrong. So only a
+*complete* test, which has compared all keys with a member's, clears a failure.
+
+In this file, a *record* is the stored result of one restore test, and not a generation's record.
 """
 
 from __future__ import annotations
@@ -16,7 +19,8 @@ CARRIED = "an earlier test of this snapshot failed, and this one could not compa
 """Begins the detail of a failure that is carried over from an earlier test. Stored records are recognised by it."""
 
 RESTORE_AN_OLDER = "restore an older one (`etcd-asg-agent snapshot list`)"
-"""Ends the error about a damaged snapshot. After a restore test it is cut off: a serving cluster needs no restore."""
+"""The advice that ends the error about a damaged snapshot. `why_not_passed` cuts it off, because a cluster that runs a
+restore test still serves, and needs no restore."""
 
 
 def why_not_passed(record: RestoreTestRecord) -> str:
@@ -34,12 +38,14 @@ def with_earlier_failure(
 
     `earlier` are the stored records of the same snapshot. `is_complete` says that this test compared all its keys.
     """
+    # A complete pass clears any earlier failure. A new failure needs no earlier one.
     is_disproof = is_complete and record.result is RestoreTestResult.PASSED
     if is_disproof or _has_failed(record):
         return record
 
-    # This test was skipped or incomplete, so the last conclusive one counts. A stored pass that follows a failure is
-    # conclusive: had it been incomplete, this function would have stored it as failed.
+    # This test was skipped or incomplete, so the last conclusive test counts: a failure, or a pass that compared keys.
+    # Records do not store `is_complete`. But a stored pass that follows a failure was complete: otherwise this function
+    # would have stored it as failed.
     conclusive = (test for test in earlier if _has_failed(test) or _has_compared_and_passed(test))
 
     # S3 dates objects in whole seconds. Of two tests in one second, the failed one sorts first, and so counts.
@@ -57,4 +63,5 @@ def _has_failed(record: RestoreTestRecord) -> bool:
 
 
 def _has_compared_and_passed(record: RestoreTestRecord) -> bool:
+    """Return whether the test passed, and is known to have compared keys. An older agent's record does not say."""
     return record.result is RestoreTestResult.PASSED and bool(record.compared_keys)

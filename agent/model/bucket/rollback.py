@@ -11,8 +11,10 @@ The proof of a rollback needs no clock:
 3. The snapshot task stores the current state, and then marks such snapshots as undone. Among the remaining snapshots,
    the one with the highest revision is the newest again.
 
-Only a mark makes a snapshot undone. The task may be interrupted before it has marked all. So a new snapshot is due for
-as long as `undone_by` returns any.
+Only a mark makes a snapshot undone. The task may be interrupted before it has marked all. So a new snapshot, whose task
+marks the rest, is due for as long as `undone_by` returns any.
+
+`is_ahead` and `is_current` compare a snapshot with one member. The rules use them to judge whether a new one is needed.
 """
 
 from __future__ import annotations
@@ -39,7 +41,10 @@ def is_current(manifest: Manifest, status: MemberStatus) -> bool:
 
 
 def above_revision(listed: Iterable[ListedSnapshot], generation: GenerationNumber, revision: int) -> list[SnapshotName]:
-    """Return a generation's valid snapshots with a higher revision. Imports share no history, so they never count."""
+    """Return a generation's valid snapshots whose revision is above `revision`, oldest first.
+
+    For `IMPORTED_GENERATION` return none: imports may be of different clusters, so their revisions do not compare.
+    """
     names = (
         snapshot.name
         for snapshot in listed
@@ -53,8 +58,11 @@ def undone_by(
 ) -> list[SnapshotName]:
     """Return the snapshots that are still to be marked as undone: none, unless a majority of the voters has answered.
 
-    `status` is the local member's. A snapshot is undone if its revision is above this member's, and also above what a
-    majority can have at this member's raft index. That limit allows for voters that only lag.
+    `status` is the local member's, and `comparison` has the voters' revisions. A snapshot is undone if its revision is
+    above this member's, and also above the highest that a majority can have at this member's committed index.
+
+    That limit allows for voters that only lag, because each raft entry adds at most one revision. For example, a voter
+    with revision 50 at index 100 can have up to revision 53 at index 103.
     """
     of_majority = comparison.highest_revision(status.committed_index)
     return [] if of_majority is None else above_revision(listed, generation, max(of_majority, status.revision))

@@ -4,8 +4,10 @@ S3 replicates the old site's bucket to a copy, and that command starts the clust
 the old site is fenced, both sites may serve.
 
 - The copy names the bucket that it is made of in a tag, which no instance can change (`Origin`).
-- The new site's records name the old site (`OldSite`). It counts as unfenced until a `Settlement` says otherwise.
-- The old site gets one more record, which fences it (`Move`). No agent starts a member in it (see `nowhere`).
+- The new site's records name the old site (`OldSite`). That site counts as unfenced until the new site's bucket has a
+  `Settlement`.
+- The old site's bucket gets one more record, which fences it (`Move`). That record names a made-up account (`nowhere`),
+  so no agent starts a member in it.
 """
 
 from __future__ import annotations
@@ -22,13 +24,13 @@ from agent.model.documents import Document, dump
 from agent.model.ids import GenerationNumber
 
 FIRST = GenerationNumber(1)
-"""`generation.FIRST_GENERATION`, which cannot be imported here: that module imports this one."""
+"""The number of the first generation. It repeats `generation.FIRST_GENERATION`, to avoid a circular import."""
 
 COPY_TAG = "etcd-asg-agent:copy-of"
 """On the copy's bucket: `ACCOUNT/REGION/BUCKET` of the bucket that S3 replicates into it."""
 
 OLD_SITE = "old-site"
-"""For `--exclude`: the operator's statement that the old site will never serve again."""
+"""The name in `--exclude old-site`, by which an operator states that the old site will never serve again."""
 
 OTHER_ACCOUNT = "with --old-profile NAME if that site is in another account"
 """The end of the advice to run the command that fences the old site."""
@@ -62,11 +64,11 @@ class Origin:
 
 @dataclass(frozen=True, slots=True)
 class OldSite:
-    """The site whose copy a cluster was restored from. Each later record inherits it."""
+    """The site whose copy a cluster was restored from. The new site's record stores it, and so does each later one."""
 
-    copy: str  # s3://BUCKET/PREFIX/NAME
-    generation: GenerationNumber  # the one that began from the copy; its folder gets the settlement
-    old_generation: GenerationNumber = FIRST  # the old site's newest in the copy
+    copy: str  # the cluster's URL in the bucket copy: s3://BUCKET/PREFIX/NAME
+    generation: GenerationNumber  # the new site's generation that began from the copy; its folder gets the settlement
+    old_generation: GenerationNumber = FIRST  # the old site's newest generation, as far as the copy showed
     # The token and the cluster ID of `old_generation`. A bucket that has one of them is the old site's.
     marks: tuple[str, ...] = ()
 
@@ -81,7 +83,8 @@ class OldSite:
     @classmethod
     def from_document(cls, doc: Document) -> OldSite:
         copy = doc.text("copy")
-        # `command` shows this URL to an operator, and any instance could forge a record.
+        # `command` puts this URL into a command for an operator to run. Any instance could forge a record, so accept
+        # nothing but a plain URL.
         if not is_cluster_url(copy):
             raise doc.wrong("copy", "s3://BUCKET/PREFIX/NAME")
         new, old = (GenerationNumber(doc.integer(key, least=1)) for key in ("generation", "old_generation"))
@@ -89,17 +92,18 @@ class OldSite:
 
 
 def is_cluster_url(text: str) -> bool:
+    """Return whether the text has the form s3://BUCKET/PREFIX/NAME. The prefix is optional."""
     return re.fullmatch(r"s3://[a-z0-9][a-z0-9.-]+(/[\w!.*'()-]+)+", text, re.ASCII) is not None
 
 
 @dataclass(frozen=True, slots=True)
 class Settlement:
-    """`generations/N/old-site.json`: the old site is fenced, or an operator has excluded it."""
+    """`generations/N/old-site.json` at the new site: the old site is fenced, or an operator has excluded it."""
 
     how: str  # for people, such as the key of the record that fences it
-    by: str
+    by: str  # the operator
     at: datetime
-    is_exclusion: bool = False
+    is_exclusion: bool = False  # no record fences the old site; there is only the operator's statement
 
     def to_json(self) -> str:
         return dump(how=self.how, by=self.by, at=self.at.isoformat(), excluded=self.is_exclusion)
@@ -116,7 +120,8 @@ class Move:
 
     to: str  # the new site, as s3://BUCKET/PREFIX/NAME
     last_index: int = 0  # in a planned move, the raft index of the stopped cluster's last entry; 0: it was unplanned
-    after: GenerationNumber = FIRST  # the number of the fenced site's last record that began a generation; 0: none left
+    # The number of the record whose generation this fence has ended. 0: the fenced site has no such record left.
+    after: GenerationNumber = FIRST
 
     def to_evidence(self) -> Mapping[str, Any]:
         return asdict(self)

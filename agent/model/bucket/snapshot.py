@@ -31,7 +31,7 @@ NAME = re.compile(r"snapshots/(\d{6,})/(\d{20})-(\d{8}T\d{6}Z)")
 IMPORTED_GENERATION = GenerationNumber(0)
 """The generation in the name of a snapshot that an operator has imported.
 
-Such a snapshot counts only for a generation that was restored from it.
+Such a snapshot may be of any cluster. So it counts as a backup only of a generation that was restored from it.
 """
 
 CLEARLY_LATER = timedelta(minutes=15)
@@ -45,7 +45,7 @@ MANIFEST = ".json"
 BAD = ".bad"
 UNDONE = ".undone"
 SUFFIXES = (MANIFEST, DATA, BAD, UNDONE)
-"""In the order of deletion, so that a manifest never outlives its data or its marks."""
+"""The suffixes of a snapshot's objects, in the order of deletion, so that no manifest outlives its data or marks."""
 
 # ---- names -----------------------------------------------------------------------------------------------------------
 
@@ -129,7 +129,7 @@ class Rescued:
     doubt: str = field(default="", compare=False)  # why the result may differ from the member's data
 
     def is_in(self, files: DataInspection | Damaged) -> bool:
-        """Return whether these are the same member's files, and their raft log ends with the same entry."""
+        """Return whether the rescue still matches the files on disk: the same member, and the same last raft entry."""
         own = (self.member_id, self.position.end)
         return isinstance(files, DataInspection) and (files.member_id, files.position.end) == own
 
@@ -139,8 +139,8 @@ class Replayed:
     """How a snapshot was made out of the log archive."""
 
     base: SnapshotName  # the snapshot that the entries were applied to
-    chunk: int  # the last chunk that the replay was allowed to read
-    at: datetime  # the time of the last chunk that it used
+    chunk: int  # the number of the last chunk that it was allowed to read; it is not repeated unless a later one exists
+    at: datetime  # the time of the last chunk that it did use
     stopped: str = ""  # why it ended before its goal; "": it did not
     doubt: str = ""  # why its result may differ from the cluster's data; "": no reason is known
 
@@ -173,7 +173,7 @@ class Imported:
     end: LogEnd  # the last raft entry that it has
     generation: GenerationNumber | None = None  # None: it is of another cluster, or that is unknown
     cluster_id: ClusterId | None = None  # None: unknown
-    unmanaged: tuple[ClientUrl, ...] = ()  # of its members without an agent; none for a snapshot file
+    unmanaged: tuple[ClientUrl, ...] = ()  # where its members without an agent may still run; none for a snapshot file
     drops_v2_data: bool = False  # the original has data of the v2 API, which no snapshot contains
 
     def to_document(self) -> dict[str, object]:
@@ -211,11 +211,13 @@ class Manifest:
     origin: Origin
     instance: InstanceId  # the instance that took it
     agent: str  # the version of the agent that took it
-    etcd_version: str  # needed to read it (`versions.version_needed`); up to release 0.2.0, the writer's own
+    # The etcd version that is needed to read it (`versions.version_needed`). Agents up to release 0.2.0 wrote the
+    # version of their own etcd instead.
+    etcd_version: str
 
     # Its data.
     size_bytes: int  # etcd's snapshot with its trailing digest, uncompressed
-    sha256: str  # in hex, of the database without the trailing digest, which must equal it
+    sha256: str  # in hex, of the database alone; the digest that etcd appends to a snapshot must equal it
     stored_bytes: int  # the size of the compressed object
 
     # The cluster at that time.
@@ -232,11 +234,15 @@ class Manifest:
     imported: Imported | None = None  # None also for some imports, such as a file that was streamed from S3
     kept_from: GenerationNumber | None = None  # the generation whose keys `recover` has added to it; None: none
 
-    # Revisions from this one on are not compacted in it. None: unknown. If there is a `fingerprint`, its value counts.
+    # The oldest revision that is not compacted in it. None: unknown. If there is a `fingerprint`, the fingerprint's
+    # `compact_revision` is used instead.
     compact_revision: int | None = None
 
     def has_revision(self, revision: int) -> bool:
-        """Return whether this revision is known not to be compacted. It must not be above the snapshot's own."""
+        """Return whether the snapshot is known to have the keys as they were at this revision.
+
+        The caller must not pass a revision above the snapshot's own: this only tests that it is not compacted.
+        """
         oldest = self.compact_revision if self.fingerprint is None else self.fingerprint.compact_revision
         return revision == self.name.revision or (oldest is not None and oldest <= revision)
 
@@ -261,7 +267,10 @@ class Manifest:
 
     @property
     def has_only_committed_entries(self) -> bool:
-        """False if it may have been made from a member's raft log, whose last entries can be uncommitted."""
+        """False for a rescue or an import: it may come from a member's raft log, whose last entries can be uncommitted.
+
+        If it is true, a surviving member's raft log that lacks the snapshot's last entry is the worse source.
+        """
         return self.rescued is None and self.imported is None
 
     @property
@@ -374,7 +383,8 @@ class ListedSnapshot:
     """
 
     name: SnapshotName
-    age_seconds: float  # by S3's clock alone, of its newest object other than `.undone`; so a `.bad` mark renews it
+    # The age of the snapshot's newest object other than `.undone`, by S3's clock alone. So a `.bad` mark resets it.
+    age_seconds: float
     stored_bytes: int | None  # of the data object; None: there is none
     committed: bool  # it has a manifest
     bad: bool = False  # it is marked as bad: it failed verification, or is `undone`
@@ -398,7 +408,7 @@ class BackupInspection:
 
     size_bytes: int | None = None  # without free pages, if the file was read; None: unknown
     revision: int = 0  # 0: unknown
-    users: tuple[str, ...] | Unknown | None = None  # etcd's user names; None: authentication is off
+    users: tuple[str, ...] | Unknown | None = None  # etcd's user names; None: authentication is off; Unknown: not read
     kms_key: str = ""  # the ARN of the key that the instance role needs for it; "": none
     accounts: Accounts = field(default_factory=Accounts)  # meaningless if `users` is unknown
     corrupt: bool = False  # it has a CORRUPT alarm
@@ -426,7 +436,7 @@ class RestoreTestRecord:
     detail: str  # what was compared, what differed, or why the test was skipped
     duration_seconds: float
     age_seconds: float = 0.0  # by S3's clock alone; not part of the document
-    compared_keys: bool | None = None  # whether it compared any key with a member's; None: an older agent's record
+    compared_keys: bool | None = None  # it compared some keys with a member or a fingerprint; None: an older agent's
 
     @property
     def key(self) -> str:

@@ -9,7 +9,8 @@ compare-and-swap (`agent.cli.shared.hold_changes`). Such a *stop* has three stag
    brought back. The whole record is stored, so that another command can write it if `recover` is killed.
 3. Once that record is in `generations/`, the hold is replaced, and `completed` keeps the record's nonce.
 
-Commands of release 0.3.0 and older write none of these three fields.
+Commands of release 0.3.0 and older write none of these three fields, and may overwrite the hold at any stage.
+So `recover` asks `has_held_for` after it has written the record.
 """
 
 from __future__ import annotations
@@ -43,17 +44,19 @@ class StoredHold:
 
     @property
     def is_stop(self) -> bool:
-        """Whether it is the hold of a `recover` that stops the cluster."""
+        """Whether it is the hold of a `recover` that stops the cluster. An older command's stop has only the reason."""
         return self.hold is not None and (bool(self.writer) or self.hold.why.startswith(STOP_REASON))
 
     def has_held_for(self, record: GenerationRecord) -> bool:
         """Return whether the stop's hold lasted until this record was written.
 
-        The hold must have been read after the record was written.
+        If it did not, the stopped cluster may have come back and taken writes that the new generation lacks.
+        The caller must have read the hold after the record was written.
         """
         return self.completed == record.nonce or (self.decided is not None and self.decided.nonce == record.nonce)
 
     def to_json(self) -> str:
+        """Return the object as JSON. The caller must have set `hold` or `released_by`, with its `since`."""
         # The part that agents read: the hold, or else who has released it. Both have a `who`, a `why` and a `since`.
         last_change = self.hold or self.released_by
         assert last_change is not None
@@ -63,6 +66,7 @@ class StoredHold:
         else:
             for_agents = last_change.to_json()
 
+        # The part that only commands read. Empty fields are left out.
         of_stop = {
             "writer": self.writer,
             "decided": self.decided and self.decided.to_json(),
@@ -72,14 +76,18 @@ class StoredHold:
 
     @classmethod
     def from_json(cls, text: str, version: str | None) -> StoredHold:
-        """Parse the object. An invalid document has no `decided` record, so that `hold off` can replace it."""
+        """Parse the object, whose ETag is `version`. This raises no ValueError.
+
+        If a field of the stop is invalid, only the hold is returned. It then has no `decided` record, so that
+        `hold off` can replace the object.
+        """
         hold = Hold.from_json(text)
         with suppress(ValueError):
             doc = Document(text)
             writer, decided, completed = (
                 "" if doc.lacks(key) else doc.text(key) for key in ("writer", "decided", "completed")
             )
-            # A released hold decides nothing. Nor does an invalid one, which is read as a hold without `since`.
+            # Ignore `decided` if the hold is released (None), or invalid (which is read as a hold without `since`).
             record = GenerationRecord.from_json(decided) if decided and hold is not None and hold.since else None
             return cls(hold, writer, record, completed, version=version)
         return cls(hold, version=version)

@@ -1,6 +1,9 @@
 """The actions that a rule can choose. Each round carries out one, with one effect, in `agent.loop.act`.
 
-An action is a value. Its fields say what to do, and its traits (see `ActionTraits`) say how the loop treats it.
+An action is a value. Its fields say what to do, and its traits (see `ActionTraits`) say how the loop treats it. It has
+no conditions of its own: a rule in `agent.decide` says when it is due, and `agent.safety` can reject it.
+
+The file has the traits, then the actions by subject, and last the `Decision` and the `Result` that the loop passes on.
 """
 
 from __future__ import annotations
@@ -39,11 +42,12 @@ class Outcome(StrEnum):
 class Pause:
     """How long a rule waits before it tries an action again, and after which outcomes.
 
-    A success always ends the pause of an earlier failure. It begins a new pause only if `after` has DONE.
+    Failures with an outcome that is not in `after` are ignored. A success always ends the pause of an earlier failure,
+    and begins a new pause only if `after` has DONE.
     """
 
     duration: timedelta
-    after: tuple[Outcome, ...] = tuple(Outcome)
+    after: tuple[Outcome, ...] = tuple(Outcome)  # the outcomes that begin the pause; by default, all
 
 
 class ActionTraits:
@@ -55,7 +59,8 @@ class ActionTraits:
     __slots__ = ()
 
     runs_on_hold: ClassVar[bool] = False
-    """Whether it goes on while the operator holds the cluster. The safety checks keep their own list."""
+    """Whether it goes on while the operator holds the cluster. If that depends on its fields or on the disk, the action
+    overrides `is_held_back` instead. The safety checks keep their own list, so a new exception is needed there too."""
     changes_member: ClassVar[bool] = True
     """Whether it may change the state of a member. The next round then reads the facts again, due or not."""
     pause: ClassVar[Pause | None] = None
@@ -66,15 +71,18 @@ class ActionTraits:
     for example."""
 
     def is_held_back(self, _disk: Disk, /) -> bool:
-        """Return whether a hold suspends this action."""
+        """Return whether a hold suspends this action. Callers ask this, and not `runs_on_hold`."""
         return not self.runs_on_hold
 
     def relies_on_voters(self) -> bool:
-        """Return whether it is safe only if other members work. The loop then probes them, and decides again."""
+        """Return whether it is safe only if other members work. The loop then probes them, and decides again.
+
+        Their answers alone are not enough: in an idle cluster, a member with a hung disk still answers.
+        """
         return False
 
     def needs_fresh_groups(self) -> bool:
-        """Return whether the loop reads the groups first, because the action takes a member out of service briefly.
+        """Return whether the loop first reads the Auto Scaling groups, because the action briefly stops a member.
 
         The last lifecycle states may be minutes old, and another member may have begun to terminate since.
         """
@@ -217,8 +225,8 @@ class StampIdentity(ActionTraits):
     identity: Identity
     prepare: bool = False  # also create the empty data directory
     ends: bool = False
-    """Whether the instance is terminating, and this fences its data because a snapshot has saved it. A hold suspends
-    such a fence, unlike one that a newer generation or a removal forces."""
+    """Whether the instance ends: it is terminating, and this fences its data because a snapshot has saved that data.
+    A hold suspends such a fence. It does not suspend a fence that a newer generation or a removal forces."""
 
     def is_held_back(self, _disk: Disk, /) -> bool:
         # The stages other than MEMBER and FENCED are steps of a first start or a join, which a hold suspends.
@@ -237,7 +245,7 @@ class Launch:
     compare: bool = False
     """Whether etcd compares its data with its peers' before it serves. It is off if the peers may be starting too. They
     would not answer, and etcd would wait in vain for 5 s plus two election timeouts for each."""
-    known_at: PeerUrl | None = None  # the old peer URL that the peers still use; etcd listens on both
+    known_at: PeerUrl | None = None  # after a change of the port: the old peer URL that peers use; etcd listens on both
 
 
 @dataclass(frozen=True, slots=True)
@@ -269,9 +277,11 @@ class StopEtcd(ActionTraits):
     why: StopReason
 
     def is_held_back(self, _disk: Disk, /) -> bool:
+        # A fenced member must not serve, even during a hold. And for HOLD, the hold itself demands the stop.
         return self.why not in (StopReason.FENCED, StopReason.HOLD)
 
     def relies_on_voters(self) -> bool:
+        # For these two reasons a working member stops for a while, and the others must keep the quorum meanwhile.
         return self.why in (StopReason.MOVE, StopReason.RESTART)
 
 
@@ -287,7 +297,7 @@ class Quarantine(ActionTraits):
 
 @dataclass(frozen=True, slots=True)
 class ExpireCopies(ActionTraits):
-    """Delete these folders from the quarantine of a kept volume."""
+    """Delete these folders, each an old data directory, from the quarantine of a kept volume."""
 
     names: tuple[str, ...]
 
@@ -418,10 +428,14 @@ class AbandonLaunch(ActionTraits):
 
 @dataclass(frozen=True, slots=True)
 class LetGroupReplace(ActionTraits):
-    """Complete this instance's launching hook without a member, so that its group terminates an unhealthy instance."""
+    """Complete this instance's launching hook without a member, so that its group terminates an unhealthy instance.
 
-    hung: tuple[InstanceId, ...]  # the unhealthy instances that may have data
+    This gives up the data of hung instances that block a recovery or a join (`agent.decide.lifecycle.hung_instances`).
+    """
+
+    hung: tuple[InstanceId, ...]  # the unhealthy instances that may have data, and are given up
     # The safety check reads no policy, so the action carries the settings that it needs to judge the wait.
+    # Only one of the two intervals is set. It tells the check which kind of backup must be overdue.
     grace: timedelta | None  # `autoscaling.hung_grace`
     snapshot_interval: timedelta | None = None  # set if the log archive is not in use
     archive_interval: timedelta | None = None  # set if the log archive is in use
@@ -439,7 +453,7 @@ class CompleteHookOf(ActionTraits):
 
     member: MemberId
     instance: InstanceId
-    group: str
+    group: str  # that instance's Auto Scaling group
 
     changes_member = False
     tracked_by_value = True
@@ -518,7 +532,7 @@ class BeginTask(ActionTraits):
     changes_member = False
 
     def is_held_back(self, _disk: Disk, /) -> bool:
-        # Only backups and restore tests go on during a hold. A rescue is no backup, although it may take a snapshot.
+        # Only backups and restore tests go on during a hold. A snapshot with `rescued` is a rescue, and not a backup.
         is_backup = isinstance(self.task, TakeSnapshot) and self.task.rescued is None
         return not is_backup and not isinstance(self.task, RestoreTest)
 
@@ -533,7 +547,7 @@ class BeginTask(ActionTraits):
 class PutInPlace(ActionTraits):
     """Rename the data directory that was restored for this nonce to `data/`, which must be empty."""
 
-    nonce: Nonce
+    nonce: Nonce  # of the identity file; `RestoreSource` has prepared the directory under it
 
 
 @dataclass(frozen=True, slots=True)
@@ -599,6 +613,7 @@ class ReloadEtcd(ActionTraits):
         return True
 
 
+# The actions that change nothing.
 Idle = NoAction | Wait | AlertOperator
 Action = (
     Idle
@@ -656,7 +671,7 @@ class Decision:
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """An outcome, with an optional one-line explanation."""
+    """What came of carrying out an action: the outcome, with an optional one-line explanation."""
 
     outcome: Outcome
     detail: str = ""

@@ -1,6 +1,7 @@
 """What an operator should do, as values. Every sentence of advice is made from them.
 
-They appear in `/status` and `/view`, so their field names must not change.
+Alerts and the summary's problems carry `Advice`: a tuple of steps, each of one kind (`Do`). Steps appear in `/status`
+and `/view`, so their field names must not change.
 """
 
 from __future__ import annotations
@@ -34,12 +35,15 @@ class Do(StrEnum):
     TERMINATE = "terminate"
     LAUNCH = "launch"  # one instance of the fleet, in a zone
     RUN = "run"
-    REPAIR = "repair"  # outside the product; the problem's runbook entry names the subject
+    REPAIR = "repair"  # any other work, in free text; the problem's entry in the runbook has the details
 
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One thing that an operator should do. The functions below make each kind."""
+    """One thing that an operator should do. The functions below make each kind.
+
+    A field whose comment begins with a kind, such as `WAIT:`, is used only by that kind.
+    """
 
     do: Do
     what: str = ""
@@ -55,7 +59,7 @@ class Step:
     command: tuple[str, ...] = ()  # RUN: the words of the command line
     who: str = ""  # WAIT: the component that will act, such as the agents
     seconds: Annotated[int, Meta(ge=0, le=10**9)] | None = None  # WAIT: the length of the whole wait
-    until: datetime | None = None  # WAIT: its end; None: it has not begun
+    until: datetime | None = None  # WAIT: its end, which the summary fills in once the wait has begun
     only_if: str = ""  # a condition that only the operator can judge
     may_lose_writes: bool = False
     has_deadline: bool = False
@@ -76,6 +80,7 @@ class Step:
         return f"{text[:1].upper()}{text[1:]}.{warning}"
 
     def _instruction(self, names: str, command: str) -> str:
+        """Return the sentence's main clause for this kind of step, without a capital letter or a full stop."""
         effect = f": {self.what}" if self.what else ""
         by_when = "" if self.until is None else f", by {timestamp(self.until)}"
         through_group = " through its Auto Scaling group" if self.by_group else ""
@@ -91,7 +96,8 @@ class Step:
 
 
 Advice = tuple[Step, ...]
-"""The operator takes the steps without `only_if`, in order. If a step's `only_if` holds, that step replaces them."""
+"""The operator takes the steps without `only_if`, in order. A step with `only_if` is an alternative: if its condition
+is true, the operator takes that step instead."""
 
 
 def in_words(advice: Advice) -> str:
@@ -102,6 +108,7 @@ def in_words(advice: Advice) -> str:
 
 
 def wait(who: str, what: str, at_most: timedelta) -> Step:
+    """Return the step "wait: `who` will `what`", for a wait that should last no longer than `at_most`."""
     return Step(Do.WAIT, what, who=who, seconds=int(at_most.total_seconds()))
 
 
@@ -129,18 +136,22 @@ def launch(zone: str, effect: str = "") -> Step:
 
 
 def run(command: str, *on: str, effect: str = "", only_if: str = "", may_lose_writes: bool = False) -> Step:
-    """Return the step that runs a command on the instances `on`. It is split at spaces, without any quoting."""
+    """Return the step that runs a command on the instances `on`. The command is split at spaces, even in quotes."""
     words = tuple(command.split())
     return Step(Do.RUN, what=effect, instances=on, command=words, only_if=only_if, may_lose_writes=may_lose_writes)
 
 
 def exclusion(names: Iterable[str], effect: str = "", only_if: str = "", on: Iterable[str] = ()) -> Step:
-    """Return the step that lets a recovery do without these instances, volumes or members."""
+    """Return the step that lets a recovery do without the instances, volumes or members in `names`.
+
+    `on` are the instances on which to run the command.
+    """
     options = " ".join(f"--exclude {name}" for name in names)
     return run(f"etcd-asg-agent recover {options}", *on, effect=effect, only_if=only_if, may_lose_writes=True)
 
 
 def repair(what: str, *instances: str, only_if: str = "") -> Step:
+    """Return the step whose whole instruction is `what`. The sentence does not add the `instances` to it."""
     return Step(Do.REPAIR, what.rstrip("."), instances, only_if=only_if)
 
 

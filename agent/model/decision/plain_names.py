@@ -1,6 +1,8 @@
 """The words that screens show for actions, tasks and facts. JSON, the log and metrics keep the external names.
 
-The tables go by external name, because `status` also shows what an agent of another version has decided.
+The tables' keys are the external names (`agent.model.decision.names`) and not the classes, because `status` also shows
+what another agent has decided, and gets only the name from it. That agent may be of a later version. So a name that is
+missing here is no error, and is spelled out.
 """
 
 from __future__ import annotations
@@ -110,11 +112,11 @@ FACTS = {
     "tls": "the local TLS handshakes",
     "peers_tls": "the members' TLS handshakes",
 }
-"""The words for fields of the Observation. `fact` spells any other field out from its name."""
+"""The words for fields of the Observation. A field needs no entry if its name reads well, such as "the hold"."""
 
 
 def activity(name: str) -> str:
-    """Return what an action or a task does. One of a later version is spelled out from its name."""
+    """Return what an action or a task does. An unknown name is split into words: `MoveData` gives "move data"."""
     return ACTIVITIES.get(name) or re.sub(r"\B(?=[A-Z])", " ", name).lower()
 
 

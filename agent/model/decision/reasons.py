@@ -1,4 +1,8 @@
-"""Why an agent waits, and why it alerts the operator. Each value has an entry in docs/operate.md."""
+"""Why an agent waits (`Blocker`), and why it alerts the operator (`Reason`).
+
+A rule puts one of these into its `Wait` or `AlertOperator` action. Each value has an entry in docs/operate.md. Some
+values use older words than their names, such as "veto" for `SAFETY_CHECK`, because a released value cannot change.
+"""
 
 from enum import StrEnum
 
@@ -22,7 +26,7 @@ class Blocker(StrEnum):
     SAFETY_CHECK = "veto"  # a decision that passes the safety checks
     EXCEPTION = "exception"  # a round in which no rule raises an unexpected exception
     RESCUE = "rescue"  # a surviving member's raft log, or the newest snapshot, to become the source snapshot
-    RESTORE = "restore"  # the source snapshot to be restored, or `recover` to write the record for its imported one
+    RESTORE = "restore"  # the source snapshot to be restored, or `recover` to write the record after its import
     TERMINATING = "leaving"  # the next step out of the cluster: the instance is terminating
     HOLD = "hold"  # the operator to release the hold
     MAINTENANCE = "maintenance"  # every member to be healthy, before maintenance blocks one of them
@@ -44,7 +48,7 @@ class Reason(StrEnum):
     SHARED_BUCKET = "shared-bucket"  # agents in another account or region use the same bucket, prefix and name
     COPIED_DISK = "copied-disk"  # the data comes from an instance that may still run the same member
     VOLUME_MISSING = "volume-missing"  # the quorum is lost, and a kept volume has found no instance
-    HUNG_INSTANCES = "hung-instances"  # hung instances block a recovery or a join, and the agents may not end that
+    HUNG_INSTANCES = "hung-instances"  # hung instances block a recovery or a join, and the agents may not give them up
     BUCKET_BEHIND_DISK = "bucket-behind-disk"  # the identity file names a generation that the bucket lacks
     RECORDS_MISSING = "records-missing"  # snapshots or data exist, but no generation record
     CLUSTER_ELSEWHERE = "cluster-elsewhere"  # the bucket has no generation, but an etcd runs in the fleet

@@ -1,5 +1,8 @@
 """Tasks, which take longer than a round, and their progress. Each runs on its own thread.
 
+A rule starts a task with the action `BeginTask`. Later rounds observe its `TaskState`. These values only describe the
+tasks; `agent.tasks` carries them out.
+
 - One task runs at a time. A restore test is the exception: another task may run beside it.
 - A task never writes to etcd's data directory or the identity file. It only reads, writes below `scratch/`, writes
   snapshots to the bucket, and makes slow calls to etcd. In a defragmentation, etcd itself rewrites its database.
@@ -26,7 +29,8 @@ class TakeSnapshot:
     generation: GenerationNumber
     origin: Origin = Origin.SCHEDULE
     rescued: Rescued | None = None
-    """Set if this snapshot is a rescue. That needs no stop of etcd if the member has applied its whole raft log."""
+    """Set if this snapshot is a rescue. If the member has applied its whole raft log, a plain snapshot saves all of it,
+    and etcd need not stop. Otherwise the rescue is a `RescueLog`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +50,7 @@ class PrepareRescue:
     """
 
     generation: GenerationNumber
-    rescued: Rescued
+    rescued: Rescued  # which member's raft log this is, and where it ends
     is_applied: bool  # etcd has applied its whole raft log, so it can stream the snapshot, and no copy is needed
 
 
@@ -54,7 +58,7 @@ class PrepareRescue:
 class ReplayArchive:
     """Replay the log archive on the newest snapshot that it continues, and store the result as a new snapshot."""
 
-    end: ChunkHeader | UnreadEnd  # the last chunk to replay
+    end: ChunkHeader | UnreadEnd  # the last chunk to replay; `UnreadEnd` if only its number is known
     newest: SnapshotName
     """The best snapshot when the replay was chosen. If the replay fails for good, it is not repeated for the same
     `end` while this snapshot stays valid."""
@@ -69,9 +73,9 @@ class FetchSource:
 
 @dataclass(frozen=True, slots=True)
 class RestoreSource:
-    """Restore a data directory from a verified source snapshot."""
+    """Restore a data directory for an initial member from a verified source snapshot. `PutInPlace` then installs it."""
 
-    seed: SourceSnapshot
+    seed: SourceSnapshot  # as the generation's record names it
     nonce: Nonce  # of the identity file that the directory is for
     name: InstanceId  # the member's name
     peer_url: PeerUrl
@@ -82,10 +86,10 @@ class RestoreSource:
 
 @dataclass(frozen=True, slots=True)
 class RestoreTest:
-    """Restore a snapshot into a temporary etcd on loopback, and compare it with its manifest."""
+    """Restore a snapshot into a temporary etcd on loopback, and compare it with its manifest and with a member."""
 
     name: SnapshotName
-    differing: tuple[MemberId, ...] = ()  # the members that are known to have other data than the majority
+    differing: tuple[MemberId, ...] = ()  # members with other data than the majority; none of them is compared with it
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,7 +128,7 @@ class TaskEnded:
     since: datetime  # when it started
     at: datetime  # when it ended
     trouble: Unknown | None = None  # why it failed; None: it succeeded
-    final: bool = False  # the data is proven unusable for every instance (`Unusable`); any other failure is retried
+    final: bool = False  # it failed for good: its data is unusable for every instance; any other failure is retried
     manifest: Manifest | None = None  # of the snapshot that was taken, rescued, replayed or tested
 
 
