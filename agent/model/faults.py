@@ -3,7 +3,7 @@
     CallError
     ├── Unavailable   no usable answer: observe again; a write may have taken effect
     └── Refused       a definite refusal: nothing happened, and the same request will be refused again for now
-        └── Unusable  the data itself shows that no instance can ever use it: only this lets a recovery pass over it
+        └── Unusable  a backup or a raft log is proven to be damaged: only then may a recovery skip that source
 
 The clients translate every foreign error (botocore, grpc, OSError, JSON) into one of these. Contradictory facts are
 not a client error: the rules detect them and choose `AlertOperator`.
@@ -19,10 +19,10 @@ from agent.model.known import Denial, Unknown, UnknownReason
 T = TypeVar("T")
 
 NEEDS_REPAIR = frozenset({UnknownReason.OURS, UnknownReason.DENIED})
-"""The failures that last until an operator repairs this instance or its permissions: a full disk, a denied call.
+"""The reasons of failures that last until an operator repairs this instance or its permissions.
 
-They prove nothing against the data, which may be usable after that repair. Retries do not end them, so a recovery
-alerts early. Failures that may pass by themselves, such as timeouts, are not in this set.
+Examples are a full disk and a denied call. Such a failure proves nothing against a backup, which may be usable after
+the repair. Retries do not end it, so a recovery alerts early. A timeout may pass by itself, and so is not in this set.
 """
 
 
@@ -35,7 +35,7 @@ class Unavailable(CallError):
 
     def __init__(self, why: UnknownReason, detail: str, denial: Denial | None = None) -> None:
         super().__init__(detail)
-        self.unknown = Unknown(why, detail, denial=denial)
+        self.unknown = Unknown(why, detail, denial=denial)  # what `try_read` returns for this error
 
 
 class Refused(CallError):
@@ -50,7 +50,8 @@ class Unusable(Refused):
     """Proof that a snapshot, a raft log or the log archive is unusable for every instance.
 
     The proof is in the original bytes: a wrong checksum, a missing part, or an invalid page. It is no proof if etcd
-    fails on a working copy of that data, whatever it says and however often. This instance may have spoiled the copy.
+    fails on a working copy of that data, however often, because this instance may have spoiled the copy. The bar is so
+    high because a recovery then goes on with a less complete source, and can lose writes.
     """
 
     def __init__(self, detail: str) -> None:

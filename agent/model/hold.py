@@ -1,4 +1,8 @@
-"""The hold, with which an operator pauses the agents, and its two forms: `hold.json` and a tag."""
+"""The hold, with which an operator pauses the agents, and its two forms: `hold.json` and a tag.
+
+A command writes `hold.json` to the bucket, and the agents read the tag from AWS. Either form alone is a hold. Input
+that is not understood counts as a hold too: a malformed document, or any tag value that is not in `OFF_VALUES`.
+"""
 
 from __future__ import annotations
 
@@ -18,8 +22,10 @@ OFF_VALUES = frozenset({"off", "false", "no"})
 """Tag values that set no hold."""
 
 UNTIL_ADOPTED = "adopt"
-"""The tag value for a new group that is to `adopt` another cluster. It holds only while there is no generation, so that
-the group forms no cluster of its own meanwhile."""
+"""The tag value for a new group that is to `adopt` another cluster.
+
+It keeps the group from forming a cluster of its own meanwhile. It has no effect once there is a generation.
+"""
 
 STOPS = "stops_generation"
 """The key of `Hold.stops_generation` in `hold.json`."""
@@ -33,12 +39,16 @@ class Hold:
     why: str
     since: datetime | None = None  # None: set by a tag, or by an invalid `hold.json`
     stops_generation: GenerationNumber | None = None
-    """Set by `recover` to end this generation's quorum. The followers' agents stop their etcd. The leader keeps
-    running, so that its agent can ship the last entries to the log archive. Older agents ignore the field."""
+    """The generation whose writes `recover` stops with this hold. None for an ordinary hold.
+
+    The followers' agents then stop their etcd, which ends the quorum. The leader keeps running, so that its agent can
+    ship the last entries to the log archive. Older agents ignore the field.
+    """
 
     @property
     def awaits_adoption(self) -> bool:
-        """Whether this is the tag that holds only while there is no generation."""
+        """Whether this hold comes from a tag with the value `UNTIL_ADOPTED`."""
+        # A `hold.json` may give "adopt" as its reason too. It has a time, and so does not lapse.
         return self.since is None and self.why.strip().lower() == UNTIL_ADOPTED
 
     def to_json(self) -> str:
@@ -63,8 +73,9 @@ class Hold:
 def in_force(*holds: Hold | Unknown | None, has_generation: bool) -> list[Hold]:
     """Return the holds that are in force, in the given order.
 
-    Every reader of tags must use this, because the tag value `adopt` lapses with the first generation. An Unknown is
-    left out: a caller that must not act without an answer has to test for it.
+    Every reader of tags must use this, because the tag value `adopt` lapses with the first generation. A hold that
+    could not be read is left out. So an empty list does not prove that there is no hold: a caller that needs that proof
+    must test for Unknown itself.
     """
     return [hold for hold in holds if isinstance(hold, Hold) and not (has_generation and hold.awaits_adoption)]
 

@@ -6,8 +6,8 @@ that like any other Unknown. None is an answer: the read has succeeded, and foun
 A fact that is polled at an interval needs a field here and a row in `agent.loop.facts`. `/status`, the log of outages,
 the count of failed reads and the backoff after throttling then cover it without further code.
 
-The fields' names appear in `/status`, so they cannot change. The note at each field says what it holds, and
-`agent.loop.observe` shows when it is read.
+The fields' names appear in `/status`, so they cannot change. The note at each field says what it holds. "Read while …"
+or "Read before …" means that the field is `NOT_ASKED` at other times; `agent.loop.observe` has the exact conditions.
 """
 
 # ruff: noqa: RUF009 - `_from` returns a `dataclasses.field`
@@ -91,7 +91,8 @@ def _from(service: Service, *, keeps_schedule: bool = False) -> Any:
     """Declare a fact that is read from `service`. It is `NOT_ASKED` until a round reads it.
 
     Failed reads are reported under that service. Most facts that come from other agents count as "host".
-    After an action that may change a member, every fact is due again at once, unless it has `keeps_schedule`.
+    After an action that may change a member, every polled fact is due again at once. A fact with `keeps_schedule` is
+    exempt from that, and keeps its interval.
     """
     return field(default=NOT_ASKED, metadata={"service": service, "keeps_schedule": keeps_schedule})
 
@@ -112,8 +113,8 @@ class Observation:
     disk: Disk | Unknown = _from("host")  # the identity file, and whether there is data
     etcd_version: str | Unknown = _from("host")  # the version of the installed binary
     installation: Installation | Unknown = _from("host")
-    """This instance's programs, disk space and settings. The reports and the summary pass them on, so that `recover`
-    and `status` can tell whether this instance could restore a backup."""
+    """This instance's programs, disk space and settings. No rule decides by them. The reports and the summary pass them
+    on, so that `recover` and `status` can tell whether this instance could restore a backup."""
     data_version: str | Unknown | None = _from("host")  # the cluster version in the data, read while etcd is stopped
     last_run: str | Unknown | None = _from("host")  # the etcd version that last ran here; None: not recorded
     v2_requests: int | Unknown = _from("host")
@@ -254,7 +255,7 @@ class Observation:
         return self.now + self.clock_step
 
     def dated(self, moment: datetime | None) -> datetime | None:
-        """Return the wall time of a monotonic time."""
+        """Return the wall time of a moment that was taken from `now`, such as one in the memory."""
         return None if moment is None else moment + self.clock_step
 
     def timestamp(self, moment: datetime) -> str:
@@ -278,7 +279,10 @@ class Observation:
 
     @property
     def requested_restart(self) -> RestartRequest | None:
-        """The request that this round has read, if it names the running etcd process."""
+        """The restart request that this round has read, if it names the running etcd process.
+
+        The restart gives the process another name, so one request cannot cause a second restart.
+        """
         request = self.restart
         name = self.process_name
         return request if isinstance(request, RestartRequest) and name and request.process == name else None
@@ -294,20 +298,26 @@ class Observation:
 
     @property
     def has_leader_behind_tls_fault(self) -> bool:
-        """Whether a leader is seen, although TLS keeps the agent from the local etcd."""
+        """Whether the local etcd runs and a leader is seen, but a TLS fault keeps the agent from asking its own etcd.
+
+        The failed Status call then says nothing about the quorum, and must not be taken for an outage.
+        """
         is_refused = isinstance(self.local, Unknown) and bool(self.tls_fault(Port.CLIENT))
         return isinstance(self.process, EtcdRunning) and is_refused and self.leader_seen is True
 
     @property
     def is_foreign(self) -> bool:
-        """Whether the newest generation belongs to another account or region than this instance."""
+        """Whether the newest generation is known to belong to another account or region than this instance.
+
+        False if its location is unread or not recorded. Also false on an operator's machine, which has no location.
+        """
         return isinstance(self.location, Location) and self.me.location not in (None, self.location)
 
     @property
     def local_is_leader(self) -> bool:
         """Whether the local etcd reports that it leads, and no member names the leader of a later term.
 
-        A leader whose disk hangs never learns of its successor.
+        A leader whose disk hangs never learns of its successor, so its own answer is not enough.
         """
         local = self.local
         if not isinstance(local, MemberStatus) or not local.leads:
@@ -324,7 +334,7 @@ class Observation:
         """Whether IMDS says in this round that the group takes this instance out of service.
 
         That is a termination, or a return to the warm pool with etcd's data. An instance without data has no member
-        that must leave, so its move to the warm pool does not count.
+        that must leave, so its move to the warm pool does not count. An unreadable disk may have data, and does count.
         """
         empty = isinstance(self.disk, Disk) and self.disk.data is not Data.PRESENT
         return self.lifecycle_target == "Terminated" or (self.in_warm_pool and not empty)
@@ -349,7 +359,10 @@ UNAFFECTED_BY_ACTIONS = frozenset(fact.name for fact in fields(Observation) if f
 
 
 def is_settled(observed: Observation) -> bool:
-    """Return whether the local etcd is a working voter: it has a leader, a quorum answers, and its stage is MEMBER."""
+    """Return whether the local etcd is a voter in a cluster that has a quorum, as far as this round has read.
+
+    It must name a leader, a quorum must have confirmed the member list, and the identity file's stage must be MEMBER.
+    """
     if (
         isinstance(observed.disk, Unknown)
         or isinstance(observed.local, Unknown)

@@ -15,11 +15,18 @@ from agent.model.etcd.cluster import Member
 from agent.model.ids import ClientUrl
 
 DEFAULT_GRACE = timedelta(seconds=30)
-"""The default of `leaderless_grace`. A roll call may end a grace of up to this length early. If the operator has set a
-longer one, the recovery waits for all of it."""
+"""The default of `leaderless_grace`: how long every agent must have seen no leader before a loss can be proven.
+
+A roll call gives the same evidence sooner, and so can end that wait early. It does not if the operator has set a longer
+grace than this, because the operator has then asked for that time.
+"""
 
 DEFAULT_SNAPSHOT_INTERVAL = timedelta(minutes=5)
-"""A longer `snapshot_interval` falls back to this while the log archive does not protect the writes."""
+"""The default of `snapshot_interval`.
+
+An operator may set a longer one, because the log archive has the writes between two snapshots. While the archive does
+not protect the writes, this interval applies again.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,7 +95,8 @@ class Policy:
     hung_grace: timedelta | None = None
     """How long hung instances may block a recovery before their group may terminate them.
 
-    Zero: the agents never give them up. None, the setting "auto": 5 minutes with kept volumes, and otherwise as zero.
+    Zero means that the agents wait for them without a limit. None stands for the setting "auto": 5 minutes with kept
+    volumes, and otherwise no limit.
     """
 
     @property
@@ -103,7 +111,7 @@ class Policy:
     def archive_overdue_after(self) -> timedelta:
         """How long a write may be missing from the log archive before the archive counts as behind.
 
-        The alert EtcdLogArchiveBehind has the same limit.
+        The alert EtcdLogArchiveBehind has the same limit, so change both together.
         """
         return max(timedelta(minutes=1), 3 * self.archive_interval)
 

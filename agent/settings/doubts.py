@@ -26,7 +26,8 @@ def ignored_variables(env: Mapping[str, str], declared: Mapping[str, Declaration
     """
     for variable in sorted(env):
         ours = _OUR_VARIABLE.fullmatch(variable)
-        # The loader reads each variable with the right prefix, and refuses an unknown one itself.
+        # The loader reads each variable with the right prefix, and refuses an unknown one itself. `CLUSTER_VARIABLE`
+        # is no setting, but the commands read it in place of `--cluster`.
         if not ours or variable.startswith(ENVIRONMENT_PREFIX) or variable == CLUSTER_VARIABLE:
             continue
 
@@ -42,6 +43,7 @@ def ignored_variables(env: Mapping[str, str], declared: Mapping[str, Declaration
 
 def _meant(name: str, declared: Mapping[str, Declaration]) -> str:
     """Return the only key that a name such as "cluster_name" or "bucket" resembles, or ""."""
+    # First look for a misspelling of a whole key. Otherwise `name` may be a setting's name without its section.
     keys = {key.replace(".", "_"): key for key in declared}
     close = [keys[match] for match in difflib.get_close_matches(name, keys, n=1, cutoff=0.9)]
     candidates = close or [key for key, declaration in declared.items() if declaration.name == name]
@@ -49,7 +51,10 @@ def _meant(name: str, declared: Mapping[str, Declaration]) -> str:
 
 
 def of_value(declared: Declaration, source: str, raw: object, value: object) -> Doubt | None:
-    """Return the doubt about a setting that was given as `raw` and read as `value`, or None if there is none."""
+    """Return the doubt about a setting that was given as `raw` and read as `value`, or None if there is none.
+
+    `source` says where it was given, for the message. Each branch is one known mistake that still parses.
+    """
     key = declared.key
     if isinstance(declared.kind, Table) and isinstance(value, tuple) and (cause := declared.kind.doubt(value, raw)):
         fix = f'write a table such as {{ a = "b", c = "d" }}; {_EVERY_INSTANCE}'

@@ -21,7 +21,7 @@ from agent.model.quantities import NotAQuantity, read_duration, read_size
 from agent.settings import toml as settings_toml
 
 _HUGE = 1 << 60
-"""Above every valid size or duration. Such a number is not turned into text, which fails for thousands of digits."""
+"""Above every valid size or duration. A larger number is not passed to `str`, which fails for thousands of digits."""
 
 
 class InvalidValue(ValueError):
@@ -128,7 +128,7 @@ class Choice:
 
 
 TRUE_WORDS = ("true", "yes", "on", "1")
-"""packer/image/data_volume.py reads `volumes.kept` without this package, and has the same words."""
+"""packer/image/data_volume.py has a copy of these words, to read `volumes.kept` without this package. Change both."""
 FALSE_WORDS = ("false", "no", "off", "0")
 
 
@@ -191,7 +191,7 @@ class Integer:
 
 PORT = Integer(1, 65535, "(a port)")
 
-_SIZES = {"KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30}
+_SIZES = {"KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30}  # the units that are written; `read_size` reads more
 
 
 @dataclass(frozen=True, slots=True)
@@ -257,6 +257,7 @@ class Duration:
         return f'a duration from {low} to {high}, such as "500ms", "5s" or "2m"'
 
     def read(self, raw: object) -> timedelta:
+        # A number, such as 0 or a TTL of 30, is read like its text. `read_duration` decides whether it may lack a unit.
         if not isinstance(raw, str) and not (isinstance(raw, int | float) and abs(raw) < _HUGE):
             raise InvalidValue(self.expected)
         return self.read_text(str(raw))
@@ -357,7 +358,7 @@ class ListenAddress:
         if not isinstance(raw, str) and not (isinstance(raw, int) and 1 <= raw <= 65535):
             raise InvalidValue(self.expected)
 
-        text = re.sub(r"^\*?:(?=[0-9]+$)", "0.0.0.0:", str(raw))
+        text = re.sub(r"^\*?:(?=[0-9]+$)", "0.0.0.0:", str(raw))  # ":9379" and "*:9379" become "0.0.0.0:9379"
         invalid = InvalidValue(self.expected, _cause(text, _NO_LISTEN_ADDRESS))
         parts = re.fullmatch(r"(\[[^\]]+\]|[^:]+):([0-9]{1,5})", text, re.ASCII)
         if not parts or not 1 <= int(parts[2]) <= 65535:
@@ -403,6 +404,7 @@ class TextList:
     def read_text(self, text: str) -> tuple[str, ...]:
         if text.lstrip().startswith("["):
             try:
+                # The parser takes only whole documents, so the array is given a key.
                 return self.read(settings_toml.parse(f"texts = {text}")["texts"])
             except InvalidValue:  # a ValueError too, but one whose cause must not be lost
                 raise
@@ -427,6 +429,7 @@ class CommaSeparated:
 
     def read(self, raw: object) -> str:
         if isinstance(raw, list) or (isinstance(raw, str) and raw.lstrip().startswith("[")):
+            # `TextList` only takes the array apart. The joined text is what gets validated.
             raw = ",".join(TextList(self.expected, Text("a text")).read(raw))
         return self.joined.read(raw)
 

@@ -1,6 +1,10 @@
 """Reads values from a TOML file, the environment and flags, and collects every problem on the way.
 
 `load` returns valid settings or raises `SettingsError` with all problems. It raises nothing else.
+
+A *key* is a setting's dotted name, such as `tls.mode`, and its *declaration* has its kind and default. A *problem*
+makes the load fail, whereas a *doubt* is only a warning. A cluster's *place* is its name, bucket, prefix and the
+bucket's owner.
 """
 
 import difflib
@@ -69,6 +73,7 @@ def load(
         # Paths are not published, so `tls.mode = "files"` would conflict with a missing `tls.cert`. But only some
         # commands need such files on this machine. Mark the keys that were not given, so that no conflict is reported.
         loader.failed_keys |= published.OF_THE_MACHINE - loader.values.keys()
+        # Values given on this machine override the named cluster's, but must not point the command at another cluster.
         loader.problems += _other_place(settings, load_place(named.tagged))
 
     problems = [
@@ -87,7 +92,11 @@ def optional_file(beside: Path) -> Path:
 
 
 def own_bucket_owner(path: Path | None, env: Mapping[str, str], flags: Mapping[str, str]) -> str | None:
-    """Return the operator's own `storage.owner`, or None without one. It is needed to read what is published."""
+    """Return the `storage.owner` that is given on this machine, or None. Raise SettingsError if it is invalid.
+
+    `--cluster` needs it before the full load, to check who owns the bucket from which it reads the published settings.
+    Problems with other keys are left for that load to report.
+    """
     loader = Loader(DECLARED)
     loader.own(path, env, flags)
     if problems := tuple(problem for problem in loader.problems if problem.key == "storage.owner"):
@@ -98,11 +107,13 @@ def own_bucket_owner(path: Path | None, env: Mapping[str, str], flags: Mapping[s
 def load_place(tagged: TaggedCluster) -> Settings:
     """Return settings that have only the cluster's place: its name, bucket, prefix and the bucket's owner.
 
-    Raise SettingsError if one of those is invalid.
+    All other settings have their defaults. That is enough to open the bucket and read the published settings.
+    Raise SettingsError if a part of the place is invalid.
     """
     try:
         return load(None, flags=_place_of(tagged))
     except SettingsError as error:
+        # The values went in as flags, but the operator has typed no such flags. Name the cluster as their source.
         raise SettingsError(
             tuple(replace(problem, source=_printable(tagged.url)) for problem in error.problems)
         ) from None
@@ -149,8 +160,8 @@ class Loader:
     def section(self, section: str) -> dict[str, object]:
         """Return the values of a section by name, with defaults for those that were not given.
 
-        A missing required setting gets its example value, so that the other settings can still be checked against each
-        other. The load fails in that case, so the example value is never used.
+        The `default` of a required setting is its example value. So a missing one does not keep the other settings from
+        being checked against each other. The load fails in that case, and no agent runs with the example.
         """
         in_section = (declaration for declaration in self.declared.values() if declaration.section == section)
         return {declaration.name: self.values.get(declaration.key, declaration.default) for declaration in in_section}
@@ -163,7 +174,11 @@ class Loader:
 
     # ---- reading the sources
     def publication(self, named: NamedCluster) -> None:
-        """Read the named cluster's place and published values. A value that this version cannot read is skipped."""
+        """Read the named cluster's place and published values.
+
+        A value that this version cannot read is skipped without a problem, because the command may not need it.
+        `published.lacking` reports those that it does need.
+        """
         for key, text in _place_of(named.tagged).items():
             self._store(self.declared[key], "--cluster", text, self.declared[key].kind.read_text)
 
@@ -188,7 +203,7 @@ class Loader:
         path = optional_file(beside)
         owners = {0}  # root
         try:
-            owner = path.lstat().st_uid
+            owner = path.lstat().st_uid  # of a link itself: another user's link to a file of root's must not pass
         except (OSError, ValueError):
             return
 
@@ -204,7 +219,7 @@ class Loader:
     def file(self, path: Path, *, is_optional: bool = False) -> None:
         """Read the values of a TOML file, or record why it is unreadable. Only the default file may be absent.
 
-        An optional file may have settings of a later release.
+        With `is_optional`, an unknown setting is only a doubt, because it may belong to a later release.
         """
         source = _printable(str(path))
         try:
@@ -310,10 +325,11 @@ class Loader:
             self.failed_keys.add(declared.key)
 
     def _unknown(self, key: str, source: str, raw: object, expected: str) -> None:
+        """Add the problem of an unknown section, key or variable. `expected` is the hint from `_suggestion`."""
         self.problems.append(Problem(_printable(key), source, _short_repr(raw), expected))
 
-        # A misspelled key is one problem: do not also report the intended key as missing. This hides a problem, so it
-        # needs a closer match than the hint of `_suggestion`. A cutoff of 1 would mean equal.
+        # A misspelled key is one problem: do not also report the intended key as missing. A wrong guess here hides a
+        # problem, so it needs a closer match (0.85, where 1 means equal) than the mere hint of `_suggestion` (0.75).
         dotted = key.removeprefix(ENVIRONMENT_PREFIX).replace("__", ".").lower()
         intended = difflib.get_close_matches(dotted, self.declared, n=1, cutoff=0.85)
         self.failed_keys.update(intended)

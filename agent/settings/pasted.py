@@ -28,10 +28,12 @@ OWN_FLAGS = (
 )
 """Patterns of the flags that `etcd.extra` refuses, each with what to do instead.
 
-With another identity, address or directory, a member could start in the wrong cluster or on the wrong disk.
+The agent sets these flags itself. With another identity, address or directory, a member could start in the wrong
+cluster or on the wrong disk.
 
 The first pattern that matches counts, so the general ones come last. The advice may refer to the pattern's groups. Of
-the two groups in a pattern for TLS files only one can match, and the other is empty.
+the two groups in a pattern for TLS files only one can match, and the other is empty. For example, `peer-key-file` gets
+"use tls.peer_key".
 """
 
 _LOOKALIKE = re.compile("[\u00a0\u00ad\u2000-\u201f\u2028-\u202f\u2060\u2212\u3000\ufeff]")
@@ -53,8 +55,10 @@ def own_flag(flag: str) -> str:
 def misplaced_flag(key: str) -> str:
     """Return where an unknown setting belongs if it may be a flag or a variable of etcd, or else ""."""
     flag = spellings.flag(key.removeprefix("etcd."))
+    # A name that begins like the agent's own variables is a mistake in one of those, and no variable of etcd.
     if key.startswith("ETCD_ASG_") or not re.fullmatch(r"[a-z0-9-]{1,80}", flag):
         return ""
+    # Unless the agent sets that flag, only a name of several words is taken for a possible flag of etcd.
     return own_flag(flag) or (f"if it is a flag of etcd, write {flag} below [etcd.extra]" if "-" in flag else "")
 
 

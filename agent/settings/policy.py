@@ -1,7 +1,8 @@
 """Builds the `Policy`: the settings that rules read.
 
-A field of `Policy` that is named like a setting gets that setting's value, with no change here. Only the fields with
-another name or a derived value are listed.
+A field of `Policy` that is named like a setting without its section gets that setting's value: `client_port` gets
+`etcd.client_port`. So such a new setting needs no change here. Only the fields with another name or a derived value
+are listed.
 """
 
 from dataclasses import fields
@@ -50,14 +51,14 @@ def _dns_names(settings: Settings) -> DnsNames | None:
     if not settings.dns.name:
         return None
 
-    # There is an SRV service for each scheme that etcd answers. During a change of the TLS mode, that may be both.
+    # There is an SRV service for each scheme that etcd answers. With `tls.also = "off"`, it answers both.
     answered = {PLAIN_SERVICE: settings.tls.uses("off"), TLS_SERVICE: settings.tls.mode != "off"}
     services = tuple(service for service in answered if answered[service])
     return DnsNames(f"{settings.dns.name}.", settings.dns.ttl, services)
 
 
 def _certificate_names(settings: Settings) -> tuple[str, ...]:
-    """Return `tls.names` and then the cluster's DNS names, without duplicates."""
+    """Return `tls.names`, then `dns.name` and a wildcard for the names below it, without duplicates."""
     dns = settings.dns.name
     names = [name.strip() for name in settings.tls.names.split(",") if name.strip()]
     return tuple(dict.fromkeys([*names, *([dns, f"*.{dns}"] if dns else [])]))

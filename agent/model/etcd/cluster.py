@@ -38,7 +38,11 @@ class Member:
     peer_urls: tuple[PeerUrl, ...]
     client_urls: tuple[ClientUrl, ...] = ()
     is_learner: bool = False
-    in_handover: bool = field(default=False, compare=False)  # an open handover names it (`agent.model.bucket.handover`)
+    in_handover: bool = field(default=False, compare=False)
+    """Whether a handover names it as a member without an agent.
+
+    etcd does not know this. `marked` in `agent.model.bucket.handover` sets it after the member list was read.
+    """
 
     @property
     def started(self) -> bool:
@@ -46,9 +50,10 @@ class Member:
 
     @property
     def is_unnamed_voter(self) -> bool:
-        """Whether it votes, and has never served.
+        """Whether it votes, and has never served: it is an initial member that has not finished its first start.
 
-        Only its peer URL ties it to an instance, so it cannot move to another instance with a kept volume.
+        An initial member is a voter from the beginning, whereas any other member gets its vote only once it serves.
+        Without a name, only the peer URL ties the member to an instance. So it cannot move with a kept volume.
         """
         return not self.started and not self.is_learner
 
@@ -79,7 +84,7 @@ class Alarm:
 STOP_ALARM = Alarm(MemberId(int.from_bytes(b"recover")), AlarmKind.NOSPACE)
 """The alarm with which `recover` stops puts. Its member ID spells "recover", which tells it from a member's own alarm.
 
-If the command was abandoned and its hold is released, an agent disarms it.
+If the operator abandons `recover` and releases its hold, an agent disarms the alarm.
 """
 
 
@@ -105,6 +110,7 @@ class MemberStatus:
     """The raft index that this member must have applied to count as working. It is not part of etcd's answer.
 
     The agent sets it with `with_due`: to an index that it saw committed some seconds ago, or to that of a probe.
+    Until then it is 0, and every member that names a leader counts as working.
     """
 
     def with_due(self, index: int) -> MemberStatus:
@@ -136,17 +142,18 @@ class MemberStatus:
 
     @property
     def is_full(self) -> bool:
-        """Whether it has a NOSPACE alarm, of whichever member."""
+        """Whether it lists a NOSPACE alarm, whichever member has raised it. That includes `STOP_ALARM`."""
         return any("NOSPACE" in error for error in self.errors)
 
     @property
     def is_corrupt(self) -> bool:
-        """Whether it has a CORRUPT alarm, of whichever member. The cluster then refuses puts and deletes."""
+        """Whether it lists a CORRUPT alarm, whichever member has raised it. etcd then refuses puts and deletes."""
         return any("CORRUPT" in error for error in self.errors)
 
     @property
     def faults(self) -> tuple[str, ...]:
-        """Its errors without `STOP_ALARM`. etcd writes the member ID in decimal here."""
+        """Its errors without `STOP_ALARM`."""
+        # The text of an alarm has the member ID in decimal, whereas `str` of a `MemberId` is hexadecimal.
         return tuple(error for error in self.errors if str(int(STOP_ALARM.member)) not in error)
 
     @property
@@ -201,9 +208,11 @@ class Membership:
         return tuple(member for member in self.members if member.is_learner)
 
     def find(self, member: MemberId | None) -> Member | None:
+        """Return the member with this ID. None if it is not listed, or if the caller has no ID and passes None."""
         return next((listed for listed in self.members if listed.id == member), None)
 
     def named(self, name: str) -> tuple[Member, ...]:
+        """Return the members with this name. etcd does not keep names unique, so there may be several."""
         return tuple(member for member in self.members if member.name == name)
 
     def at(self, url: PeerUrl) -> tuple[Member, ...]:

@@ -4,11 +4,12 @@ Under load, no two answers to Status are at the same index. But an entry raises 
 answer limits the revision at every other index too. For example, a member with revision 50 at index 100 has at most
 revision 53 at index 103. Members contradict each other only outside those limits.
 
-Status reads the revision first, then the commit index, then the applied index. A write may be applied in between, so
-one answer may count entries that its revision lacks. A contradiction between single answers is only a suspicion.
+etcd builds an answer in steps: it reads the revision first, then the commit index, then the applied index. A write may
+be applied in between, so the indexes of one answer may count entries that its revision lacks. A contradiction between
+single answers is therefore only a suspicion (`at_a_glance`).
 
-For a proof, each member is asked twice. The second answer's revision then belongs to an index between the first
-answer's applied index and the second answer's commit index. That is a `Reading`.
+For a proof, each member is asked twice (`compare`). The second answer's revision then belongs to an index between the
+first answer's applied index and the second answer's commit index. That revision with its two bounds is a `Reading`.
 
 Nothing is hashed or counted, so a changed value at the right revision goes unnoticed.
 """
@@ -46,6 +47,7 @@ class Reading:
         The result is negative if it must be below, and 0 if both may have the same data. For example, revision 60 at
         index 103 is at least 7 above revision 50 at index 100.
         """
+        # Compare each revision with the highest that the other member can have there. At most one result is positive.
         above = self.revision - other.highest_at(self.most_index)
         below = other.revision - self.highest_at(other.most_index)
         return max(0, above) - max(0, below)
@@ -64,9 +66,10 @@ class Comparison:
     readings: tuple[Reading, ...]
 
     def differing(self) -> dict[MemberId, int]:
-        """Return the members that contradict a majority of the voters, each with its `offset_from` them.
+        """Return the members that contradict a majority of the voters, each with its `offset_from` that majority.
 
-        That majority must not contradict itself. So of two voters, or of three with three revisions, none differs.
+        The voters of that majority must not contradict each other. So if there are only two voters, or three with three
+        revisions, nothing shows which one is wrong, and no member is returned. Learners are judged, but do not judge.
         """
         if _fit(self.readings):
             return {}
@@ -83,18 +86,26 @@ class Comparison:
         return offsets
 
     def contradicting(self, member: MemberId) -> set[MemberId]:
-        """Return the members that cannot have the same data as this one. It must have a reading."""
+        """Return the members that cannot have the same data as `member`, which must be among the `readings`."""
         (own,) = (reading for reading in self.readings if reading.member == member)
         return {reading.member for reading in self.readings if reading.offset_from(own)}
 
     def agreeing(self) -> set[MemberId]:
-        """Return the members that have a majority's revision at the very same index. Under load, that may be none."""
+        """Return the members that have a majority's revision at the very same index. Under load, that may be none.
+
+        This is stronger than not being in `differing`, where wide bounds can hide a small difference. So it is what
+        ends an earlier finding that a member differs.
+        """
         return {
             reading.member for reading in self.readings if sum(map(reading.equals, self._of_voters)) >= self._quorum
         }
 
     def highest_revision(self, index: int) -> int | None:
-        """Return a revision that a majority of the voters does not exceed at this index. None: too few answered."""
+        """Return a revision that a majority of the voters does not exceed at this index. None: too few answered.
+
+        For example, it is 52 if three voters can have at most 50, 52 and 60. It serves to find the snapshots that a
+        rollback has undone, which have a higher revision.
+        """
         limits = sorted(voter.highest_at(index) for voter in self._of_voters)
         return limits[self._quorum - 1] if len(limits) >= self._quorum else None
 
@@ -113,7 +124,11 @@ def _fit(readings: Sequence[Reading]) -> bool:
 
 
 def compare(members: Sequence[Member], first: StatusList, second: StatusList) -> Comparison:
-    """Return the comparison of the members that gave both answers. Ask for `second` only after `first` has arrived."""
+    """Return the comparison of those `members` that answered in both `first` and `second`.
+
+    Each list has the answers to one Status call per member. Ask for `second` only after `first` has arrived, or the
+    bounds of the readings do not hold.
+    """
     listed = {member.id for member in members}
     earlier = {
         status.member_id: status for status in first if isinstance(status, MemberStatus) and status.member_id in listed

@@ -1,4 +1,8 @@
-"""Reads a command line of etcdctl, and adds the endpoints and credentials that it lacks."""
+"""Reads a command line of etcdctl, and adds the endpoints and credentials that it lacks.
+
+The agent runs etcdctl for a user, and whatever the user has given takes precedence. A user can give each flag in two
+ways: as an argument (`--user`), or as an environment variable (`ETCDCTL_USER`). Flags are named without dashes here.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +12,7 @@ from itertools import pairwise
 
 PREFIX = "ETCDCTL_"
 
-# The flags with which a command line names its endpoints, a login, or a user by any means.
+# The flags that choose the endpoints, that log in without a certificate, and that identify the user in any way.
 NAMES_ENDPOINTS = ("endpoints", "discovery-srv")
 NAMES_A_LOGIN = ("user", "password", "auth-jwt-token")
 NAMES_A_USER = (*NAMES_A_LOGIN, "cert", "key")
@@ -54,21 +58,21 @@ class EtcdctlLine:
         return ""
 
     def runs(self, *verbs: str) -> bool:
-        """Return whether it runs one of these verbs. etcdctl also takes the beginning of a verb."""
+        """Return whether it runs one of these verbs. etcdctl accepts a shortened verb, such as `snap`."""
         return bool(self.verb) and any(verb.startswith(self.verb) for verb in verbs)
 
     def has_flag(self, *flags: str) -> bool:
-        """Return whether one of these flags is among the arguments, in its long or short form."""
+        """Return whether one of these flags is among the arguments, in its long or short form. See also `gives`."""
         short = {"-d": "--discovery-srv", "-w": "--write-out", "-h": "--help"}
         named = {short.get(word[:2], word.partition("=")[0]) for word in self._before_operands}
         return any(f"--{flag}" in named for flag in flags)
 
     def gives(self, *flags: str) -> bool:
-        """Return whether one of these flags is set, or its variable."""
+        """Return whether the user has set one of these flags, as an argument or by its environment variable."""
         return self.has_flag(*flags) or any(variable_of(flag) in self.environment for flag in flags)
 
     def values(self, flag: str) -> list[str]:
-        """Return the value of each use of this flag."""
+        """Return the value of each `--flag=value` or `--flag value`. Short forms and variables are not read."""
         words = self._before_operands
         given = []
         for word, following in pairwise((*words, "")):
@@ -83,7 +87,7 @@ class EtcdctlLine:
         return from_flags[-1] if from_flags else self.environment.get(variable_of(flag), "")
 
     def lacking(self, flags: Mapping[str, object]) -> dict[str, str]:
-        """Return those of the flags for which the user has given nothing."""
+        """Return those of the agent's `flags` that nothing of the user's replaces, each with its value as text."""
         return {name: str(flags[name]) for name in flags if not self.gives(*REPLACED_BY.get(name, (name,)))}
 
     def command(self, program: str, flags: Mapping[str, object]) -> list[str]:

@@ -1,7 +1,15 @@
 """Which flags of `[etcd] extra` each release line of etcd refuses or ignores, and what replaces them.
 
-The agent passes flags through the environment, where etcd ignores an unknown name and only logs one line. Only flags
-that differ between the supported lines are listed; tests/etcd/test_flags.py checks them against etcd.
+`extra` maps the names of the operator's own flags for etcd to their values. The agent passes them through the
+environment, where etcd ignores an unknown name and only logs one line. So an upgrade can lose a setting unnoticed.
+
+Most differences come from the prefix `experimental-`. In 3.6, such a flag got either a plain name or a *gate*: an entry
+`Name=true` in the flag `feature-gates`. 3.5 knows only the old form, 3.6 knows both, and 3.7 only the new one.
+
+A flag is judged in two ways. An `UnfitFlag` is predicted from the tables here, also for a line that is not installed.
+A `FlagVerdict` is what the installed etcd did in a trial start.
+
+Only flags that differ between the supported lines are listed; tests/etcd/test_flags.py checks them against etcd.
 """
 
 from __future__ import annotations
@@ -56,8 +64,13 @@ NEW_IN_3_6 = frozenset(
         "experimental-warning-unary-request-duration",
     }
 )
+"""Flags that 3.5 ignores, and for which the only advice there is to remove them."""
+
 V2_API = frozenset({"enable-v2", "experimental-enable-v2v3"})
+"""The flags that switch on the v2 API, which is gone from 3.6 on."""
+
 GATES_NEW_IN_3_7 = frozenset({"FastLeaseKeepAlive", "PriorityRequest"})
+"""3.6 does not start with one of these gates."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,7 +118,7 @@ def is_for_another_line(flag: str, extra: Mapping[str, str], line: Minor) -> boo
 
 
 def fix_for(flag: str, extra: Mapping[str, str], line: Minor | None) -> str:
-    """Return what the operator should do about a flag that etcd does not accept."""
+    """Return what to do about a flag that failed in a trial start. The advice is general if `line` is unknown."""
     known = () if line is None else unfit_flags(extra, line)
     return next((unfit.fix for unfit in known if unfit.flag == flag), "correct or remove it: see `etcd --help`")
 
@@ -136,6 +149,7 @@ def _ignored(extra: Mapping[str, str], line: Minor) -> Iterator[tuple[str, str]]
     """Yield each flag whose setting is lost because this line ignores it, and the fix."""
     for flag, value in extra.items():
         if flag in V2_API:
+            # A flag that switches the v2 API off loses nothing on a line that has no such API.
             if line >= (3, 6) and value not in ("", "false"):
                 yield flag, "remove it, and the data of the v2 API: `etcdutl check v2store` of 3.5 must find none"
         elif line < (3, 6) and flag in RENAMED_IN_3_6 and EXPERIMENTAL + flag not in extra:
@@ -149,7 +163,8 @@ def _ignored(extra: Mapping[str, str], line: Minor) -> Iterator[tuple[str, str]]
 def _is_replaced(flag: str, extra: Mapping[str, str]) -> bool:
     """Return whether this is an experimental flag whose newer form is also set."""
     if flag in GATE_OF:
-        # etcd 3.6 also compares by substring. So for both, the gate LeaseCheckpointPersist counts as LeaseCheckpoint.
+        # The test for a substring is on purpose, because etcd 3.6 makes the same test. So the gate
+        # LeaseCheckpointPersist also counts as the newer form of the flag for LeaseCheckpoint.
         return GATE_OF[flag] in extra.get(FEATURE_GATES, "")
     return _new_name(flag) in extra
 
@@ -157,7 +172,8 @@ def _is_replaced(flag: str, extra: Mapping[str, str]) -> bool:
 def _new_name(flag: str) -> str | None:
     """Return the name that an experimental flag has from 3.6 on, or None if it has no such name."""
     plain = flag.removeprefix(EXPERIMENTAL)
-    has_plain_name = plain in RENAMED_IN_3_6 or flag in NEW_IN_3_6  # one new flag of 3.6 has both names
+    # `experimental-warning-unary-request-duration` is new in 3.6, and has had a plain name from the start.
+    has_plain_name = plain in RENAMED_IN_3_6 or flag in NEW_IN_3_6
     return plain if has_plain_name and flag.startswith(EXPERIMENTAL) else None
 
 

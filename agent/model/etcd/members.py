@@ -1,4 +1,8 @@
-"""Members as files and documents describe them, without confirmation by a quorum: their list and their raft log."""
+"""Members as files and documents describe them, without confirmation by a quorum: their list and their raft log.
+
+Without a quorum, a recovery has only what each agent finds in its own etcd's files. The agents exchange these values in
+their reports, to judge whether a leader can still be elected, and whose log is the most complete.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +15,10 @@ from agent.model.ids import ClientUrl, ClusterId, MemberId, PeerUrl
 
 @dataclass(frozen=True, slots=True)
 class MemberEntry:
-    """An entry of a stored member list. Learners are included: they may hold data that the voters lack."""
+    """An entry of a stored member list, which may be outdated. `Member` is an entry of the list that etcd serves.
+
+    Learners are included: they may hold data that the voters lack.
+    """
 
     id: MemberId
     name: str  # the instance ID; "" until the member first starts
@@ -70,7 +77,7 @@ class UnmanagedMember:
 
 @dataclass(frozen=True, slots=True, order=True)
 class LogEnd:
-    """The last entry of a raft log. Two compare as in raft: by term, then by index. Only a leader extends a log."""
+    """The last entry of a raft log, or of one term in it. Two compare as in raft: by term, then by index."""
 
     term: int
     index: int
@@ -81,14 +88,18 @@ class LogPosition:
     """How far a member's raft log reaches.
 
     `last_term` and `last_index` name the last entry that a rescue can use. Usually that is the log's last entry. If the
-    log does not continue the database, it is the database's (`agent.etcd.files.rescuable`).
+    log does not continue where the database ends, it is the last entry that the database has applied
+    (`agent.etcd.files.rescuable`).
     """
 
     last_term: int
     last_index: int
     committed_index: int  # the last entry that this member knows to be committed
     pending_changes: bool = False
-    """Whether the running etcd has yet to apply committed entries, so that its member list may still change."""
+    """Whether the running etcd has yet to apply committed entries.
+
+    One of them could change its member list. So the proof of loss does not rely on this member's list meanwhile.
+    """
 
     ends: tuple[LogEnd, ...] = ()
     """The last entry of each term, starting at the raft snapshot that the log begins with. Empty: unknown.
@@ -101,9 +112,13 @@ class LogPosition:
         return LogEnd(self.last_term, self.last_index)
 
     def covers(self, other: LogPosition) -> bool:
-        """Return whether this log contains every entry that the other member knows to be committed."""
-        # Two raft logs with the same term at the same index are identical up to that index.
-        # If either term is unknown, as within a raft snapshot, only the length counts.
+        """Return whether this log contains every entry that the other member knows to be committed.
+
+        A recovery asks this to learn whether a rescue of this log makes a rescue of the other member needless.
+        """
+        # Two raft logs with the same term at the same index are identical up to that index. So one comparison is
+        # enough, at the other member's commit index. If either term there is unknown, only the length counts. That is
+        # so within a raft snapshot, which has only committed entries, and for a position without `ends`.
         index = other.committed_index
         known_terms = {self._term_at(index), other._term_at(index)} - {None}
         return self.last_index >= index and len(known_terms) <= 1
@@ -111,10 +126,12 @@ class LogPosition:
     def is_behind(self, committed: LogEnd) -> bool:
         """Return whether this log lacks `committed`, an entry that the cluster is known to have committed.
 
-        Raft's order alone does not always show that. A log that ends with term 8 at index 120 sorts after the entry of
-        term 6 at index 111. But if the log has term 8 at index 111, it is an uncommitted branch from there on.
+        The log lacks the entry if it ends before it, or if it has a *branch*: other entries, never committed, in its
+        place. Raft's order shows only the first case. For example, a log that ends with term 8 at index 120 sorts after
+        the entry of term 6 at index 111. But if the log has term 8 at index 111, it does not contain that entry.
         """
-        # A branch can only begin after the log's raft snapshot, and after what it knows to be committed.
+        # A branch can only begin after the log's raft snapshot, and after what this member knows to be committed.
+        # Without `ends`, no branch can be seen, and raft's order alone decides.
         may_be_branch = bool(self.ends) and committed.index > max(self.committed_index, self.ends[0].index)
         lacks_entry = may_be_branch and self._term_at(committed.index) != committed.term
 
@@ -172,4 +189,7 @@ class Damaged:
 
     why: str
     readable: DataInspection | None = None
-    """Set only if the raft log merely lacks entries that the database has. etcd does run on such files."""
+    """The inspection of the files, if their only fault is that the raft log lacks entries that the database has.
+
+    etcd does run on such files. The member can then take part in an election, so its report needs these facts.
+    """

@@ -1,4 +1,7 @@
-"""The flags of `[etcd] extra` that etcd accepts, but that void one of the agent's guarantees."""
+"""The flags of `[etcd] extra` that etcd accepts, but that void one of the agent's guarantees.
+
+Such a flag is not refused. `status`, `doctor` and `config check` tell the operator what it costs.
+"""
 
 from __future__ import annotations
 
@@ -27,9 +30,9 @@ class Risk:
     """What a flag voids, and what to do about it."""
 
     applies_to: Callable[[str], bool]  # tests the flag's value; `bool` takes any value that is not empty
-    impact: str
+    impact: str  # for the operator: what no longer holds
     fix: str = "remove it from [etcd] extra, and restart the agent and etcd"
-    gone_from: Minor | None = None  # the line that ignores the flag
+    gone_from: Minor | None = None  # the first line that ignores the flag; None: every line honours it
 
 
 def _is_on(value: str) -> bool:
@@ -79,13 +82,15 @@ RISKS: Mapping[str, Risk] = {
 def risky_flags(extra: Mapping[str, str], line: Minor | None, keys: Collection[KeyKind] = ()) -> dict[str, Risk]:
     """Return the flags that void a guarantee on this line of etcd, each with its risk.
 
-    `line` is None if it is unknown. `keys` are the kinds of key in the members' certificates, as far as they are known.
+    `line` is None if it is unknown. No flag then counts as ignored, so a risk is reported rather than missed.
+    `keys` are the kinds of key in the members' certificates, as far as they are known.
     """
     risky = {flag: RISKS[flag] for flag, value in extra.items() if flag in RISKS and RISKS[flag].applies_to(value)}
 
-    # The cipher suites are no risk if each known kind of key has a suite.
+    # Choosing cipher suites is harmless unless a certificate fits none of them. So the flag is no risk if each known
+    # kind of key has a suite, or if no key is known.
     if CIPHERS in risky and all(f"_{kind}_" in extra[CIPHERS] for kind in keys):
         del risky[CIPHERS]
 
-    # Nor is a flag that this line ignores.
+    # A flag that this line ignores has no effect, and so is no risk either.
     return {flag: risk for flag, risk in risky.items() if not (line and risk.gone_from and line >= risk.gone_from)}

@@ -1,5 +1,8 @@
 """Facts about etcd's releases: the supported lines, the versions never to use, and what their tools can do.
 
+A version is a text as etcd prints it, and may be unparsable. The tests for a bug or an old patch are false for such a
+text, because they report only what is known. `advice_on` warns about the text itself.
+
 Sources: etcd's changelogs, advisories and upgrade guides. docs/tasks/upgrade.md shows `LINES` to operators.
 """
 
@@ -69,7 +72,10 @@ def minor_of(version: str) -> Minor | None:
 
 
 def is_newer_minor(version: str, than: str) -> bool:
-    """Return whether `version` has a newer minor version. etcd cannot read the data of a newer minor version."""
+    """Return whether `version` is of a newer line than `than`. False if either text is not a version.
+
+    It matters because etcd cannot read the data of a newer line.
+    """
     one = minor_of(version)
     other = minor_of(than)
     return one is not None and other is not None and one > other
@@ -92,8 +98,11 @@ def minimum_of(minor: Minor) -> Number:
 def version_needed(writer: str, cluster_version: str | None) -> str:
     """Return the etcd version that a backup needs, given the version of the member that wrote it.
 
-    Every member writes the format of the cluster's version. So if the cluster's is known to be of an older line than
-    the writer's, the minimum patch of that line is enough. Otherwise the backup needs the writer's own version.
+    `writer` is that member's version. `cluster_version` is the one that the members had agreed on; None: unknown.
+
+    Every member writes its data in the format of the cluster's version. So during an upgrade, a 3.6 member of a 3.5
+    cluster writes a backup that the minimum patch of 3.5 can restore. If the cluster's version is unknown, or not of
+    an older line, the backup needs the writer's own version.
     """
     minor = minor_of(cluster_version or "")
     if minor is None or minor == UNDETERMINED or not is_newer_minor(writer, dotted(minor)):
@@ -102,6 +111,7 @@ def version_needed(writer: str, cluster_version: str | None) -> str:
 
 
 def is_below_minimum(version: str) -> bool:
+    """Return whether the version is an older patch than its line's `minimum`."""
     number = number_of(version)
     return number is not None and number < minimum_of(number[:2])
 
@@ -116,7 +126,7 @@ def what_to_install(version: str) -> str:
 
 
 def fatal_bug(version: str) -> str | None:
-    """Return the bug because of which this version must not be used, or None."""
+    """Return the bug because of which this version must not be used, as words that follow the version, or None."""
     if version in CORRUPTING_VERSIONS:
         return "loses committed writes in a crash"
     if _within(version, (3, 6, 0), (3, 6, 4)):  # etcd-io/etcd#20340
@@ -146,7 +156,11 @@ def can_bump_revisions(version: str) -> bool:
 
 
 def advice_on(version: str) -> Advice | None:
-    """Return why the operator should install another version, or None if no reason is known."""
+    """Return why the operator should install another version, or None if no reason is known.
+
+    The bugs are tested before the minimum patch. A version with one of them is below its line's minimum too, and the
+    bug is the more specific reason.
+    """
     number = number_of(version)
     fix = what_to_install(version)
     if number is None:

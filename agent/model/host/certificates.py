@@ -28,7 +28,11 @@ class Authorities:
         assert self.issuer in self.trusted, "the issuer is trusted"
 
     def are_older_than(self, other: Authorities) -> bool:
-        """Return whether this is a stale read. Rotation only moves forward, but Parameter Store may lag."""
+        """Return whether these CAs are from an earlier step of a rotation than `other`.
+
+        Rotation only moves forward, so these are then an outdated answer of Parameter Store. Only the issuer and the
+        oldest trusted CA are compared. The step that merely adds a CA changes neither, and so does not count.
+        """
         return self.issuer < other.issuer or self.trusted[0] < other.trusted[0]
 
     def __str__(self) -> str:
@@ -41,8 +45,8 @@ class IssuedCertificates:
     """The certificates on this disk, and what they were issued for."""
 
     authorities: Authorities  # at the time of issue
-    instance: str
-    address: str
+    instance: str  # the instance ID that they were issued for
+    address: str  # its private IP address at that time
     issued_at: datetime
     expires_at: datetime
     authority_expires_at: datetime  # the earliest expiry of a trusted CA
@@ -59,9 +63,12 @@ class IssuedCertificates:
         return now < self.issued_at - BACKDATE
 
     def is_nearly_expired(self, now: datetime) -> bool:
-        """Return whether at most a tenth of the lifetime is left."""
+        """Return whether at most a tenth of the lifetime is left. A missing CA then raises an alert."""
         return self.expires_at - now <= (self.expires_at - self.issued_at) / 10
 
 
 ISSUE_RETRY_INTERVAL = timedelta(seconds=30)
-"""The pause after a failed attempt to issue certificates, if this instance already has some."""
+"""The pause after a failed attempt to issue certificates, so that other rules can act between the attempts.
+
+An instance without any certificates cannot start etcd, and tries again sooner.
+"""

@@ -1,9 +1,11 @@
 """The state of this instance's disk and etcd process: etcd's data, and the identity file that names its owner.
 
-The order of writes ensures that an initial member starts only once. `data/member/snap/` is created before the claim is
-written, and etcd creates its write-ahead log before it contacts a peer. So if this instance's claim is in the bucket:
-- that folder without a write-ahead log means that etcd never ran;
-- no such folder means that the data was lost.
+An initial member may start only once on empty data: after a second such start, it would have forgotten its votes and
+the entries that it had acknowledged. The order of writes shows whether it has run. `data/member/snap/` is created
+before the claim is written, and etcd creates its write-ahead log before it contacts a peer. So if this instance's claim
+is in the bucket:
+- that folder without a write-ahead log means that etcd never ran (`Data.EMPTY`);
+- no such folder means that the data was lost (`Data.ABSENT`).
 """
 
 from __future__ import annotations
@@ -31,7 +33,7 @@ class Data(StrEnum):
     """The state of etcd's data directory."""
 
     ABSENT = "absent"  # it was never prepared, or it was lost or emptied
-    EMPTY = "empty"  # no write-ahead log: etcd has never contacted a peer from this directory
+    EMPTY = "empty"  # prepared, but without a write-ahead log: etcd has never contacted a peer from this directory
     PRESENT = "present"  # has a write-ahead log: this is a member's data
 
 
@@ -59,7 +61,7 @@ An initial member goes STARTING, MEMBER. Any other goes ADDING, JOINING, MEMBER.
 address or the generation changes.
 
 A disk that has no data may begin again with STARTING or ADDING, even a MEMBER's whose data was lost. This table does
-not check that the data is gone.
+not check that the data is gone. It is only one of the conditions in the safety check for writing an identity file.
 """
 
 
@@ -75,9 +77,12 @@ class Identity:
     peer_url: PeerUrl
     member_id: MemberId | None = None  # None: not known yet
     cluster_id: ClusterId | None = None  # None: not known yet
-    # Set if this file came here from another instance, and that instance was then seen running. Its disk cannot have
-    # moved away from it, so this disk may be a clone.
     maybe_copy_of: InstanceId | None = None
+    """Set if this file names another instance, and that instance was seen running while this disk was here.
+
+    A running instance still has its own disk, so this one may be a clone. The mark keeps that evidence, because a clone
+    looks like a moved disk once the other instance has terminated.
+    """
     volume: VolumeId | None = None  # the kept volume that this file was written on, once its ledger says so
 
 
@@ -88,17 +93,26 @@ class Disk:
     identity: Identity | None  # None: there is no identity file
     data: Data
 
-    # A restore in progress.
+    # A restore in progress. It downloads the source snapshot, restores it to a directory, and renames that to `data/`.
     seeds: frozenset[str] = frozenset()  # SHA-256 digests (hex) of the verified source snapshots on this disk
-    restored: frozenset[Nonce] = frozenset()  # of the restored data directories that are not yet renamed to `data/`
+    restored: frozenset[Nonce] = frozenset()  # the nonces of the restored directories that are not yet renamed
 
     broken_at: tuple[datetime, ...] = ()
-    """When data on which etcd kept exiting was quarantined. Oldest first, by this instance's clock."""
+    """When data on which etcd kept exiting was quarantined. Oldest first, by this instance's clock.
+
+    By these times, the rules see that starting afresh on this instance has been tried before.
+    """
     on_root: bool | None = False  # whether the data is on the root volume; None: unknown
     volume: VolumeId | None = None  # the kept volume that is mounted; None: volumes are not kept
-    noted_copies: int = 0  # how many folders in quarantine/ have the note that lets them expire (`QuarantinedCopy`)
-    source_versions: tuple[tuple[str, str], ...] = ()  # for each of `seeds`: its digest, and the cluster version in it
-    quarantined: GenerationNumber | None = None  # the newest generation with data in a kept volume's quarantine
+    noted_copies: int = 0
+    """How many folders in quarantine/ have a note with the inspection of their data. Only those can expire."""
+    source_versions: tuple[tuple[str, str], ...] = ()
+    """For each of `seeds`: its digest, and the cluster version in it, which says which etcd can restore it."""
+    quarantined: GenerationNumber | None = None
+    """The newest generation with data in a kept volume's quarantine. None: there is no such data.
+
+    The agent reports it, so that no empty cluster forms while the quarantine has the only copy of the data.
+    """
 
 
 # ---- the etcd process ------------------------------------------------------------------------------------------------
@@ -170,6 +184,7 @@ class EtcdStopped:
 
     @property
     def was_killed(self) -> bool:
+        """Whether a signal ended it, other than one that stops it cleanly."""
         return self.is_unplanned and (self.exit_code or 0) < 0
 
     @property

@@ -1,4 +1,8 @@
-"""The disk space and memory that a recovery or a restore test needs, compared with what an instance has."""
+"""The disk space and memory that a recovery or a restore test needs, compared with what an instance has.
+
+Both work on copies of the database, so an instance that is large enough to serve may be too small for them. `status`
+and `doctor` warn of that in advance (`needs_of`), and a restore test checks it first (`lack_for_restore_test`).
+"""
 
 from __future__ import annotations
 
@@ -13,7 +17,8 @@ HEADROOM_BYTES = 256 << 20
 BASE_MEMORY_BYTES = 512 << 20
 """The memory for the system and the agent.
 
-Each etcd is taken to add as much as its database's size. It needs about 300 B for each key, plus the pages in use.
+Each etcd comes on top, and is estimated at its database's size. Its real need is about 300 B for each key, plus the
+database pages in use.
 """
 
 
@@ -58,9 +63,10 @@ class Need:
 def needs_of(has: Installation, database_bytes: int, *, at_quota: bool, tests: bool) -> tuple[Need | None, Need | None]:
     """Return what the instance needs of its disk and of its memory, in that order. None: what it has is unknown.
 
-    With `at_quota`, the needs are those of a database that has grown to the quota. `tests` says that the instance runs
-    restore tests.
+    `has` is what the instance's agent says about it. With `at_quota`, the needs are those of a database that has grown
+    to the quota. `tests` says that the instance runs restore tests. A need is returned whether or not it is met.
     """
+    # The temporary files of running tasks (`scratch_bytes`) will be deleted, so their space counts as free.
     grown_bytes = max(database_bytes, has.quota_bytes) if at_quota else database_bytes
     room = Room(None if has.free_bytes is None else has.free_bytes + has.scratch_bytes, has.memory_bytes)
     return _needs(room, grown_bytes, grown_bytes - database_bytes, tests=tests)
@@ -72,7 +78,7 @@ def lack_for_restore_test(room: Room, database_bytes: int, *, beside_member: boo
     Three things are checked, in this order:
 
     - The disk space and memory of a recovery, which a test needs too. So the result may name a recovery.
-    - With `beside_member`, the memory for two etcds at once.
+    - With `beside_member`, which says that this instance's member runs during the test: the memory for two etcds.
     - The memory that no other process has taken now, for the temporary etcd.
     """
     needs = list(_needs(room, database_bytes, 0, tests=beside_member))
@@ -87,7 +93,11 @@ def lack_for_restore_test(room: Room, database_bytes: int, *, beside_member: boo
 
 
 def _needs(room: Room, database_bytes: int, growth_bytes: int, *, tests: bool) -> tuple[Need | None, Need | None]:
-    """Return the needs of disk space and of memory. `growth_bytes` is what the member's own database will add."""
+    """Return the needs of disk space and of memory, each None if `room` does not say what the instance has.
+
+    `growth_bytes` is how much the member's own database must still grow to reach `database_bytes`. That growth uses up
+    space that is free now.
+    """
     disk = memory = None
 
     # A recovery and a restore test each keep two databases and some of the log archive on disk.

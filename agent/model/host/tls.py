@@ -17,9 +17,9 @@ from agent.model.units import timestamp
 CERTIFICATE_NOTICE = timedelta(days=30)
 AUTHORITY_NOTICE = timedelta(days=365)
 LIFETIME_DIVISOR = 5
-"""The warning begins no earlier than in the last fifth of a lifetime.
+"""A certificate counts as expiring soon only in the last fifth of its lifetime, even if the notice is longer.
 
-A certificate is usually renewed when a third is left. So a short-lived one raises no warning while that works.
+A certificate is usually renewed when a third is left. So a short-lived one raises no warning while its renewal works.
 """
 
 
@@ -43,7 +43,7 @@ class CertificateInUse:
     name: str  # for an operator: what it is, and its file
     port: Port
     valid_from: datetime
-    warn_from: datetime
+    warn_from: datetime  # when it begins to count as expiring soon (`warning_begins`)
     expires_at: datetime
     is_authority: bool = False
     is_needed: bool = True  # False: a CA that is trusted, but signs none of this instance's certificates
@@ -60,13 +60,17 @@ class TlsFileContents:
     """The certificates in this instance's TLS files."""
 
     certificates: tuple[CertificateInUse, ...] = ()
-    unusable: str = ""  # why a file cannot be read, or would keep etcd from starting; its certificates are missing
+    unusable: str = ""
+    """Why the first bad file cannot be read, or would keep etcd from starting. "": all files are usable.
+
+    A bad file adds nothing to `certificates`, so `why_invalid` does not report it. Callers test this field as well.
+    """
 
     def why_invalid(self, now: datetime, *ports: Port, authorities_too: bool = False) -> str:
-        """Return why the first certificate that these ports need is not valid now, or "" if all are valid.
+        """Return why the first certificate that these ports need is outside its dates, or "" if none is.
 
-        A CA's dates prove nothing, because a handshake may find another chain. So pass `authorities_too` only to
-        explain a handshake that has failed.
+        An expired CA does not prove that a handshake fails, because the handshake may find another chain. So pass
+        `authorities_too` only to explain a handshake that has failed.
         """
         judged = (certificate for certificate in self.certificates if authorities_too or not certificate.is_authority)
         needed = (certificate for certificate in judged if certificate.port in ports and certificate.is_needed)
@@ -75,7 +79,10 @@ class TlsFileContents:
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """A handshake with an etcd that failed. The agent makes it with this instance's certificate."""
+    """A handshake with an etcd that failed. The agent makes it with this instance's certificate.
+
+    The flags say where it failed, and at most one is set. With none, the fault is usually in etcd's own certificate.
+    """
 
     why: str
     by_etcd: bool = False  # etcd's certificate passed, and etcd rejected the agent's, as it does with outdated CAs
@@ -110,11 +117,17 @@ class LocalTls:
         return self.files.why_invalid(now, port, authorities_too=refusal is not None) or str(refusal or "")
 
     def unexplained_client_refusal(self, now: datetime) -> Refusal | None:
-        """Return the refusal on the client port, unless a date explains it. An expiry concerns every client."""
+        """Return the refusal on the client port, or None if there is none or a certificate's dates explain it.
+
+        An expiry concerns every client, so it must not pass for a refusal of only the agent (`Refusal.is_of_agent`).
+        """
         return None if self.files.why_invalid(now, Port.CLIENT, authorities_too=True) else self.client_refusal
 
     def expiring_soon(self, now: datetime, *, is_authority: bool) -> CertificateInUse | None:
-        """Return the first to expire of the CAs, or of the other certificates, that are due for a warning."""
+        """Return the certificate that expires first among those that are due for a warning, or None.
+
+        With `is_authority`, only the CAs are searched. Otherwise only the other certificates are.
+        """
         due = (
             certificate
             for certificate in self.files.certificates

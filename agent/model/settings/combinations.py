@@ -1,8 +1,10 @@
 """The pairs of features that cannot work together. All others can.
 
 A command, the check of the settings, and an agent that is about to join each call `clash` with two sets: the features
-that they would *begin*, and those that they have *found* in the cluster. A pair has no order, so whichever of its
-features comes second is refused. Nothing that ends a feature is refused.
+that they would *begin*, and those that they have *found* in the cluster. The functions `of_…` build these sets.
+
+A pair has no order, so whichever of its features comes second is refused. For example, no downgrade begins during a
+handover, and no handover during a downgrade. Nothing that ends a feature is refused, so there is always a way out.
 
 `AUTH_STEP` and `ROTATION_STEP` last only while their command runs. So they are only ever begun, and never found.
 """
@@ -24,14 +26,14 @@ class Feature(Enum):
     NO_TLS = auto()  # tls.mode is "off"
     TLS_CHANGE = auto()  # tls.also is set
     OWN_AUTHORITY = auto()  # tls.mode or tls.also is "ca"
-    HTTPS = auto()  # http.tls
+    HTTPS = auto()  # http.tls is on: the agent's own port uses TLS
     AUTH_WITHOUT_PASSWORD = auto()  # etcd's authentication is on, and an agent has no auth.user
     HANDOVER = auto()  # open, in either direction
     RELEASE = auto()  # a handover that `release` has begun, and that is neither going back nor done
     DOWNGRADE = auto()  # enabled in etcd
-    OLDER_AGENT = auto()  # of release 0.1.0
-    AUTH_STEP = auto()  # `auth enable`
-    ROTATION_STEP = auto()  # `tls rotate`
+    OLDER_AGENT = auto()  # some instance runs an agent of release 0.1.0
+    AUTH_STEP = auto()  # the command `auth enable` is running
+    ROTATION_STEP = auto()  # the command `tls rotate` is running
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,8 +107,13 @@ def of_tls(mode: str, also: str) -> frozenset[Feature]:
 
 
 def of_handover(record: GenerationRecord | None, entry: Handover | None) -> frozenset[Feature]:
-    """Return the features of a generation, with the last entry that applies to it."""
+    """Return HANDOVER if a handover is open, and RELEASE if a release is going forward.
+
+    `record` is the newest generation's. `entry` is the last entry of its handover in the bucket, if there is one.
+    An adoption is open even before its first entry, which only the record shows.
+    """
     is_open = record is not None and may_have_unmanaged_members(record, entry)
+    # Both directions go through the same phases, so a release is told by the direction and the phase together.
     is_heading_for_release = entry is not None and entry.phase in (Phase.SHARED, Phase.HANDING_OVER)
     releases = entry is not None and entry.direction is Direction.RELEASE
     return those({Feature.HANDOVER: is_open, Feature.RELEASE: releases and is_heading_for_release})

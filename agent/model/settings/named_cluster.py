@@ -1,4 +1,8 @@
-"""A cluster that an operator names, instead of giving its settings file."""
+"""A cluster that an operator names with `--cluster`, instead of giving its settings file.
+
+The command finds it in two steps. The tags of the Auto Scaling groups, or an `s3://` URL, say where its bucket is
+(`TaggedCluster`). The settings that an agent has published in that bucket then complete it (`NamedCluster`).
+"""
 
 from __future__ import annotations
 
@@ -13,9 +17,13 @@ from agent.model.known import UnknownReason
 
 @dataclass(frozen=True, slots=True)
 class TaggedCluster:
-    """A cluster as the tags of its Auto Scaling groups name it. No instance's role may change these tags."""
+    """A cluster as the tags of its Auto Scaling groups name it.
 
-    owner: Owner  # the cluster's name and its bucket
+    No instance's role may change these tags. So they can be trusted further than the published settings, which any
+    instance can write.
+    """
+
+    owner: Owner  # the cluster's name, and its bucket as BUCKET/PREFIX
     groups: tuple[str, ...] = ()  # empty: it was named by its URL, and no group has its tags
     account: str = ""  # the account of the groups; without groups, that of the caller
     namesake: str = ""  # without groups: the URL of another, tagged cluster that has the same name
@@ -43,15 +51,18 @@ class NamedCluster:
 
     @property
     def authorities(self) -> str:
+        """The CAs, as PEM, by which a client verifies etcd's client port. Empty without TLS."""
         return self.publication.authorities
 
     def require_at_home(self, here: Location) -> None:
         """Raise Refused if `discovery.tags` could select another cluster's instances.
 
         Call it before listing the fleet of a cluster without `groups`. Its instances can then be found only by the
-        `discovery.tags` of its settings. Another cluster of the same name may have the same tags: here, or in the
-        account and region that the operator has chosen by mistake.
+        `discovery.tags` of its settings, and another cluster of the same name may have the same tags. `here` is the
+        account and region that the command is using.
         """
+        # The operator may have chosen the wrong account or region, or the other cluster may run in the right one.
+        # `home` is where the publishing agent ran. If the publication does not say, only `namesake` can be tested.
         home = self.publication.location
         tagged = self.tagged
         if home not in (None, here):

@@ -1,9 +1,11 @@
-"""The settings that must be equal on all members of a cluster.
+"""The settings that must be equal on all members of a cluster: its name, the client port and the TLS mode.
+
+An agent that reaches no quorum compares its own with those of the others, to tell wrong settings from an outage.
 
 The peer port, the metrics port, and the names in certificates and DNS may differ: they can change member by member.
 
-The TLS mode changes through `tls.also`, one step at a time and in either direction. Each line below is one such change.
-Members work together if they are at most one step apart:
+The TLS mode can change too, through `tls.also`, which makes a member accept a second mode. Each row below shows the
+steps of one such change, in either direction. Members work together if they are at most one step apart:
 
     off    <->  ca, also off     <->  ca
     off    <->  files, also off  <->  files
@@ -24,7 +26,8 @@ from agent.model.policy import Policy
 class SharedSettings:
     """What is known about one instance's shared settings. None means unknown, and matches every value."""
 
-    tls_modes: tuple[str, ...]  # the possible values of `tls.mode`
+    tls_modes: tuple[str, ...]
+    """The possible values of `tls.mode`. There are several if only a URL is known: `https` fits "files" and "ca"."""
     client_port: int | None = None
     cluster: str | None = None  # the cluster's name
     tls_also: str = ""
@@ -45,6 +48,7 @@ class SharedSettings:
         if self.cluster and other.cluster and self.cluster != other.cluster:
             differing.append(("cluster.name", f'"{self.cluster}"', f'"{other.cluster}"'))
 
+        # The modes are known to differ only if no combination of the possible values would work.
         pairs = product(self.tls_modes, other.tls_modes)
         if not any(_work_together(_Tls(here, self.tls_also), _Tls(there, other.tls_also)) for here, there in pairs):
             differing.append(("tls.mode", self.tls, other.tls))
@@ -74,7 +78,7 @@ class _Tls(NamedTuple):
 
 def _work_together(one: _Tls, other: _Tls) -> bool:
     """Return whether two members can dial each other."""
-    # A member without TLS needs only that the other one still speaks plain text, whatever its mode.
+    # If one member has no TLS, both must accept plain text. Its partner's own mode does not matter then.
     if "off" in (one.mode, other.mode):
         return one.accepts("off") and other.accepts("off")
     return other.accepts(one.mode) and one.accepts(other.mode)
