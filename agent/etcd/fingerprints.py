@@ -1,7 +1,10 @@
 """Reads the fingerprint of a keyspace (key count and HashKV) at a revision.
 
-etcd applies nothing while it hashes or counts. So a serving member is asked only by an operator, and only if
-the scan is brief. A restore test computes the same from the snapshot's file (`files.comparison`).
+When an operator asks for a snapshot, the agent stores the member's fingerprint in the manifest. A restore test later
+computes the fingerprint from the snapshot's file (`files.comparison`), and compares the two.
+
+etcd applies nothing while it hashes or counts. So scheduled snapshots get no fingerprint, and neither does a keyspace
+whose scan would take long.
 """
 
 from __future__ import annotations
@@ -20,7 +23,8 @@ from agent.model.known import Unknown
 BRIEF_SCAN = timedelta(seconds=3)
 """The longest scan that a serving member is asked for.
 
-The agents take a member for stalled after 10 s (`memory.health.STALLED_AFTER`), so three times as long does no harm.
+The agents take a member for stalled after 10 s (`memory.health.STALLED_AFTER`). So a scan does no harm even if it takes
+three times as long as estimated.
 """
 
 # HashKV's time on a slow processor, if the database is in the page cache.
@@ -32,13 +36,19 @@ MEMORY_FACTOR = 4
 
 
 def is_brief_to_scan(keyspace: Keyspace, memory_bytes: int) -> bool:
-    """Return whether a serving member may be asked for its fingerprint, after `read_into_cache`."""
+    """Return whether the scan is estimated to fit in `BRIEF_SCAN`, and the database to fit in the page cache.
+
+    The estimate assumes that the caller runs `read_into_cache` before the scan.
+    """
     takes = SCAN_PER_KEY * keyspace.key_count + SCAN_PER_GB * (keyspace.size_bytes / 1e9)
     return takes <= BRIEF_SCAN and keyspace.size_bytes * MEMORY_FACTOR <= memory_bytes
 
 
 def read_into_cache(data_dir: Path) -> None:
-    """Read the local member's database, if there is one. HashKV would read it page by page, for minutes per GB."""
+    """Read the local member's database into the page cache. Errors are ignored.
+
+    Otherwise HashKV would read the disk page by page, which takes minutes per GB.
+    """
     with suppress(OSError), (data_dir / "member" / "snap" / "db").open("rb", buffering=0) as file:
         while file.read(1 << 20):
             pass
@@ -56,17 +66,17 @@ def fingerprint_at(etcd: EtcdClient, endpoint: ClientUrl, revision: int) -> Fing
 def _hash_at(etcd: EtcdClient, endpoint: ClientUrl, revision: int) -> HashKv:
     """Return HashKV at the revision, as an etcd restored from this data would compute it.
 
-    In an idle cluster the revision may be exactly the last compacted one. There 3.4 refuses, and 3.5 returns a hash
-    that it cached before the compaction. Only the hash of the current revision is usable then.
+    In an idle cluster the revision may be exactly the one of the last compaction. Asked for that revision, etcd 3.4
+    refuses, and 3.5 returns an outdated hash that it cached before the compaction. Both cases end in the `except`.
     """
     try:
         hashed = etcd.hash_kv(endpoint, revision)
 
-        # A cached hash names an earlier compaction, whose revision can no longer be read: this call is then refused.
-        # Before the first compaction etcd names -1, and the oldest revision is 1.
+        # Detect an outdated hash. It names an earlier compaction, whose revision can no longer be read, so this call
+        # raises Refused. Before the first compaction etcd names -1, and the oldest revision is 1.
         etcd.require_revision(endpoint, max(hashed.compact_revision, 1))
     except Refused:
-        # The hash of the current revision (0) will do, if no write has come since.
+        # Ask for the hash of the current revision (0). That is the wanted revision, unless a write has come since.
         hashed = etcd.hash_kv(endpoint, 0)
         if hashed.revision != revision:
             raise

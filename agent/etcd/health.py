@@ -1,7 +1,9 @@
 """Asks etcd's own `/readyz`, on its metrics port. That needs no certificate and no login, and adds no raft entry.
 
-It passes for a voter that serves a linearizable read and has no CORRUPT alarm. Unlike `/health`, it also passes under
-NOSPACE. Without a quorum it does not answer. The Terraform module's load balancer asks the same page.
+The agent's readiness thread asks every second, and the agent's `/readyz` passes the answer on.
+
+etcd's page passes for a voter that serves a linearizable read and has no CORRUPT alarm. Unlike `/health`, it also
+passes under NOSPACE. Without a quorum it does not answer. The Terraform module's load balancer asks the same page.
 """
 
 from __future__ import annotations
@@ -21,6 +23,7 @@ from agent.model.limits import ETCD_METRICS, OverLimit
 REQUEST = b"GET /readyz?verbose HTTP/1.0\r\n\r\n"
 """In HTTP/1.0 the body has no chunks, and ends with the connection."""
 ANSWER = re.compile(rb"HTTP/1\.[01] (\d{3}).*?\r\n\r\n(.*)", re.DOTALL)
+# The verbose page has a line for each check: `[+]NAME ok` or `[-]NAME failed…`.
 FAILED_CHECK = re.compile(rb"^\[-\](\w{1,40}) failed", re.MULTILINE)
 
 # What a failed check means for the operator. If several fail, the first of these is named.
@@ -36,6 +39,8 @@ def own_readiness(metrics_url: str, client_url: ClientUrl, deadline: timedelta) 
 
     - etcd is older than 3.5.19. Its page is missing, or passes for a learner too.
     - etcd listens on its client port but not at `metrics_url`, because it was started with another metrics port.
+
+    After None, the caller uses the last round's verdict instead.
     """
     try:
         status, body = _page(metrics_url, deadline)
@@ -46,15 +51,15 @@ def own_readiness(metrics_url: str, client_url: ClientUrl, deadline: timedelta) 
         known = (meaning for check, meaning in MEANINGS.items() if check in failed)
         return False, next(known, f"the local etcd fails its check {failed[0]}")
 
-    # A page that passes counts only if it has the check for a learner.
+    # No check has failed. That proves readiness only if the page has the check for a learner, which older ones lack.
     is_complete = status == 200 and b"[+]non_learner ok" in body
     return (True, "the local etcd serves linearizable reads") if is_complete else None
 
 
 def _page(metrics_url: str, deadline: timedelta) -> tuple[int, bytes]:
-    """Return the status and the body. Raise Unavailable.
+    """Return the HTTP status and the body of `/readyz`. Raise Unavailable.
 
-    It is read every second, and an HTTP library would take a quarter of an idle agent's CPU time for that.
+    It uses a bare socket. At one request a second, an HTTP library would take a quarter of an idle agent's CPU time.
     """
     url = urlsplit(metrics_url)
     seconds = deadline.total_seconds()
@@ -65,7 +70,8 @@ def _page(metrics_url: str, deadline: timedelta) -> tuple[int, bytes]:
             connection.sendall(REQUEST)
             while piece := connection.recv(4096):
                 answer += piece
-                ETCD_METRICS.check(len(answer))
+                ETCD_METRICS.check(len(answer))  # raises OverLimit
+                # The socket's timeout applies to each `recv` alone, so it would not end an answer that trickles in.
                 if perf_counter() > end:
                     raise TimeoutError
     except OverLimit as error:
@@ -82,7 +88,10 @@ def _page(metrics_url: str, deadline: timedelta) -> tuple[int, bytes]:
 
 
 def _has_other_metrics_port(trouble: Unavailable, client_url: ClientUrl, deadline: timedelta) -> bool:
-    """Return whether the metrics port is closed although the client port accepts a connection."""
+    """Return whether the metrics port is closed although the client port accepts a connection.
+
+    etcd then runs, probably with the metrics port of earlier settings. If the test itself fails, the answer is False.
+    """
     try:
         return trouble.unknown.why is UnknownReason.UNREACHABLE and bool(accepting([client_url], deadline))
     except Unavailable:

@@ -9,6 +9,7 @@ from agent.etcd.protobuf_fields import fields, varint
 # A KeyValue has these fields, in this order. etcd omits an empty one.
 #   number   1     2                3             4        5      6
 #   field    key   create revision  mod revision  version  value  lease
+# Each field begins with a tag: its number times 8, plus 2 for bytes or 0 for an integer.
 USUAL_TAGS = (0x0A, 0x10, 0x18, 0x20, 0x2A)  # of the fields 1 to 5
 LEASE_TAG = 0x30
 
@@ -24,6 +25,7 @@ class KeyValue(NamedTuple):
     @staticmethod
     def decode(message: bytes) -> KeyValue:
         """Decode a protobuf message. Raise ValueError or IndexError if it is invalid."""
+        # Try the fast decoder for the usual message first. Whether any other message is valid, the general one decides.
         try:
             return _decode_usual(message)
         except (ValueError, IndexError):

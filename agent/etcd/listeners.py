@@ -1,4 +1,8 @@
-"""Finds the endpoints that accept a TCP connection: many at once, without threads. Nothing is sent."""
+"""Finds the endpoints that accept a TCP connection: many at once, without threads. Nothing is sent.
+
+Callers use it to learn at which addresses an etcd or an agent may listen, before they make a real request there. An
+endpoint that is left out may still run: a closed port and a connection that timed out are not told apart.
+"""
 
 from __future__ import annotations
 
@@ -34,6 +38,7 @@ def accepting(endpoints: Sequence[ClientUrl], within: timedelta) -> list[ClientU
 
 
 def _accepting(endpoints: Sequence[ClientUrl], within: timedelta) -> set[ClientUrl]:
+    """Connect to all endpoints at once, and return those of which any address accepts in time. May raise OSError."""
     accepted = set[ClientUrl]()
     with ExitStack() as sockets, selectors.DefaultSelector() as pending:
         for endpoint in endpoints:
@@ -71,6 +76,7 @@ def _start_connections(endpoint: ClientUrl, sockets: ExitStack) -> list[socket.s
                 continue
             raise
         connection.setblocking(False)
+        # EINPROGRESS is the normal result without blocking. Any other error, such as a missing route, is final.
         if connection.connect_ex(address) in (0, errno.EINPROGRESS):
             started.append(connection)
 

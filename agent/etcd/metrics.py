@@ -1,4 +1,9 @@
-"""Reads etcd's metrics. Their own port needs no certificate, and answers even when the client port does not."""
+"""Reads single values from etcd's page `/metrics`, which is in Prometheus's text format.
+
+etcd serves the page on two ports. The metrics port needs no certificate, and answers even when the client port does
+not. The functions that take `tls` can read the page from a member's client port too. In all of them `url` is the port's
+URL without a path, except in `read_page`.
+"""
 
 from __future__ import annotations
 
@@ -16,9 +21,11 @@ from agent.system.http_request import fetch
 
 HAS_LEADER = re.compile(rb"^etcd_server_has_leader (\S+)$", re.MULTILINE)
 IS_LEARNER = re.compile(rb"^etcd_server_is_learner 1$", re.MULTILINE)
+# Captures a histogram bucket's upper bound in seconds, and its count.
 FSYNC_BUCKET = re.compile(
     rb'^etcd_disk_wal_fsync_duration_seconds_bucket\{le="(\+Inf|\d+(?:\.\d+)?)"\} (\d{1,20})$', re.MULTILINE
 )
+# Captures a gRPC method's name, and the number of its calls.
 REQUESTS = re.compile(rb'^grpc_server_started_total\{grpc_method="(\w+)".*\} (\d{1,20})$', re.MULTILINE)
 GAUGE = re.compile(rb"^etcd_(\w+) (-1|\d{1,20}(?:\.\d+)?(?:e[+-][01]\d)?)$", re.MULTILINE)
 """Matches each of etcd's metrics that has no label, counters too. -1 is the compact revision before any compaction."""
@@ -27,7 +34,8 @@ GAUGE = re.compile(rb"^etcd_(\w+) (-1|\d{1,20}(?:\.\d+)?(?:e[+-][01]\d)?)$", re.
 def leader_seen(url: str, deadline: timedelta) -> bool:
     """Return whether the member is a voter that sees a leader. Raise Unavailable without a valid answer in time.
 
-    A learner does not count: it reports its last leader for as long as it runs.
+    For a learner the result is always False. Its metric is no evidence, because it keeps reporting its last leader for
+    as long as it runs.
     """
     text = metrics_page(url, deadline)
     match = HAS_LEADER.search(text)
@@ -37,7 +45,10 @@ def leader_seen(url: str, deadline: timedelta) -> bool:
 
 
 def member_metrics(url: str, deadline: timedelta, tls: TlsFiles | None) -> MemberMetrics:
-    """Return a member's progress and the total of its syncs. Raise Unavailable without a valid answer in time."""
+    """Return a member's progress, and the totals of its raft log's syncs. Raise Unavailable without a valid answer.
+
+    etcd serves the page from memory, so it answers even while a hung disk blocks the Status call.
+    """
     page = metrics_page(url, deadline, tls)
     values = _gauges(page)
     requests = dict(REQUESTS.findall(page))  # the number of calls of each gRPC method; empty if the page has none
@@ -103,6 +114,7 @@ def read_page(url: str, deadline: timedelta, tls: TlsFiles | None = None) -> tup
 
 
 def _translate_error(error: Exception, url: str) -> Unavailable:
+    """Return the Unavailable for an error of urllib3. A failure of TLS counts as a fault of this instance's setup."""
     # urllib3 derives NewConnectionError from its TimeoutError, although a closed port is no timeout.
     cannot_connect = isinstance(error, urllib3.exceptions.NewConnectionError)
     if isinstance(error, urllib3.exceptions.TimeoutError) and not cannot_connect:

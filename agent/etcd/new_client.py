@@ -1,7 +1,10 @@
 """Makes one request on a new connection, as a client that starts now would.
 
+Open connections can keep working while etcd takes no new ones, for example if it has run out of files. So the agent
+makes this request to its own etcd every few seconds. The result goes into the summary, and no rule reads it.
+
 The request is gRPC's health check. It needs no login and no leader, and adds no raft entry. Any answer counts.
-It is written by hand, because gRPC's library does not tell a dropped connection from an unanswered one.
+Its HTTP/2 is written by hand, because gRPC's library does not tell a dropped connection from an unanswered one.
 """
 
 from __future__ import annotations
@@ -38,11 +41,14 @@ EMPTY_MESSAGE = bytes(5)
 """A gRPC message without content: one byte for "not compressed", and four for the length 0."""
 
 REFUSALS = (errno.ECONNREFUSED, errno.ECONNRESET, errno.EPERM, errno.EACCES, errno.EHOSTUNREACH, errno.ENETUNREACH)
-"""A firewall's rule may give any of these. Other errors, such as a lack of files, are this process's own."""
+"""The errors that count as a refused connection: a firewall's rule may give any of them.
+
+Other errors, such as a lack of files, are this process's own and say nothing about etcd.
+"""
 
 
 class NewClient:
-    """A client of one endpoint, which keeps no connection."""
+    """A client of one endpoint, which keeps no connection. `within` limits the connecting, and then the answer."""
 
     def __init__(self, endpoint: ClientUrl, tls: TlsFiles | None, within: timedelta) -> None:
         self._address = host_and_port(endpoint)
@@ -58,6 +64,7 @@ class NewClient:
         """
         context = self._current_context()
         with ExitStack() as stack:
+            # Connect. The kernel accepts connections on etcd's behalf, so success does not show yet that etcd works.
             try:
                 connection = stack.enter_context(socket.create_connection(self._address, self._seconds))
             except TimeoutError:
@@ -67,6 +74,7 @@ class NewClient:
                     return Symptom.REFUSED
                 raise Unavailable(UnknownReason.OURS, f"cannot open a connection: {error}") from error
 
+            # Shake hands if the endpoint has TLS, send the request, and await the answer.
             try:
                 connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 if context is not None:
@@ -76,7 +84,8 @@ class NewClient:
             except TimeoutError:
                 return Symptom.UNANSWERED
             except OSError as error:
-                # A connection that just ends is a symptom, also with TLS. Any other error of TLS is a local fault.
+                # If the connection just ends, that is a symptom of etcd, also within TLS (SSLEOFError). Any other
+                # error of TLS, such as a refused certificate, is a fault of this instance's setup.
                 if isinstance(error, ssl.SSLError) and not isinstance(error, ssl.SSLEOFError):
                     raise Unavailable(UnknownReason.OURS, f"TLS fails: {error}") from error
                 return Symptom.CLOSED
@@ -109,11 +118,13 @@ def _health_check(scheme: str) -> bytes:
     }
     # A zero byte announces a header whose name and value both follow as literals.
     block = b"".join(b"\0" + _literal(name) + _literal(value) for name, value in headers.items())
+    # The request uses stream 1, a client's first. Stream 0 is the connection itself, which begins with SETTINGS.
     request = _frame(HEADERS, END_HEADERS, 1, block) + _frame(DATA, END_STREAM, 1, EMPTY_MESSAGE)
     return PREFACE + _frame(SETTINGS, 0, 0, b"") + request
 
 
 def _literal(text: str) -> bytes:
+    """Encode a header's name or value after its length. One byte of length suffices below 127 characters."""
     return bytes([len(text)]) + text.encode()
 
 
@@ -122,10 +133,13 @@ def _frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
 
 
 def _is_answered(connection: socket.socket, deadline: float) -> bool:
-    """Read frames until the response has ended. Return False if the connection or the stream ends before that."""
+    """Read frames until the response has ended. Return False if the connection or the stream ends before that.
+
+    Raise TimeoutError after `deadline`, which is a time of `perf_counter`.
+    """
     with connection.makefile("rb") as frames:
         while len(header := frames.read(FRAME_HEADER_BYTES)) == FRAME_HEADER_BYTES:
-            frames.read(int.from_bytes(header[:3]))
+            frames.read(int.from_bytes(header[:3]))  # skips the payload: the content of the answer does not matter
             kind, flags = header[3], header[4]
             # A gRPC response ends with a second frame of headers, its trailers.
             if kind == HEADERS and flags & END_STREAM:
@@ -140,6 +154,9 @@ def _is_answered(connection: socket.socket, deadline: float) -> bool:
 
 
 def _end(connection: socket.socket) -> None:
-    """Close the sending side before the socket closes: unread data would reset it, and etcd would log that."""
+    """Tell etcd that the client has finished, before the socket is closed.
+
+    Closing a socket that has unread data resets the connection, and etcd would log that.
+    """
     with suppress(OSError):
         socket.socket.shutdown(connection, socket.SHUT_WR)  # the plain socket's method, even for a TLS socket

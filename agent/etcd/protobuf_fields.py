@@ -1,4 +1,7 @@
-"""Reads and writes protobuf fields directly, for messages that have no stubs here or are too many for the stubs.
+"""Reads and writes protobuf messages field by field, without generated classes.
+
+The agent has no generated classes for some of etcd's messages. Others, such as the keys of a database, come in such
+numbers that those classes would be too slow. A caller names each field by its number in etcd's `.proto` files.
 
 The encoding is described at developers.google.com/protocol-buffers/docs/encoding.
 """
@@ -18,7 +21,11 @@ SHIFTS = tuple(range(7, 64, 7))
 
 
 def varint(data: bytes, at: int) -> tuple[int, int]:
-    """Return the varint at offset `at` and the offset after it. Raise IndexError past the end of the data."""
+    """Return the varint at offset `at` and the offset after it.
+
+    A varint is an unsigned integer of 1 to 10 bytes. Each byte but the last has its top bit (0x80) set.
+    Raise IndexError past the end of the data, and ValueError for more than 10 bytes.
+    """
     number = data[at]
     if number < 0x80:
         return number, at + 1
@@ -40,6 +47,7 @@ def fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
     while at < len(data):
         tag, at = varint(data, at)
         value: int | bytes
+        # The cases are literals, because `case VARINT` would bind that name instead of comparing with it.
         match tag & 7:
             case 0:  # VARINT
                 value, at = varint(data, at)
@@ -51,6 +59,7 @@ def fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
                 value, at = data[at : at + length], at + length
             case kind:
                 raise ValueError(f"a field has the unknown type {kind}")
+        # A slice past the end is only cut short, so a truncated field has raised nothing so far.
         if at > len(data):
             raise ValueError("a field reaches beyond its message")
         yield tag >> 3, value
@@ -62,7 +71,7 @@ def int_fields(data: bytes) -> dict[int, int]:
 
 
 def bytes_fields(data: bytes) -> dict[int, bytes]:
-    """Return the last value of each bytes field."""
+    """Return the last value of each field of bytes, by its number. That includes strings and embedded messages."""
     return {field: value for field, value in fields(data) if isinstance(value, bytes)}
 
 
@@ -77,6 +86,7 @@ def encode_bytes(field: int, value: bytes) -> bytes:
 
 
 def encode_varint(number: int) -> bytes:
+    """Encode a number, which must not be negative, as `varint` reads it."""
     parts = bytearray()
     while number >= 0x80:
         parts.append(number & 0x7F | 0x80)

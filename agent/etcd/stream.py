@@ -22,7 +22,10 @@ CHECKS_PER_TIMEOUT = 10
 
 
 def snapshot_chunks(link: Link, timeout: timedelta, metadata: Metadata = ()) -> Iterator[bytes]:
-    """Yield the snapshot's chunks. Raise gRPC's errors unchanged, and Unavailable(TIMEOUT) if the stream stalls."""
+    """Yield the snapshot's chunks. Raise gRPC's errors unchanged, and Unavailable(TIMEOUT) if the stream stalls.
+
+    `link` is the connection to one member, and `metadata` carries the login. `timeout` applies to each chunk.
+    """
     call = link.snapshot.call(lib.etcdrpc.SnapshotRequest(), metadata=metadata)
     watcher = _Watcher(call, timeout.total_seconds())
     try:
@@ -34,17 +37,21 @@ def snapshot_chunks(link: Link, timeout: timedelta, metadata: Metadata = ()) -> 
             if chunk:
                 yield chunk
     except lib.grpc.RpcError as error:
+        # If the watcher has cancelled the call, gRPC reports only a cancellation. Name the real cause.
         if watcher.timed_out:
             message = f"Snapshot at {link.endpoint}: no data arrived for {timeout.total_seconds():.0f} s"
             raise Unavailable(UnknownReason.TIMEOUT, message) from error
         raise
     finally:
         watcher.done.set()
-        call.cancel()  # harmless if the call has ended
+        call.cancel()  # ends the stream if the consumer stopped early; harmless if the call has ended
 
 
 class _Watcher:
-    """A context manager that cancels the call if its `with` block lasts longer than `seconds`."""
+    """A context manager that cancels the call if its `with` block lasts longer than `seconds`.
+
+    It is entered again for each chunk. One thread watches all these blocks, until the owner sets `done`.
+    """
 
     def __init__(self, call: lib.grpc.Call, seconds: float) -> None:
         self.timed_out = False
@@ -62,7 +69,7 @@ class _Watcher:
 
     def _watch(self) -> None:
         while not self.done.wait(self._seconds / CHECKS_PER_TIMEOUT):
-            since = self._since
+            since = self._since  # read once: the streaming thread may set it to None at any moment
             if since is not None and perf_counter() - since > self._seconds:
                 self.timed_out = True
                 self._call.cancel()

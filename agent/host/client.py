@@ -2,6 +2,9 @@
 
 The rounds use it through `agent.interfaces.Host`, which documents each method. It combines the other modules of this
 package, and refuses to move etcd's files while etcd runs.
+
+etcd outlives the agent, so a running etcd may have been started by an earlier agent, with other settings. What it was
+started with is therefore read from the environment of its process.
 """
 
 from __future__ import annotations
@@ -56,10 +59,13 @@ class InstanceHost:
         self._settings = settings
         self._stop_timeout = stop_timeout
         self._binary = binary
-        self._segments = SegmentCache()
-        self._flag_trials = FlagTrials(binary, settings)
-        self._memory_kills = MemoryKills()
-        self._output_from: int | None = None  # where the last run's lines begin in `etcd_log`
+        self._segments = SegmentCache()  # the parsed files of the raft log that etcd no longer writes to
+        self._flag_trials = FlagTrials(binary, settings)  # tests the operator's flags by starting a temporary etcd
+        self._memory_kills = MemoryKills()  # tells whether the kernel killed etcd for lack of memory
+
+        # The offset in etcd.log at which the last run's output begins. None: unknown, as before this agent's first
+        # start of etcd.
+        self._output_from: int | None = None
 
         # Cached results. Each holds while the `file_stamp` of the file that it is about stays the same.
         self._damaged_page: Damaged | None = None  # of `inspect_pages`
@@ -81,6 +87,10 @@ class InstanceHost:
         self._disk.stamp(identity, prepare)
 
     def quarantine(self, why: str, may_expire: bool = False) -> None:
+        """Move the data and the identity file to the quarantine.
+
+        With `may_expire`, the data gets a note if it qualifies. Only data with a note can be deleted by a rule later.
+        """
         self._require_stopped("moving data aside")
         note = expiring_copies.describe(self._disk.data, self.disk().identity, self._segments) if may_expire else None
         self._disk.quarantine(why, note)
@@ -97,7 +107,10 @@ class InstanceHost:
         return inspect_files(self._disk.data, self._segments)
 
     def inspect_pages(self) -> Damaged | None:
-        """Return the first damaged page that is found within `PAGES_SECONDS`. Cached until the database changes."""
+        """Return the first damaged page that is found within `PAGES_SECONDS`. Cached until the database changes.
+
+        None does not prove that the database is intact: the time may have run out first.
+        """
         path = self._disk.data / "member" / "snap" / "db"
         with durable_files.refusing(f"reading {path}"):
             stamp = file_stamp(path)
@@ -108,6 +121,7 @@ class InstanceHost:
         return self._damaged_page
 
     def data_version(self) -> str | None:
+        """Return the cluster version in the database, or None if there is no database or it names no version."""
         path = self._disk.data / "member" / "snap" / "db"
         try:
             with durable_files.refusing(f"reading {path}"):
@@ -134,8 +148,8 @@ class InstanceHost:
         state = self._supervisor.state()
         ports = (etcd.client_port, etcd.peer_port, etcd.metrics_port)
 
-        # The ports are free only while etcd is stopped. The disk can be tested only once the data root exists, which
-        # is created together with the first identity file.
+        # While etcd runs, it holds its ports, so only the flags are tested. The disk can be tested only once the data
+        # root exists, which is created together with the first identity file.
         can_test_host = isinstance(state, EtcdStopped) and self._disk.root.exists()
         failure = find_failure(self._disk.root, etcd.private_ip, ports, self.etcd_version) if can_test_host else None
         return failure or self._failure_by_flags(has_failed=_has_failed(state))
@@ -146,22 +160,29 @@ class InstanceHost:
         state = self._supervisor.state()
         ports = (etcd.client_port, etcd.peer_port, etcd.metrics_port)
 
-        # etcd's own ports would look taken, so test only the others. If its own are unknown, test none.
+        # The running etcd's own ports would look taken, so test only the ports that the present settings add. If its
+        # own ports are unknown (`held` is empty), test none.
         held = _listen_ports(state) if isinstance(state, EtcdRunning) else set()
         new_ports = [port for port in ports if port not in held] if held else []
         failure = find_failure(self._disk.root, etcd.private_ip, new_ports, self.etcd_version)
         return failure or self._failure_by_flags(has_failed=False)
 
     def _failure_by_flags(self, *, has_failed: bool) -> StartFailure | None:
-        """Return the failure that the operator's flags cause in a trial. `has_failed`: the real etcd has failed."""
-        # If the data explains the exit, make no trial: one that fails must not block the member's repair.
+        """Return the failure that the operator's flags cause in a trial start of a temporary etcd, or None.
+
+        `has_failed` says that the real etcd has exited with an error. The trial then suspects the TLS files too.
+        """
+        # If damaged data explains that exit, make no trial. A trial that fails would block the member's repair.
         has_failed_on_data = has_failed and self._disk.read().data is Data.PRESENT
         if has_failed_on_data and self._data_is_at_fault():
             return None
         return self._flag_trials.failure(self.etcd_version(), has_failed=has_failed, has_data=has_failed_on_data)
 
     def _data_is_at_fault(self) -> bool:
-        """Return whether etcd's last message or an inspection shows damaged data. False if that cannot be read."""
+        """Return whether etcd's last message or an inspection shows damaged data.
+
+        If the inspection fails, the result is False, and so the flags are tried as usual.
+        """
         state = self.process()
         with suppress(CallError):
             reported = isinstance(state, EtcdStopped) and (state.lost_entries or state.found_damage)
@@ -203,7 +224,11 @@ class InstanceHost:
         return self._memory_kills.explained(replace(state, message=message))
 
     def _last_words(self) -> str:
-        """Return the fatal message of the last run, from the copy of etcd's log or else from its output, or ""."""
+        """Return the fatal message of etcd's last run, or "" if none is found.
+
+        The copy of etcd's log (see `start`) covers one run only. etcd.log has earlier runs too, so it is searched only
+        if the offset of the last run is known.
+        """
         root = self._disk.root
         copied = etcd_exit.fatal_message(root / etcd_exit.LOG_COPY)
         if copied or self._output_from is None:
@@ -211,6 +236,7 @@ class InstanceHost:
         return etcd_exit.fatal_message(root / etcd_log.NAME, self._output_from)
 
     def start(self, launch: Launch) -> None:
+        """Start etcd with this launch's parameters and the present settings. It does not wait until etcd serves."""
         # `known_at` is the member's old peer URL, on which etcd would listen too. If that port is taken, do without
         # it: an unreachable member is better than one that cannot start.
         etcd = self._settings
@@ -218,7 +244,7 @@ class InstanceHost:
         if launch.known_at is not None and is_in_use(etcd.private_ip, launch.known_at, other_ports):
             launch = replace(launch, known_at=None)
 
-        # The two marks let a later agent see which CAs and extra flags this process was started with.
+        # Each `mark` adds a variable from which a later agent reads the CAs, or the extra flags, of this process.
         version = self.etcd_version()
         root = self._disk.root
         environment = (
@@ -237,12 +263,13 @@ class InstanceHost:
         self._supervisor.stop(self._stop_timeout)
 
     def request_handover(self) -> None:
+        """Ask the privileged unit to detach the kept volume for the next instance. It is unrelated to `adopt`."""
         self._require_stopped("releasing the volume")
         self._disk.request_handover()
 
 
 def _has_failed(state: EtcdProcess) -> bool:
-    """Return whether etcd exited with a fatal message (1) or a panic (2)."""
+    """Return whether etcd exited with a fatal message (exit code 1) or a panic (2). A kill does not count."""
     return isinstance(state, EtcdStopped) and state.exit_code in (1, 2)
 
 
@@ -253,7 +280,10 @@ def v2_requests_in(data: Path) -> int:
 
 
 def check_files(instance: str, data: Path) -> FilesCheck:
-    """Return what the files hold that a newer etcd refuses. etcd may run meanwhile."""
+    """Return the remains of the v2 API in the files, which a newer etcd refuses. etcd may run meanwhile.
+
+    If the files cannot be read, the result says why in `trouble`.
+    """
     segments = SegmentCache()
     try:
         with _reading_log(data):
@@ -264,7 +294,7 @@ def check_files(instance: str, data: Path) -> FilesCheck:
 
 @contextmanager
 def _reading_log(data: Path) -> Iterator[None]:
-    """Raise Refused if the raft log in the block is damaged or unreadable."""
+    """Raise Refused if the block finds the raft log damaged or unreadable."""
     try:
         with durable_files.refusing(f"reading the raft log in {data}"):
             yield

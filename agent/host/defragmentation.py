@@ -1,7 +1,9 @@
 """Defragments a restored or replayed database with etcd's own tool, before a cluster starts from it.
 
-A defragmentation is not a raft entry, so a backup may have free pages that the cluster had released. etcd counts them
-against its quota. A failure only logs a warning: the tool replaces the file last, so the data stays as it was.
+A defragmentation is not a raft entry, so a replay does not repeat it. A backup may therefore have free pages that the
+cluster had already released, and etcd counts them against its quota.
+
+A failure only logs a warning. The tool writes a second file and renames it at the very end, so the data stays intact.
 """
 
 from __future__ import annotations
@@ -23,26 +25,33 @@ from agent.model.units import size
 log = logging.getLogger("agent.world.errands")
 
 NEARLY_FULL = 0.8
-"""From this share of the quota, even pages that are only partly used are worth the time."""
+"""From this share of the quota on, a database is rewritten even if that only packs its partly used pages."""
 
 LEAST_GAIN = 0.02
-"""A smaller estimated gain is within the estimate's error. Dense data can even grow."""
+"""The least share of its size that a nearly full database must lose.
+
+A smaller estimated gain is within the estimate's error: dense data can even grow.
+"""
 
 SMALL_BYTES = 1 << 20
 """A smaller database is not rewritten for its free pages."""
 
 
 def defragment_copy(binary: str, database: Path, quota_bytes: int) -> None:
-    """Defragment this private copy if it is mostly free pages, or nearly fills the quota and would shrink."""
+    """Defragment this private copy if it is mostly free pages, or nearly fills the quota and would shrink.
+
+    No etcd may run on it. `binary` is the etcd beside which the tool is installed.
+    """
     try:
         with translate_copy_errors("the database"):
             size_bytes = bolt.size_bytes(database)
             if size_bytes >= NEARLY_FULL * quota_bytes:
-                # Nearly full: estimate from every pair. Any real gain counts, and so does getting below the quota.
+                # Nearly full: estimate the packed size from every key and value. A rewrite is worthwhile for any real
+                # gain, and also for a tiny one that brings the database below the quota.
                 needed = bolt.defragmented_bytes(database)
                 is_worthwhile = needed <= (1 - LEAST_GAIN) * size_bytes or needed < quota_bytes <= size_bytes
             elif size_bytes < 2 * bolt.least_used_bytes(database):
-                return  # the quick estimate already shows that more than half is in use
+                return  # even this quick lower estimate shows that more than half of the file is in use
             else:
                 # Count the pages in use. At least half of the file must be free.
                 needed = bolt.used_bytes(database)
@@ -61,8 +70,8 @@ def _rewrite(binary: str, database: Path, used_bytes: int) -> None:
         why = f"{size(free)} are free, and it takes {size(used_bytes + HEADROOM_BYTES)}"
         raise Unavailable(UnknownReason.OURS, why)
 
-    # The tool wants a data directory. It gets a temporary one with a hard link, so that its unfinished files are
-    # deleted with that directory.
+    # The tool wants a data directory. It gets a temporary one with a hard link to the database, so that its unfinished
+    # files are deleted with that directory. The tool replaces the link by a new file, which is then moved back.
     with tempfile.TemporaryDirectory(dir=database.parent) as data:
         link = Path(data) / "member" / "snap" / "db"
         link.parent.mkdir(parents=True)

@@ -10,14 +10,23 @@
     DATA_ROOT/scratch/restored-NONCE-BOOT/      a restored data directory; it gets this name once it is complete
     DATA_ROOT/scratch/TASK-….work/              a task's working directory (`scratch.working_folder`)
 
+`data/` is in one of three states (`Data`):
+
+    ABSENT    it is missing, or lacks the folders that the agent prepares: it was never prepared, or it was lost
+    EMPTY     it is prepared, but has no raft log: etcd has never contacted a peer from it
+    PRESENT   it holds a member's data
+
+A restore has three steps. A task stores the source snapshot in `scratch/`. A task restores it to a directory there,
+which is named by the nonce in the identity file. Then `put_in_place` renames that directory to `data/`.
+
 - A member's data is deleted only by `expiring_copies`. Nothing in `scratch/` has to last.
 - Scratch files count only during the boot that made them (BOOT is the kernel's boot ID). A source snapshot therefore
   needs no fsync, and a power cut cannot leave a corrupt file that looks verified.
 - Everything is on one filesystem, so every move is a rename.
 - Quarantine renames the data first, then the identity file, and syncs each rename so that a power cut keeps the order.
-  A crash in between leaves an identity without data. If it is `fenced`, the next agent completes the quarantine.
-  Otherwise it counts as a lost disk and never starts again (see `agent.decide.membership.first_start`). The other order
-  would leave data without an identity, which needs an operator.
+  A crash in between leaves an identity file without data. If its stage is FENCED, the next agent completes the
+  quarantine. Otherwise the disk counts as lost, and its member never starts again (`decide.membership.first_start`).
+  The other order would leave data without an identity file, which needs an operator.
 """
 
 from __future__ import annotations
@@ -47,7 +56,8 @@ from agent.system import durable_files
 SOURCE_SNAPSHOT = re.compile(r"seed-([0-9a-f]{64})-([0-9a-f]+)\.db")
 RESTORED = re.compile(r"restored-([0-9A-Za-z]+)-([0-9a-f]+)")
 
-# The names in quarantine/. The first pattern captures the time. The second captures the generation, unless that is 0.
+# The names in quarantine/ have the form TIME-gN-WHY, with `.1`, `.2` and so on after a repeated name. The first pattern
+# captures the time, if WHY says that etcd kept exiting. The second captures the generation, unless that is 0.
 QUARANTINED_AS_BROKEN = re.compile(rf"(\d{{8}}T\d{{6}}Z)-.*-{BROKEN_SUFFIX}(\.\d+)?")
 QUARANTINED_GENERATION = re.compile(r"\d{8}T\d{6}Z-g(?!0+-)(\d{6,12})-.*")
 
@@ -80,13 +90,19 @@ class DataRoot:
         return self.scratch / f"seed-{sha256}-{self._boot}.db"
 
     def keep_as_source(self, database: Path, sha256: str) -> None:
-        """Keep a working copy that was just uploaded under this digest, to save its download. Errors are ignored."""
+        """Keep a database that was just uploaded under this digest as the source snapshot, to save its download.
+
+        Errors are ignored, because the snapshot can still be downloaded.
+        """
         with suppress(OSError, Damage):
             os.truncate(database, bolt.size_bytes(database))  # the upload, and so the digest, ends at the last page
             database.rename(self.source_snapshot(sha256))
 
     def take_source(self, sha256: str, to: Path) -> bool:
-        """Move this source snapshot to a working directory, and return whether it was there. The others are deleted."""
+        """Move this source snapshot to the path `to`, for a replay, and return whether that succeeded.
+
+        In either case all other source snapshots are deleted, which makes room for the replay.
+        """
         try:
             self.source_snapshot(sha256).rename(to)
         except OSError:
@@ -128,7 +144,9 @@ class DataRoot:
             on_root=self._on_root,
             volume=None if self._id_file is None else kept_volume.attached(self._id_file),
             noted_copies=expiring_copies.count_notes(self.root, quarantine_names),
+            # For each source snapshot, the cluster version in it. One whose version is unreadable is left out.
             source_versions=tuple((digest, version) for digest, version in versions.items() if version),
+            # The newest generation that has data in the quarantine. It is reported only for a kept volume.
             quarantined=None if self._id_file is None else _newest_generation(quarantine_names),
         )
 
@@ -136,12 +154,14 @@ class DataRoot:
         """Return the state of `data/`. `nonce` is that of the identity file, if there is one."""
         state = state_of(self.data)
 
-        # An interrupted `put_in_place` leaves `data/` without the folders of a prepared directory, which looks like a
-        # lost disk. But the restored directory is still in scratch/ then, which shows that etcd has not run.
+        # `put_in_place` clears `data/` before its rename. After a crash in between, `data/` lacks the prepared folders,
+        # and so looks like a lost disk (ABSENT). But the restored directory is then still in scratch/, which shows that
+        # etcd has not run on it. So the state is EMPTY, and `put_in_place` can be repeated.
         is_restore_waiting = nonce is not None and self.restored(nonce).is_dir() and self.data.is_dir()
         return Data.EMPTY if state is Data.ABSENT and is_restore_waiting else state
 
     def request_handover(self) -> None:
+        """Create the file that asks the privileged unit to detach the kept volume, for the next instance."""
         kept_volume.request_handover(self.root, self._boot)
 
     def _of_this_boot(self, kind: re.Pattern[str], names: list[str]) -> list[str]:
@@ -153,11 +173,13 @@ class DataRoot:
 
     def stamp(self, identity: Identity, prepare: bool) -> None:
         """Write the identity file durably. With `prepare`, first create the data directory durably."""
+        # The data directory comes first, because an identity file without one would look like a lost disk.
         if prepare:
             self._prepare()
         durable_files.write(self._identity, identity_file.to_json(identity))
 
-        # A member needs no source snapshot. One may remain from a recovery that chose other initial members.
+        # A member whose etcd has answered needs no source snapshot. One may remain from a recovery that chose other
+        # instances as its initial members.
         if identity.stage is Stage.MEMBER:
             self.drop_source_snapshots()
 
@@ -180,9 +202,10 @@ class DataRoot:
             os.chown(path, owner.st_uid, owner.st_gid)
 
     def put_in_place(self, nonce: Nonce) -> None:
-        """Atomically rename the directory restored for this nonce to `data/`, after syncing it.
+        """Atomically rename the directory that was restored for this nonce to `data/`, after syncing it.
 
-        First removes what an etcd left in `data/` before it had a log. Refused if `data/` is missing or has data.
+        Raise Refused unless `data/` is EMPTY. What an EMPTY directory still has, such as the prepared folders, is
+        deleted first. Raise Unavailable if the rename was made, but could not be synced.
         """
         restored = self.restored(nonce)
         doing = f"putting {restored} in place of {self.data}"
@@ -214,7 +237,8 @@ class DataRoot:
     def clear_scratch(self) -> None:
         """Delete scratch files that are no longer needed.
 
-        Never call it while another task fetches or restores a source: their unfinished files have no lock.
+        Never call it while another task fetches or restores a source snapshot. The unfinished files of those tasks have
+        no lock, and would be deleted.
 
         Abandoned working directories are always deleted. Source snapshots and restored directories are deleted once
         `data/` holds a member's data, or after a reboot. Anything that is in use or cannot be deleted now is left.
@@ -226,17 +250,20 @@ class DataRoot:
                 remove_unless_in_use(self.scratch / name)
 
     def quarantine(self, why: str, note: QuarantinedCopy | None = None) -> None:
-        """Move data and identity file to the quarantine. Raise Unavailable if only the data moved: call it again."""
+        """Move data and identity file to the quarantine. Raise Unavailable if only the data moved: call it again.
+
+        `why` becomes a part of the folder's name. Without a `note`, only an operator can delete the folder.
+        """
         doing = f"moving {self.data} to {self._quarantine}"
         folder = self._new_folder(doing, why)
 
-        # The order matters: first the data, and then the identity file (see the module's docstring).
+        # Move the data first. After a crash, the other order would leave data without an identity file.
         moved = False
         for source in (self.data, self._identity):
             try:
                 moved = _move(source, folder / source.name) or moved
             except OSError as error:
-                # An error is Refused only while nothing has moved.
+                # Refused promises that nothing has happened, so it is raised only while nothing has moved.
                 if moved:
                     raise Unavailable(UnknownReason.FAILED, f"{doing}: {durable_files.explained(error)}") from error
                 raise durable_files.refused(doing, error) from error

@@ -1,6 +1,6 @@
 """The installed etcd: its version, and the tools beside it.
 
-Import no third-party library here: the Makefile uses this module to judge an etcd before it installs anything.
+Import no third-party library here: the Makefile uses this module to check an etcd before it installs any library.
 """
 
 from __future__ import annotations
@@ -29,7 +29,10 @@ class EtcdBinary:
         self._stamp: object = None  # the binary's `file_stamp` when that version was read
 
     def version(self) -> str:
-        """Return the version, such as `3.6.4`. Raise Refused if there is no binary, or Unavailable if it names none."""
+        """Return the version, such as `3.6.4`.
+
+        Raise Refused if the binary is missing or cannot run, and Unavailable if it prints no version in time.
+        """
         path = shutil.which(self._binary)
         if path is None:
             message = f"there is no etcd: {self._binary!r} is not on PATH or not executable; set etcd.binary"
@@ -44,7 +47,11 @@ class EtcdBinary:
 
 
 def tool_beside(binary: str | Path, tool: str) -> Path | None:
-    """Return one of etcd's tools from beside the etcd binary, from beside its link target, or from PATH."""
+    """Return the path of one of etcd's tools, such as `etcdutl`, or None if it is not installed.
+
+    It looks beside the etcd binary, then beside the file that the binary links to, and only then on PATH, where the
+    tool may be of another version than this etcd.
+    """
     etcd = shutil.which(binary)
     folders = [] if etcd is None else [Path(etcd).parent, Path(etcd).resolve().parent]
     candidates = [shutil.which(folder / tool) for folder in folders]
@@ -55,7 +62,7 @@ def tool_beside(binary: str | Path, tool: str) -> Path | None:
 
 
 def file_stamp(path: Path) -> object:
-    """Return a value that changes when the file is replaced."""
+    """Return a value that changes when the file is replaced or written to, as the key of a cache. May raise OSError."""
     status = path.stat()
     return (path, status.st_ino, status.st_size, status.st_mtime_ns)
 

@@ -1,8 +1,11 @@
 """Reads the reason for an exit of etcd or its restore tool from their own output.
 
-The agent may lack access to the journal. After a failed start, it therefore makes etcd copy its log to a file in the
-data root, which etcd rotates at 1 MB. This works with and without systemd, and needs no privilege. A panic of Go's
-runtime bypasses that log, and is seen only where the agent keeps etcd's output itself (`etcd_log`).
+Under systemd, etcd's output goes to the journal, which the agent may not be allowed to read. So there are two files in
+the data root in which the agent looks for the reason:
+
+- `LOG_COPY`. After a failed run, the agent starts etcd with flags that make it copy its log there, and rotate it at
+  1 MB. This works with and without systemd, and needs no privilege. But a panic of Go's runtime bypasses etcd's log.
+- etcd.log (`etcd_log`) has etcd's whole output, with such a panic. It exists only if etcd runs without systemd.
 """
 
 from __future__ import annotations
@@ -18,7 +21,7 @@ from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
 
 LOG_COPY = "etcd-retry.log"
-TAIL_BYTES = 1 << 20  # the stacks of all goroutines may follow the message
+TAIL_BYTES = 1 << 20  # how much of a log's end is searched; the stacks of all goroutines may follow the fatal message
 MESSAGE_CHARACTERS = 300
 
 PLAIN_PATH = re.compile(r"[\w/.+-]+", re.ASCII)
@@ -39,11 +42,18 @@ HOST_ERRORS = (
     "cannot allocate memory",
     "newosproc",
 )
-"""Errors with which etcd and its tools exit on valid data. The last is Go's, when it cannot create a thread."""
+"""Errors of the host, with which etcd and its tools exit although the data is valid.
+
+`newosproc` is in Go's message when it cannot create a thread.
+"""
 
 
 def with_log_copy(environment: Mapping[str, str], root: Path, version: str) -> Mapping[str, str]:
-    """Add the variables that make etcd copy its log, unless the operator has set any or etcd is older than 3.5."""
+    """Return the environment with the variables that make etcd copy its log to `LOG_COPY` in the data root.
+
+    It stays unchanged if the operator has set one of these variables, if etcd is older than 3.5 or of an unknown
+    version, or if the root is no `PLAIN_PATH`. There is no copy then, and the reason for an exit may stay unknown.
+    """
     copying = {
         "ETCD_LOG_OUTPUTS": f"stderr,{root / LOG_COPY}",
         "ETCD_ENABLE_LOG_ROTATION": "true",
@@ -54,7 +64,10 @@ def with_log_copy(environment: Mapping[str, str], root: Path, version: str) -> M
 
 
 def discard_log_copy(root: Path) -> None:
-    """Delete the copy before a start, so that it covers one run. `start_failures` reports a disk that refuses this."""
+    """Delete the copy before a start, so that it covers only one run.
+
+    An error is ignored: `start_failures` tests the disk, and reports one that cannot be written.
+    """
     with suppress(OSError):
         (root / LOG_COPY).unlink()
 
@@ -88,8 +101,10 @@ def last_words(output: bytes) -> str:
 def exit_error(what: str, exit_code: int, output: bytes) -> Unavailable | Refused:
     """Return the error for a program that failed on a copy of some data.
 
-    It is Unavailable after a kill or a lack of resources, and otherwise Refused. It is never Unusable: the fault may
-    be in the copy or on this instance, so the exit does not prove that the original data is damaged.
+    It is Unavailable after a signal (a negative exit code) or one of `HOST_ERRORS`, and otherwise Refused.
+
+    It is never Unusable, which would tell a recovery that no instance can use the original data. The exit does not
+    prove that: the fault may be in the copy, or on this instance.
     """
     words = last_words(output)
     message = f"{what} ({exit_code}): {words}"
@@ -99,7 +114,7 @@ def exit_error(what: str, exit_code: int, output: bytes) -> Unavailable | Refuse
 
 
 def _first_fatal(output: bytes) -> str:
-    """Return the first fatal message: the panic that follows it repeats the message without its cause."""
+    """Return the first fatal message, or "". A panic may follow, but it repeats the message without its cause."""
     lines = output.decode(errors="replace").splitlines()
     return next((message_of(line) for line in lines if FATAL.search(line)), "")
 

@@ -1,5 +1,8 @@
 """Builds etcd's environment from a `Launch` and the operator's settings. No side effects.
 
+A `Launch` is what a rule has chosen for one start: the member's name, its peer URL and its initial cluster. Its field
+`compare` says whether etcd compares its data with its peers' before it serves.
+
 Flags are passed as `ETCD_…` variables. etcd logs and ignores unknown variables, so an environment still works after the
 binary is replaced. All listeners bind the instance's own address: several members may share a machine, and etcd must
 not listen on an address that was not configured.
@@ -17,7 +20,8 @@ from agent.model.decision.actions import Launch
 from agent.model.etcd.flags import FEATURE_GATES, GATE_OF, gates_in
 from agent.model.etcd.versions import minor_of
 
-# The feature gates that the agent sets: etcd's two checks for corrupt data.
+# From etcd 3.6 on, optional features are switched by *feature gates*: one flag with a list of `Name=true` or
+# `Name=false`. The agent sets the gates of etcd's two checks for corrupt data.
 CHECK_AT_START = "InitialCorruptCheck"
 CHECK_AT_COMPACTION = "CompactHashCheck"
 OWN_GATES = (CHECK_AT_START, CHECK_AT_COMPACTION)
@@ -58,7 +62,7 @@ def etcd_environment(launch: Launch, settings: EtcdSettings, version: str) -> di
     return {
         "ETCD_NAME": launch.name,
         "ETCD_DATA_DIR": str(settings.data_dir),
-        # `known_at` is the member's old peer URL, if its peers still use that.
+        # `known_at` is the member's old peer URL. etcd listens there too, because its peers still use that URL.
         "ETCD_LISTEN_PEER_URLS": ",".join(url for url in (launch.peer_url, launch.known_at) if url),
         "ETCD_INITIAL_ADVERTISE_PEER_URLS": launch.peer_url,
         "ETCD_INITIAL_CLUSTER": ",".join(f"{name}={url}" for name, url in launch.initial_cluster),
@@ -67,7 +71,9 @@ def etcd_environment(launch: Launch, settings: EtcdSettings, version: str) -> di
         "ETCD_STRICT_RECONFIG_CHECK": "true",
         "ETCD_AUTO_COMPACTION_MODE": "periodic",
         **_version_flags(version, compare=launch.compare),
+        # This part has the operator's extra flags, so it must follow the defaults that they override.
         **settings_environment(settings),
+        # This part comes last: it replaces the operator's list of gates by one that has the agent's gates too.
         **_feature_gates(version, dict(settings.extra), compare=launch.compare),
     }
 
@@ -87,7 +93,7 @@ def settings_environment(settings: EtcdSettings) -> dict[str, str]:
         "ETCD_HEARTBEAT_INTERVAL": str(settings.heartbeat_ms),
         "ETCD_ELECTION_TIMEOUT": str(settings.election_ms),
         **({} if settings.tls is None else _tls(settings.tls)),
-        **{variable(flag): value for flag, value in settings.extra},
+        **{variable(flag): value for flag, value in settings.extra},  # last, so that they take precedence
     }
 
 
@@ -97,12 +103,12 @@ def variable(flag: str) -> str:
 
 
 def _duration(retention: timedelta) -> str:
-    """Format the retention with a unit. etcd reads a bare number as hours."""
+    """Format the retention in seconds, or as "0" for off. It needs the unit: etcd reads a bare number as hours."""
     return f"{int(retention.total_seconds())}s" if retention else "0"
 
 
 def _version_flags(version: str, *, compare: bool) -> dict[str, str]:
-    """Return the flags that are specific to etcd 3.4 or 3.5. Later lines have `_feature_gates` instead.
+    """Return the flags that are specific to etcd 3.4 or 3.5. Later versions get `_feature_gates` instead.
 
     They switch on two of etcd's checks for corrupt data:
 
@@ -129,12 +135,16 @@ def _version_flags(version: str, *, compare: bool) -> dict[str, str]:
 
 
 def _feature_gates(version: str, extra: Mapping[str, str], *, compare: bool) -> dict[str, str]:
-    """Return the checks of `_version_flags` as feature gates, with the operator's. An untested line gets none."""
+    """Return the variable that lists the feature gates: the two checks of `_version_flags`, and the operator's gates.
+
+    Only etcd 3.6 and 3.7 get it. For an untested version the agent sets no gate, and the operator's stay as they are.
+    """
     minor = minor_of(version)
     if minor not in ((3, 6), (3, 7)):
         return {}
 
-    # The agent leaves a gate out if the operator sets it, or on 3.6 its experimental flag: etcd refuses to get both.
+    # The agent leaves its own gate out if the operator sets that gate. On 3.6 the operator may also set the gate's
+    # older, experimental flag (`GATE_OF`), and etcd refuses to get both that flag and its gate.
     overridden = gates_in(extra)
     if minor == (3, 6):
         overridden = overridden | {gate for flag, gate in GATE_OF.items() if extra.get(flag)}

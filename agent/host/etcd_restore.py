@@ -71,6 +71,8 @@ def restore(
 ) -> None:
     """Restore the snapshot to `into`, as the data directory of a member of a new cluster.
 
+    `name` and `peer_url` are this member's. `initial_cluster` has those of all initial members, and `token` is etcd's
+    `--initial-cluster-token`.
     A positive `bump_revision` raises the revision by that amount and marks all earlier revisions as compacted. A
     watching client then gets an error and resynchronizes, instead of silently missing events.
 
@@ -104,9 +106,14 @@ def restore_in_place(
     token: str,
     initial_cluster: Sequence[tuple[str, PeerUrl]],
 ) -> None:
-    """Do as `restore`, but move the snapshot instead of copying it. Also raise Damage or OSError.
+    """Restore like `restore`, but move the snapshot's file into `into` instead of copying it.
 
-    That saves the time and space for a second database. A small file remains beside `into`, so use a working folder.
+    That saves the time and space for a second database. The snapshot is changed on the way, so it must be a private
+    copy, which is of no use after a failure. A small file remains beside `into`, so use a working folder.
+    Raise as `restore` does, or Damage or OSError.
+
+    A *bucket* here is a table of etcd's database. The keys are in the bucket `KEYS`, which is nearly all of the file.
+    Without a revision bump, the tool changes only the other buckets.
     """
     keyless = into.with_name(f"{into.name}.keyless")
     database = into / "member" / "snap" / "db"
@@ -126,17 +133,21 @@ def restore_in_place(
 
 
 def _all_but_keys(tree: Tree) -> dict[bytes, Iterable[Pair]]:
+    """Return the content of each bucket but `KEYS`, by name. It is read lazily, so the file must stay open."""
     return {name: tree.pairs(bucket) for name, bucket in tree.buckets().items() if name != KEYS}
 
 
 def run_tool(command: list[str], subcommand: str, timeout: timedelta) -> None:
-    """Run the restore tool to its end. Raise if it cannot start, times out or exits with an error."""
+    """Run the restore tool to its end. `subcommand` only names the call in messages.
+
+    Raise Refused if it cannot start, Unavailable after the timeout, and `exit_error` if it exits with an error.
+    """
     doing = f"{Path(command[0]).name} {subcommand}"
     seconds = timeout.total_seconds()
     with durable_files.refusing(doing):
         try:
             done = subprocess.run(
-                attached(command),
+                attached(command),  # the tool is killed if this thread or the agent ends
                 env=_environment(),
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.PIPE,

@@ -1,8 +1,13 @@
 """Tests whether the installed etcd accepts the operator's flags, by starting it on an empty temporary directory.
 
-etcd checks some values (cipher suites, token options) only after it has opened its data, so the trial waits until it
-reports that it is ready. It listens on Unix sockets in that directory, exports no traces and writes no log elsewhere. A
-flag is blamed only if the same etcd starts without it.
+The agent makes such a *trial* so that it does not blame a member's data for a bad flag, or stop an etcd that could not
+start again. The commands `config` and `doctor` make one too. `extra` has the flags of the setting `[etcd] extra`.
+
+- etcd checks some values (cipher suites, token options) only after it has opened its data. So the trial waits until
+  etcd reports that it is ready, and then kills it.
+- The trial can run beside a real member: its etcd listens on Unix sockets in the temporary directory, exports no traces
+  and writes no log elsewhere.
+- A flag is blamed only if the same etcd starts without it.
 """
 
 from __future__ import annotations
@@ -50,16 +55,20 @@ class _Run:
     """The outcome of one start of etcd."""
 
     failure: str | None  # etcd's message, or None if it became ready
-    unrecognized: frozenset[str]  # names of variables
+    unrecognized: frozenset[str]  # the `ETCD_…` variables that etcd reported as unknown, and ignored
 
 
 def try_flags(
     binary: str, version: str, extra: Mapping[str, str], tls: ServerTls | None = None
 ) -> tuple[FlagVerdict, ...]:
-    """Return a verdict for each flag that etcd does not accept. Raise Unavailable or Refused if the trial fails."""
+    """Return a verdict for each flag that etcd refuses or ignores. An empty result means that all are accepted.
+
+    With `tls`, etcd must accept these files too. Raise Unavailable or Refused if the trial itself cannot tell.
+    """
     if not extra and tls is None:
         return ()
 
+    # One start with all flags is enough if it succeeds. Only after a failure does `_bad_flags` search for the cause.
     run = _run(binary, version, extra, tls)
 
     # etcd ignores a flag that it does not know. That is harmless if the flag is only meant for another minor version.
@@ -80,8 +89,8 @@ def _bad_flags(binary: str, version: str, extra: Mapping[str, str], tls: ServerT
         yield _verdict(TLS_FILES, failure)
         return
 
-    # Add the flags one by one, because etcd reports one error at a time. After each accepted flag the refused ones are
-    # tried again, because they may have needed it.
+    # Add the flags one by one, because etcd reports one error at a time. After each accepted flag, all refused flags
+    # are tried again: one of them may have failed only because it needs the flag that was just accepted.
     accepted: dict[str, str] = {}
     failures: dict[str, str] = {}
     while untried := [flag for flag in extra if flag not in accepted and flag not in failures]:
@@ -97,7 +106,10 @@ def _bad_flags(binary: str, version: str, extra: Mapping[str, str], tls: ServerT
 
 
 def _verdict(flag: str, failure: str) -> FlagVerdict:
-    """Classify a failure. Strip "discovery failed", etcd's misleading prefix for every late failure."""
+    """Return the verdict on a flag with which etcd exited. `failure` is etcd's message.
+
+    etcd puts "discovery failed" before any failure late in its start. That would mislead, so it is removed.
+    """
     effect = Effect.NO_ACCESS if NO_ACCESS.search(failure) else Effect.REFUSED
     return FlagVerdict(flag, effect, failure.removeprefix("discovery failed: "))
 
@@ -120,7 +132,10 @@ def _run(binary: str, version: str, extra: Mapping[str, str], tls: ServerTls | N
 
 
 def _exit_code(binary: str, environment: Mapping[str, str], log: Path) -> int | None:
-    """Run etcd and return its exit code, or None if it became ready. sd_notify reports that at any log level."""
+    """Run etcd and return its exit code, or None if it became ready. Raise Unavailable if it does neither in time.
+
+    etcd reports readiness to `NOTIFY_SOCKET`, as it would to systemd. Unlike a log line, that works at any log level.
+    """
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as notified, log.open("ab") as output:
         notified.bind("")  # the kernel chooses an abstract name
         process = subprocess.Popen(
@@ -145,13 +160,17 @@ def _exit_code(binary: str, environment: Mapping[str, str], log: Path) -> int | 
 
 
 def _environment(version: str, extra: Mapping[str, str], tls: ServerTls | None, folder: Path) -> dict[str, str]:
-    """Return a real member's environment with other listeners, so that conflicts with the agent's flags show."""
+    """Return the environment of a one-member cluster that listens only on Unix sockets in the folder.
+
+    It is built like a real member's, so that a conflict between the operator's flags and the agent's shows too.
+    """
     # In a `unix://` URL, `127.0.0.1:1` is only the name of a socket file in the trial's folder. No port is opened.
     scheme = "unix" if tls is None else "unixs"
     peer = PeerUrl(f"{scheme}://127.0.0.1:1")
     client = f"{scheme}://127.0.0.1:2"
 
     launch = Launch(name=InstanceId("trial"), peer_url=peer, state="new", token="", initial_cluster=(("trial", peer),))
+    # The short raft timeouts let the only member elect itself, and so become ready, quickly.
     settings = EtcdSettings(
         data_dir=folder / "data", private_ip="", heartbeat_ms=10, election_ms=100, tls=tls, extra=tuple(extra.items())
     )
@@ -164,7 +183,7 @@ def _environment(version: str, extra: Mapping[str, str], tls: ServerTls | None, 
 
 
 def _without_side_effects(extra: Mapping[str, str], log: Path) -> dict[str, str]:
-    """Return the flags, changed so that they have no effect outside the trial."""
+    """Return the flags with tracing switched off, and with log files replaced by the trial's own `log`."""
     contained = {flag: "false" if flag in TRACING and value in TRUE else value for flag, value in extra.items()}
     if outputs := extra.get("log-outputs"):
         rotates = extra.get("enable-log-rotation") in TRUE
@@ -179,8 +198,9 @@ def _redirect_output(output: str, log: Path, *, rotates: bool) -> str:
     if output in STREAMS:
         return "stderr" if output == "systemd/journal" else output
 
-    # A file becomes the trial's own log. One that cannot be written is kept, so that etcd reports it. But not with
-    # rotation, which would create its directory.
+    # The trial must not write to the operator's file, so it uses its own log instead. The exception is an absolute path
+    # that cannot be written: it is kept, so that etcd reports the error. With rotation even that path is replaced,
+    # because etcd would create its missing directory.
     path = Path(output)
     writable = os.access(path if os.access(path, os.F_OK) else path.parent, os.W_OK)
     return str(log) if rotates or writable or not path.is_absolute() else output

@@ -1,13 +1,15 @@
 """The copies in quarantine/ that may expire: the note that describes each, and their deletion.
 
-Each recovery leaves the old data in a kept volume's quarantine. The rules delete such a copy only if a snapshot is
-proven to contain it. The note has the facts for that proof, and `agent.decide.volumes.copy_expiry` has all conditions.
+Each recovery leaves the member's old data in a folder of the kept volume's quarantine. That folder is a *copy*.
+The rules delete a copy only if a snapshot is proven to contain all its writes. The copy's *note* has the facts for that
+proof, such as where its raft log ends. `agent.decide.volumes.copy_expiry` has all conditions.
 
 - A copy gets its note, `may-expire.json`, when it is moved there. Without a valid note only an operator deletes it.
 - The note is valid while the folder's name and files are unchanged. So it never describes a copy that an operator has
   renamed, added to or run etcd on.
 - A deletion is one rename into scratch/, so no part of a copy is ever left in the quarantine. `free_space` then removes
-  the files, outside the rounds. It goes on after a crash, and even an older agent empties scratch/.
+  the files, outside the rounds. After a crash its next call finishes that, and so does any cleanup of scratch/, even by
+  an agent of an older version.
 """
 
 from __future__ import annotations
@@ -42,12 +44,16 @@ EXPIRED = "expired-"
 
 
 def describe(data: Path, identity: Identity | None, segments: wal.SegmentLoader) -> QuarantinedCopy | None:
-    """Return the note for a stopped member's data, without a name yet. Return None if the data must never expire."""
+    """Return the content of the note for a stopped member's data, or None if the data must never expire.
+
+    It is called before the data moves to the quarantine. So `name` is empty, and `write_note` fills in the folder's.
+    """
     # Only the copies on a kept volume expire.
     if identity is None or identity.volume is None:
         return None
 
-    # No snapshot has data of the v2 API. Damaged or unreadable files may have anything.
+    # No snapshot contains data of the v2 API. If the files are damaged or unreadable, nobody knows what they hold. In
+    # both cases no snapshot could be proven to replace this data.
     try:
         inspection = inspect_files(data, segments)
         log = wal.read(data, segments)
@@ -67,18 +73,21 @@ def describe(data: Path, identity: Identity | None, segments: wal.SegmentLoader)
 
 
 def write_note(folder: Path, copy: QuarantinedCopy) -> None:
-    """Write the note. If that fails the copy stays for good, which must not delay a recovery."""
+    """Write the note. A failure is ignored, so that it cannot delay a recovery: the copy then just never expires."""
     with suppress(CallError, OSError, ValueError):
         durable_files.write(folder / NOTE, _to_json(replace(copy, name=folder.name), _digest(folder)))
 
 
 def count_notes(data_root: Path, names: Sequence[str]) -> int:
-    """Count the folders that have a note, valid or not. One that cannot be read has none."""
+    """Count the named quarantine folders that have a note, valid or not. An unreadable folder counts as having none.
+
+    Each round does this cheap count. It shows whether the slower `read` may find anything to delete.
+    """
     return sum(os.path.lexists(data_root / quarantine.NAME / name / NOTE) for name in names)
 
 
 def read(data_root: Path) -> tuple[QuarantinedCopy, ...]:
-    """Return the copies with a valid note, by name."""
+    """Return the copies with a valid note, sorted by name."""
     with durable_files.refusing(f"reading {data_root / quarantine.NAME}"):
         notes = sorted((data_root / quarantine.NAME).glob(f"*/{NOTE}"))
     return tuple(filter(None, (_valid_note(data_root, path.parent) for path in notes)))
@@ -89,6 +98,7 @@ def delete(data_root: Path, names: Sequence[str]) -> None:
     folder = data_root / quarantine.NAME
     scratch = data_root / SCRATCH
     doing = f"deleting from {folder}"
+    # A rule has chosen the names from an earlier read. Check again, because an operator may have changed a copy since.
     if changed := sorted({*names} - {copy.name for copy in read(data_root)}):
         raise Refused(f"{doing}: {', '.join(changed)} has changed, so nothing was deleted", UnknownReason.OURS)
 
@@ -103,14 +113,18 @@ def free_space(data_root: Path) -> None:
     """Remove the files of deleted copies. That may take seconds. What fails now is left for the next call."""
     with suppress(OSError):
         for path in sorted((data_root / SCRATCH).glob(f"{EXPIRED}*")):
-            durable_files.sync(data_root / quarantine.NAME)  # a power cut must not bring back a part of the copy
+            # Make the rename durable first. Otherwise a power cut could return a half-deleted copy to the quarantine.
+            durable_files.sync(data_root / quarantine.NAME)
             remove_unless_in_use(path)
 
 
 def _valid_note(data_root: Path, folder: Path) -> QuarantinedCopy | None:
-    """Return the copy that the folder's note describes, or None if the note is invalid or the folder is in use."""
+    """Return the copy that the folder's note describes, or None if the note is invalid or the folder is in use.
+
+    A folder is in use if the live `data/` leads into it, or if a filesystem is mounted in it.
+    """
     try:
-        files = _digest(folder)  # first, so that the note is known to be a regular file
+        files = _digest(folder)  # first, because it raises if the note is a link or a pipe, which must not be read
         doc = Document(bounded_reads.file(folder / NOTE, DOCUMENT).decode())
         is_unchanged = (doc.text("name"), doc.sha256("files")) == (folder.name, files)
         return _from_document(doc) if is_unchanged and not quarantine.is_in_use(data_root, folder) else None
@@ -119,7 +133,10 @@ def _valid_note(data_root: Path, folder: Path) -> QuarantinedCopy | None:
 
 
 def _digest(folder: Path) -> str:
-    """Return a digest of the names, sizes and times of the copy's files. Raise ValueError if it has a link."""
+    """Return a digest of the names, sizes and modification times of the copy's files, except for the note.
+
+    Raise ValueError if the folder has anything but regular files and folders, such as a link.
+    """
     digest = hashlib.sha256()
     unvisited = [folder]
     while unvisited:
@@ -137,6 +154,7 @@ def _digest(folder: Path) -> str:
 
 
 def _to_json(copy: QuarantinedCopy, files: str) -> str:
+    """Return the text of the note. `files` is the `_digest` of the copy."""
     return dump(
         name=copy.name,
         files=files,

@@ -1,7 +1,10 @@
 """Makes one database out of a member's files: a copy of its newest database, with the entries after it replayed.
 
-The original is only read. No member list is replayed, so it does not matter whether the member was a voter, a learner
-or removed.
+This is the *rescue* of a recovery: the member's raft log may have writes that its database has not applied yet.
+`Rescuable` has already chosen the database, and the entries that continue it. A temporary etcd applies those entries to
+a copy in a working folder, so the member's own files are only read.
+
+Changes of the member list are not replayed, so it does not matter whether the member was a voter, a learner or removed.
 """
 
 from __future__ import annotations
@@ -25,14 +28,16 @@ from agent.model.known import UnknownReason
 from agent.model.units import size
 from agent.system import durable_files, linux
 
-FICLONE: Final = 0x40049409  # linux/fs.h
+FICLONE: Final = 0x40049409  # the ioctl that lets one file share another's blocks (linux/fs.h)
 CHUNK_BYTES: Final = 64 << 20
 PAGES_SECONDS: Final = 600.0
 """How long a failed rescue searches the original for a damaged page. A task has more time for that than a round."""
 
 
 def rescued_database(files: Rescuable, folder: Path, etcd: ReplayEtcd) -> ScratchDatabase:
-    """Return the database, in this working folder. Raise Refused, Unavailable, Damage or OSError.
+    """Return the rescued database, which lies in this working folder. Raise Refused, Unavailable, Damage or OSError.
+
+    Unusable, which is a kind of Refused, means that the member's own database is damaged.
 
     It needs some headroom, and space for one copy unless the filesystem shares blocks, as XFS and Btrfs do. A temporary
     etcd runs even without entries, which proves that the database can be used.
@@ -40,12 +45,14 @@ def rescued_database(files: Rescuable, folder: Path, etcd: ReplayEtcd) -> Scratc
     path = folder / "copy.db"
     with durable_files.refusing(f"copying {files.database.path} to {folder}"):
         path.touch(0o600, exist_ok=False)
-        if files.database.index:
+        if files.database.index:  # the last raft entry that it has applied
             _copy(files.database, path)
         else:
             # The member has no database, or one that has applied nothing. Its whole raft log is replayed then.
             path.write_bytes(empty_snapshot()[0])
 
+    # The copy is private, so etcd may change it in place, which saves the space for a second copy. Logins lose their
+    # content, as in the log archive. That changes nothing in the database.
     copy = ScratchDatabase.open(replace(etcd, in_place=True), path)
     with _checking_the_original(files.database):
         return copy.with_entries(map(without_login, files.entries()))
@@ -53,9 +60,10 @@ def rescued_database(files: Rescuable, folder: Path, etcd: ReplayEtcd) -> Scratc
 
 @contextmanager
 def _checking_the_original(database: Database) -> Iterator[None]:
-    """If etcd fails on the copy in the block, raise Unusable instead if the original is damaged too.
+    """If the block fails, search the member's own database for a damaged page, and raise Unusable if there is one.
 
-    Unusable makes a recovery give this raft log up. A failure on the copy alone may be a fault of this instance.
+    Unusable makes a recovery give up this member's raft log, and so needs proof in the original bytes. Without such
+    proof the block's error passes unchanged, because it may be a fault of this instance or of the copy.
     """
     try:
         yield
@@ -73,6 +81,7 @@ def _copy(database: Database, path: Path) -> None:
         database.path.open("rb", buffering=0) as old,
         path.open("wb", buffering=0) as new,
     ):
+        # A clone is complete at once, and needs no space. Otherwise copy up to the database's last page.
         bytes_left = 0 if _try_clone(old, new) else bolt.size_bytes(database.path)
         _require_room(path.parent, bytes_left + HEADROOM_BYTES)
         while bytes_left > 0:

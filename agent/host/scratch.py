@@ -27,7 +27,10 @@ ATTEMPTS = 10  # to create and lock one
 
 @contextmanager
 def working_folder(scratch: Path, task: str) -> Iterator[Path]:
-    """Provide an empty, locked directory and delete it afterwards. First delete abandoned ones to free space."""
+    """Provide an empty, locked directory and delete it afterwards. First delete abandoned ones to free space.
+
+    `task` only begins the directory's name. Raise Refused if the directory cannot be made.
+    """
     with durable_files.refusing(f"making a folder below {scratch}"):
         create(scratch)
         for path in scratch.glob(f"*{SUFFIX}"):
@@ -41,7 +44,10 @@ def working_folder(scratch: Path, task: str) -> Iterator[Path]:
 
 
 def create(scratch: Path) -> None:
-    """Create the scratch directory if it is missing. As root, give it to the owner of its parent. May raise OSError."""
+    """Create the scratch directory if it is missing. May raise OSError.
+
+    If root creates it, as an operator's command may, it goes to the data root's owner so that the agent can use it too.
+    """
     if not os.path.lexists(scratch):
         scratch.mkdir(parents=True, exist_ok=True)
         if os.geteuid() == 0:
@@ -53,7 +59,8 @@ def create(scratch: Path) -> None:
 def translate_copy_errors(what: str) -> Iterator[None]:
     """Translate errors from a working copy: damage is Refused, and an OS error is Unavailable.
 
-    Damage in a copy is never Unusable, because it does not prove that the original is damaged.
+    `what` names the copy in the message. Damage is never raised as Unusable, which would tell a recovery to give up the
+    original. A damaged copy does not prove that the original is damaged.
     """
     try:
         yield
@@ -66,17 +73,20 @@ def translate_copy_errors(what: str) -> Iterator[None]:
 
 
 def used_bytes(scratch: Path) -> int:
-    """Return the space that the files below it take. One that cannot be read, or has just gone, counts as none."""
+    """Return the disk space of the files below `scratch`. A file that is unreadable, or has just gone, counts as 0."""
     total = 0
     for folder, _, names in os.walk(scratch):
         for name in names:
             with suppress(OSError):
-                total += Path(folder, name).lstat().st_blocks * 512
+                total += Path(folder, name).lstat().st_blocks * 512  # the unit of `st_blocks` on any filesystem
     return total
 
 
 def remove_unless_in_use(path: Path) -> None:
-    """Delete a file or an unlocked directory. Errors are ignored: the next call tries again."""
+    """Delete a file, or a directory that nobody has locked. Errors are ignored: the next call tries again.
+
+    Only directories have locks, so a file is deleted even if it is open.
+    """
     with suppress(OSError):
         if path.is_symlink() or not path.is_dir():
             path.unlink()
@@ -97,7 +107,10 @@ def _create_and_lock(scratch: Path, task: str) -> tuple[Path, int]:
 
 
 def _lock(folder: Path) -> int | None:
-    """Lock the directory and return the descriptor, or None if it is locked or deleted. May raise OSError."""
+    """Lock the directory, and return the descriptor whose closing releases the lock. May raise OSError.
+
+    Return None at once if somebody else has the lock, or if the directory was deleted.
+    """
     with suppress(FileNotFoundError):
         descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
         with suppress(BlockingIOError, FileNotFoundError):

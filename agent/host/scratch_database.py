@@ -1,13 +1,16 @@
-"""A copy of etcd's database to which a temporary etcd applies raft entries: archived ones, or a member's last.
+"""A private copy of etcd's database, to which a temporary etcd applies raft entries.
 
-A *stage* is one run of that etcd: one call of `with_entries`. Each stage restores the copy as one member of a new
-cluster of two, whose other member does not exist. That etcd:
+A replay applies entries of the log archive in this way. A rescue applies the last entries of a member's own raft log.
+
+A *stage* is one run of the temporary etcd: one call of `with_entries`. Each stage restores the copy as one member of a
+new cluster of two, whose other member does not exist. That etcd:
 
 - knows no address of a real member, and has another cluster ID, so it cannot contact one;
 - never becomes the leader, so it serves no client, lets no lease expire, and applies nothing but the given entries.
 
-The entries come as raft messages in the other member's name. So etcd applies them while later ones are downloaded, and
-a stage can look at the revision before it sends more. Sending waits for etcd, so its memory does not grow with the log.
+The agent plays the leader: it sends the entries as raft messages in the other member's name (`ReplayLog`). So etcd
+applies entries while later ones are still being downloaded, and the caller can look at the revision before it sends
+more. The agent waits whenever etcd lags behind, so etcd's memory does not grow with the length of the log.
 """
 
 from __future__ import annotations
@@ -44,10 +47,11 @@ from agent.system import durable_files, linux
 MEMBERS = (("replay", PeerUrl("http://127.0.0.1:1")), ("absent", PeerUrl("http://127.0.0.1:2")))
 """The name and the peer URL of the temporary etcd, and of the member that does not exist."""
 
-# The size of a stage.
+# The size of a stage (see `stage_bytes`).
 MEMORY_SHARE = 32
 """A short stage's entries take at most 1/32 of the instance's memory, so a caller may hold them all."""
 MAX_STAGE_BYTES = 512 << 20
+"""A short stage's entries take at most this much, however large the memory is."""
 DISK_SHARE = 6
 """A stage's entries take at most 1/6 of the free disk space, so that half of that space stays free.
 
@@ -56,16 +60,23 @@ An entry needs three times its size: once in the raft log, and twice in the data
 
 # The pace of the messages.
 MESSAGES_AHEAD = 2 * SECTION_BYTES // MESSAGE_BYTES
-"""etcd may lag by so many messages. They include a marker (`replay_log`), so the database shows when it catches up."""
+"""etcd may lag behind by so many messages, which make two sections of `replay_log`.
+
+etcd writes its applied index to the database for certain only at the marker that ends a section. With a smaller lead,
+the agent could wait for an index that the file does not show until the next marker is sent.
+"""
 MESSAGES_PER_PAUSE = 256
-"""After so many, a compaction gets time to end. Otherwise the database would grow instead of reusing its pages."""
+"""After so many messages, the agent waits for a running compaction to end.
+
+Otherwise the database would grow, instead of reusing the pages that the compaction frees.
+"""
 
 STAGE_FLAGS = (
     ("snapshot-count", str(KEPT_ENTRIES)),  # only a raft snapshot frees applied entries, in memory and on disk
     ("max-wals", "1"),
     ("backend-batch-interval", "2ms"),  # the file shows an applied entry after this time
     ("unsafe-no-fsync", "true"),  # only the result counts, and that is synced once
-    ("pre-vote", "true"),  # keeps the term of the messages valid through any pause
+    ("pre-vote", "true"),  # etcd's attempts at an election during a pause must not raise its term above the messages'
 )
 
 _installed = cache(EtcdBinary)
@@ -77,23 +88,27 @@ class ReplayEtcd:
     """The etcd that replays. It needs the cluster's timing flags, from which etcd derives a lease's shortest TTL."""
 
     binary: str
-    flags: tuple[tuple[str, str], ...] = ()
-    stage_bytes: int | None = None  # None: by the instance's memory and free disk space
-    in_place: bool = False  # a stage changes the database file itself instead of a copy, so it cannot be undone
+    flags: tuple[tuple[str, str], ...] = ()  # the cluster's timing flags, as names and values
+    stage_bytes: int | None = None  # a fixed size for all stages; None: by the instance's memory and free disk space
+    in_place: bool = False  # a stage consumes the database file instead of copying it, so it cannot be undone
 
 
 @dataclass(frozen=True, slots=True)
 class ScratchDatabase:
-    """`agent.interfaces.Database`: a database file in a working folder. `index` and `term` are those in the file."""
+    """`agent.interfaces.Database`: a database file in a working folder.
+
+    `index` and `term` are those of the last raft entry that the file has applied. A stage renumbers its entries, so the
+    two are positions in the original cluster's log only before the first stage.
+    """
 
     etcd: ReplayEtcd
     path: Path
     index: int
     term: int
     revision: int
-    etcd_version: str  # the version that can read it
+    etcd_version: str  # the etcd version that is needed to read it
     compact_revision: int = 0
-    doubt: str = ""  # why it may differ from the cluster's data (`refused_transactions`); "": there is no doubt
+    doubt: str = ""  # why a replayed entry may have had another effect than in the cluster; "": there is no doubt
 
     @classmethod
     def open(cls, etcd: ReplayEtcd, path: Path, manifest_version: str = "") -> ScratchDatabase:
@@ -118,7 +133,10 @@ class ScratchDatabase:
         )
 
     def ends_with(self, entry: bytes) -> bool:
-        """Return whether the entry at `index` has this database's term. A database without a term (0) accepts any."""
+        """Return whether this archived entry, which the caller took from `index`, is the one that the database applied.
+
+        Only the terms can be compared. A database that stores no term (0), as with etcd 3.4, accepts any term.
+        """
         try:
             return self.term in (0, entry_header(entry)[1])
         except (IndexError, ValueError):
@@ -129,11 +147,14 @@ class ScratchDatabase:
             return bolt.has_corrupt_alarm(self.path)
 
     def stage_bytes(self, *, short: bool = True) -> int:
-        """Return how many bytes of entries the next stage may take. Raise Refused if the disk has no room for one."""
+        """Return how many bytes of entries the next stage may take. Raise Refused if the disk has no room for one.
+
+        A replay to a chosen point uses `short` stages, which the memory limits too. Others take what the disk allows.
+        """
         with translate_copy_errors("the database to replay on"):
             free_bytes = require_room(self.path.parent, 0 if self.etcd.in_place else self.path.stat().st_size)
 
-        # `require_room` has set two headrooms aside. The entries may use one of them.
+        # `require_room` has kept twice `HEADROOM_BYTES` back from `free_bytes`. The entries may use half of that.
         memory = linux.memory_bytes()
         on_disk = (free_bytes + HEADROOM_BYTES) // DISK_SHARE
         most_bytes = min(memory // MEMORY_SHARE, on_disk, MAX_STAGE_BYTES) if short else on_disk
@@ -145,12 +166,16 @@ class ScratchDatabase:
         """Run one stage, and return the database to which etcd has applied these entries and those of `more`.
 
         Whenever etcd has applied all entries so far, `more` gets its revision. It returns further entries, or None to
-        end the stage.
+        end the stage. The result is a new file. This database stays as it is, unless `etcd.in_place` has consumed it.
         """
         installed = _installed(self.etcd.binary).version()
         flags = (*self.etcd.flags, *STAGE_FLAGS, _quick_compaction(installed))
+
+        # Up to `LAST_AFFECTED`, etcd may replay a transaction that the cluster had refused. The watcher looks for such
+        # transactions among the entries, and describes the first in its `doubt`.
         watcher = RefusedTransactions(self.compact_revision, self.revision, self.doubt)
         needs_watcher = not is_newer_minor(installed, LAST_AFFECTED)
+
         with translate_copy_errors("the log to replay"), tempfile.TemporaryDirectory(dir=self.path.parent) as name:
             data = Path(name) / "data"
             result = Path(f"{name}.db")
@@ -187,7 +212,10 @@ class ScratchDatabase:
 
 
 def require_room(folder: Path, size_bytes: int) -> int:
-    """Return the bytes to spare after writing this many. Raise Refused if a member on that disk might run out."""
+    """Return the bytes that would be to spare after writing `size_bytes`. Raise Refused if the disk lacks the room.
+
+    A reserve of twice `HEADROOM_BYTES` must stay free, so that a member on the same disk does not run out of space.
+    """
     with translate_copy_errors("the database to replay on"):
         free = shutil.disk_usage(folder).free
         needed = size_bytes + 2 * HEADROOM_BYTES
@@ -198,7 +226,7 @@ def require_room(folder: Path, size_bytes: int) -> int:
 
 
 def _quick_compaction(installed: str) -> tuple[str, str]:
-    """Return the flag that shortens etcd's pause for clients after each 1,000 records of a compaction.
+    """Return the flag that speeds up a compaction. By default etcd pauses for its clients after each 1,000 records.
 
     It is experimental before etcd 3.6. It is passed as a variable, so an etcd that does not know it ignores it.
     """
@@ -208,7 +236,7 @@ def _quick_compaction(installed: str) -> tuple[str, str]:
 
 @dataclass(slots=True)
 class _Stage:
-    """A stage's running etcd, and what its database has."""
+    """A stage's running etcd. That etcd serves no client, so its progress is read from its database file."""
 
     etcd: Follower
     raft_log: ReplayLog
@@ -218,7 +246,8 @@ class _Stage:
 
     def apply(self, entries: Iterable[bytes]) -> int:
         """Send the entries, and return the revision once the database has them."""
-        ends = deque[int]()  # for each message that was sent and not awaited, the index that the database will reach
+        # For each message that is sent but not yet awaited: the index that the database will reach with it.
+        ends = deque[int]()
         for count, message in enumerate(self.raft_log.messages(entries), 1):
             self.etcd.send(message, self.raft_log.headers)
             ends.append(self.raft_log.stored_index)
@@ -243,6 +272,7 @@ class _Stage:
 
         def is_idle() -> bool:
             contents = self._read()
+            # During a downgrade, the file's format stays above the cluster's version until etcd has converted the file.
             return not contents.is_compacting and contents.format_version in (None, contents.cluster_version)
 
         self.etcd.wait_until(lambda: is_idle() or perf_counter() > end)

@@ -1,15 +1,19 @@
 """Follows the raft log of a running etcd for the log archive, and reads its committed entries.
 
-It holds no file open, and locks none. `records` describes the format. This module has a parser of its own, which is
-written for speed, because it sees every write.
+The log is a sequence of files, the *segments*. A segment is a sequence of *records*, each after a *frame* of 8 bytes
+that gives its length. A record holds a raft entry, or something else, such as the position of a raft snapshot. The
+module `records` describes the format. This module has a faster parser of its own, because it sees every write.
 
-The files do not show what is committed: raft writes its commit index late. So the caller asks etcd for its last applied
-entry first. If the log then has an entry of that term at or after that index, all entries up to it are the committed
-ones (raft's log matching). Otherwise an overwritten entry may still be in their place, and nothing is returned yet.
+- `LogTail` answers the shipper's questions. It holds no file open between calls, and locks none.
+- `_Scan` remembers where each entry lies in the files. It keeps no content, so a backlog costs little memory.
+- `_whole_records` finds the records in the bytes of one read.
 
-Only the positions of entries are kept in memory, so a backlog costs little.
+The files do not show what is committed: raft writes its commit index late. So the caller first asks etcd for its last
+applied entry. If the log has an entry of that term at or after that index, all entries up to that index are committed
+(raft's log matching). Otherwise a deposed leader's entries may still be in their place, and nothing is returned yet.
 
-Logins are returned without their content. Digests are of the original entries, which every agent compares with its log.
+The entry of a client's login holds a part of its token, so it is returned without its content (`without_login`). The
+digests of `read` and `ends_with` are of the original entries, because each agent compares them with its own raft log.
 """
 
 from __future__ import annotations
@@ -42,10 +46,10 @@ from agent.system import durable_files
 READ_BYTES = 256 << 10
 """The size of one read, unless a single record is larger."""
 MARK_BYTES = 24
-"""The length of a `_Landmark`. So many bytes at the start of a record have its length, type and checksum."""
+"""The most bytes of a `_Landmark`. So many bytes from a frame on include its record's length, type and checksum."""
 
 HEAD = struct.Struct("<I5xB")
-"""The length in a frame, and the type in its record."""
+"""Unpacks the length from a frame, skips 5 bytes, and unpacks the type from the record that follows."""
 VARINT = rb"[\x80-\xff]{0,9}+[\x00-\x7f]"
 RECORD = re.compile(rb"\x08.\x10(?P<crc>%b)(?:\x1a%b|\Z)" % (VARINT, VARINT), re.DOTALL)
 """A walpb.Record up to its data. Decoding the numbers of every record would be most of the log archive's CPU time."""
@@ -53,6 +57,7 @@ RECORD = re.compile(rb"\x08.\x10(?P<crc>%b)(?:\x1a%b|\Z)" % (VARINT, VARINT), re
 
 def digest(entry: bytes) -> int:
     """Return a checksum of the entry's term and content. It is the same for the encodings of all etcd versions."""
+    # Item 1 of the header is the term, which seeds the checksum. Field 4 of a raftpb.Entry is its content.
     return int(google_crc32c.extend(entry_header(entry)[1] & 0xFFFFFFFF, bytes_fields(entry).get(4, b"")))
 
 
@@ -84,25 +89,34 @@ class LogTail:
             return self._version
 
     def applied(self) -> tuple[LogEnd, int]:
+        """Return the last entry that the database has applied, and the database's revision."""
         with self._reading():
             contents = bolt.read(self._data_dir / "member/snap/db")
             return LogEnd(contents.term, contents.consistent_index), contents.revision
 
     def archived_digest(self, entry: bytes) -> int:
+        """Return the digest of an entry without a login's content, so that a local and an archived entry compare."""
         with self._reading():
             return digest(without_login(entry))
 
     def ends_with(self, index: int, last_digest: int) -> bool:
+        """Return whether the log's last entry, committed or not, has this index and this digest."""
         with self._reading():
             # An idle shipper asks the same every second. The last answer holds while nothing was appended to the log.
             is_unchanged = self._end == (index, last_digest) and self._scan is not None and self._scan.is_current()
             if not is_unchanged:
+                # The new scan clears `_end`. It stays None, and the answer is False, unless the log ends at `index`.
                 scan = self._scanned_from(index)
                 if scan is not None and scan.last == index:
                     self._end = (index, digest(scan.entries(1)[0]))
             return self._end == (index, last_digest)
 
     def read(self, first: int, applied: LogEnd, most_bytes: int) -> CommittedEntries | NotInLog | None:
+        """Return the committed entries from the index `first` up to `applied`, or until they reach `most_bytes`.
+
+        `applied` is the last applied entry in etcd's status from before this call. NotInLog means that this log cannot
+        supply the entries. None means that the files do not prove them committed yet, so a later call may succeed.
+        """
         with self._reading():
             scan = self._scanned_from(first)
             if scan is None:
@@ -125,7 +139,7 @@ class LogTail:
 
     @contextmanager
     def _reading(self) -> Iterator[None]:
-        """Translate errors, and begin again after one: etcd may have purged a segment."""
+        """Raise any error of the block as Unavailable, and drop the scan: etcd may have purged one of its segments."""
         try:
             yield
         except (OSError, Damage, ValueError, IndexError) as error:
@@ -166,12 +180,13 @@ class _Scan:
 
     def __init__(self, path: Path, first: int) -> None:
         self.first = first
-        self.has_gap = False  # the log lacks an entry from `first` on, so the positions must not be used
+        # True if the log lacks an entry from `first` on. The positions must not be used then. It is never reset.
+        self.has_gap = False
 
-        # One item for each entry, from `first` on.
+        # Parallel sequences. Item 0 describes the entry `first`, item 1 the next entry, and so on.
         self.terms = array("Q")
         self.begins = array("Q")  # the entry's offset in its segment
-        self.ends = array("Q")
+        self.ends = array("Q")  # the offset after the entry
         self._paths: list[Path] = []  # its segment
 
         # Where the reading continues.
@@ -182,11 +197,13 @@ class _Scan:
 
     @property
     def last(self) -> int:
-        """The index of the last entry that was read, or 0 if there is none."""
+        """The index of the last entry that was read, or 0 if no entry from `first` on was read."""
         return self.first + len(self.terms) - 1 if self.terms else 0
 
     def can_continue(self, first: int, paths: list[Path]) -> bool:
-        """Return whether this scan has the entry `first`, and the files are still the ones that it has read."""
+        """Return whether this scan covers the index `first`, and the files are still the ones that it has read."""
+        # A scan that began at this index fits even before it has found an entry. No scan fits once etcd has purged the
+        # segment in which it continues, or that of its oldest entry.
         usable = first == self.first or self.first < first <= self.last
         if not usable or self._path not in paths or (self._paths and self._paths[0] not in paths):
             return False
@@ -210,6 +227,7 @@ class _Scan:
             os.close(file)
 
     def forget_before(self, first: int) -> None:
+        """Drop the positions of the entries before this index. `can_continue` must hold for it, or the scan be new."""
         self._drop(slice(first - self.first))
         self.first = first
 
@@ -217,7 +235,7 @@ class _Scan:
         del self.terms[part], self.begins[part], self.ends[part], self._paths[part]
 
     def entries(self, count: int) -> list[bytes]:
-        """Return the first entries, with one read for each segment."""
+        """Read `count` entries from `first` on, with one read for each segment. At least one must be asked for."""
         contents: list[bytes] = []
         for path, in_segment in groupby(self._paths[:count]):
             part = slice(len(contents), len(contents) + len(list(in_segment)))
@@ -237,7 +255,7 @@ class _Scan:
         return contents
 
     def advance(self, paths: list[Path]) -> None:
-        """Read to the end of the log. etcd completes a segment before it creates the next."""
+        """Read to the end of the log. `paths` are all its segments, oldest first."""
         for path in paths[paths.index(self._path) :]:
             if path != self._path:
                 self._path = path
@@ -245,19 +263,22 @@ class _Scan:
                 self._landmark = _Landmark()
             with path.open("rb", buffering=0) as file:
                 is_whole = self._read_segment(file.fileno())
+            # etcd may be writing the last segment's last record. But it completes a segment before it creates the next,
+            # so a bad record in an earlier segment is damage.
             if not is_whole and path != paths[-1]:
-                self.has_gap = True  # a damaged record: only another member can have its entry
+                self.has_gap = True
 
     def _read_segment(self, file: int) -> bool:
         """Read the records from the current offset on. Return False at one that is incomplete or corrupt."""
         while True:
             (frame,) = FRAME.unpack(os.pread(file, FRAME.size, self._at).ljust(FRAME.size, b"\0"))
             if not frame:
-                return True
+                return True  # the end of the file, or the zeros of its preallocated space
 
             # Read at least this whole record, with its frame and its padding, which is shorter than a frame.
             size = (frame & LENGTH_MASK) + 2 * FRAME.size
             start = self._at
+            # A length above the limit is taken for corrupt, and nothing is read. The offset then stays where it was.
             if size <= RAFT_FILE.most:
                 self._read_records(os.pread(file, max(size, READ_BYTES), start))
             if self._at == start:
@@ -266,18 +287,21 @@ class _Scan:
     def _read_records(self, data: bytes) -> None:
         """Take in whole, intact records from the start of `data`: at least one, if there is any."""
         records = _whole_records(data, self._crc, len(data))
-        # Only the last record's checksum is tested. If it is wrong, try again with the records that begin in the first
-        # half. The limit 1 gives only the first record. If that fails alone (`last_at` is 0), the limit 0 gives None.
+        # The checksum runs over all records, so only the last record's is tested. If it is wrong, some record is bad:
+        # try again with the records that begin in the first half, and so on. The limit 1 gives only the first record.
+        # If even that record is bad (`last_at` is 0), the limit 0 gives None and ends the loop.
         while records is not None and not records.are_intact:
             records = _whole_records(data, self._crc, max(records.last_at // 2, 1) if records.last_at else 0)
         if records is None:
             return
 
         self._add(data, records.begins, records.ends)
-        if self._lacks(records.snapshot):  # the member received raft's snapshot instead of the entries
+        # If the log lacks a snapshot's last entry, the leader has sent that snapshot instead of the entries up to it.
+        if self._lacks(records.snapshot):
             self.has_gap = True
             self._drop(slice(None))
 
+        # Continue after these records next time. Their offsets are relative to `_at`, where `data` was read.
         landmark_end = min(records.end, records.last_at + MARK_BYTES)
         self._landmark = _Landmark(self._at + records.last_at, data[records.last_at : landmark_end])
         self._at += records.end
@@ -294,8 +318,8 @@ class _Scan:
         if not begins:
             return
 
-        # Decode only the first and the last entry. If they have one term and the right distance, all between them are
-        # consecutive: only a snapshot lets the index jump ahead. Otherwise divide the entries until that holds.
+        # For speed, decode only the term and the index of the first and the last entry. If the terms are equal and the
+        # indices differ by the number of entries between, all are consecutive. Otherwise treat each half on its own.
         _, term, index, _ = entry_header(data[begins[0] : ends[0]])
         if entry_header(data[begins[-1] : ends[-1]])[1:3] != (term, index + len(begins) - 1):
             half = len(begins) // 2
@@ -305,7 +329,7 @@ class _Scan:
 
         # `place` is the first entry's position in the arrays. It is negative if these entries begin before `first`.
         place = index - self.first
-        self.has_gap |= place > len(self.terms)
+        self.has_gap |= place > len(self.terms)  # entries are missing between the known ones and these
         self._drop(slice(max(place, 0), None))  # an entry replaces all entries from its index on
         if not self.has_gap:
             wanted = slice(max(-place, 0), None)
@@ -318,20 +342,21 @@ class _Scan:
 
 
 class _Records(NamedTuple):
-    """Consecutive records. Offsets are relative to the first."""
+    """Consecutive records in the bytes of one read. All offsets are relative to the start of those bytes."""
 
-    begins: list[int]  # of each entry
-    ends: list[int]
+    begins: list[int]  # the offset of each raft entry; records of other types are left out
+    ends: list[int]  # the offset after each raft entry
     last_at: int  # the offset of the last record
     end: int  # the offset after it
     crc: int  # the running checksum after the last record
     are_intact: bool  # the last record's checksum, which covers all before it, is right
-    snapshot: LogEnd  # of the last record if it is a snapshot, else zeros
+    snapshot: LogEnd  # if the last record names a raft snapshot, that snapshot's last entry; else zeros
 
 
 def _whole_records(data: bytes, crc: int, limit: int) -> _Records | None:
-    """Return the whole records that begin before the offset `limit`, up to the first snapshot. None if there is none.
+    """Return the whole records that begin before the offset `limit`, or None if there is no such record.
 
+    They end with the first record of a snapshot, so that the caller can compare it with the entries before it.
     `crc` is the running checksum before them. The loop sees every record of the log, so it avoids lookups and calls.
     """
     begins = list[int]()
@@ -351,6 +376,7 @@ def _whole_records(data: bytes, crc: int, limit: int) -> _Records | None:
         last = record
         at = padded_end
         begin = record.end()
+        # Each segment begins with a record of the type CRC, which sets the running checksum.
         crc = varint(record["crc"], 0)[0] if kind == CRC else extend(crc, data[begin:end])
         if kind == ENTRY:
             begins.append(begin)

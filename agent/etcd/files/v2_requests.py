@@ -1,4 +1,7 @@
-"""Finds the remains of etcd's v2 API in a member's files. They can stop a newer etcd, and no snapshot contains them.
+"""Finds the remains of etcd's v2 API in a member's files. They can stop a newer etcd, and no backup contains them.
+
+The v2 API keeps its data outside the database, in the *v2 store*: a tree of folders and keys. etcd saves that store in
+a `.snap` file at each *disk snapshot* (raft's own snapshot, which is no backup). Later writes are in the raft log.
 
 etcd 3.6 exits on data that clients have written through that API (`v2_data_to_load`).
 
@@ -27,6 +30,7 @@ def v2_requests_to_replay(data_dir: Path, cache: wal.SegmentLoader = wal.uncache
 
     Safe to call while etcd runs.
     """
+    # Without `snap_files`, the log starts at the snapshot from which etcd 3.7 would replay it.
     return len(wal.read(data_dir, cache, snap_files=False).v2_requests)
 
 
@@ -43,7 +47,8 @@ def v2_data_to_load(data_dir: Path, cache: wal.SegmentLoader = wal.uncached) -> 
 def has_any_v2_data(data_dir: Path, log: wal.Log) -> bool:
     """Return whether the files have anything that a client wrote through the v2 API, which a snapshot would lose.
 
-    Unlike `v2_data_to_load`, it also counts hidden keys, whose names begin with `_`.
+    Unlike `v2_data_to_load`, it also counts hidden keys, whose names begin with `_`. etcd's check overlooks them, but
+    they are a client's data all the same. `log` must have been read with its .snap files.
     """
     has_keys = log.start.index > 0 and any(folder.get("Children") for folder in _folders_of_clients(data_dir, log))
     return has_keys or bool(log.v2_of_clients)
@@ -55,8 +60,8 @@ def _folders_of_clients(data_dir: Path, log: wal.Log) -> list[dict[str, Any]]:
     snapshot = bytes_fields(wal.snap_path(data_dir, log.start).read_bytes())[2]
     folders = _children(json.loads(bytes_fields(snapshot)[1])["Root"])
 
-    # Folder 0 has the members. Folder 2 keeps its lists of users and roles even if they are empty, so only the content
-    # of those lists counts (membership: IsMetaStoreOnly).
+    # etcd writes to two of the root's folders itself. Folder "0" has the members. Folder "2" has the lists of users and
+    # roles even if they are empty, so only the content of those lists counts (etcd's IsMetaStoreOnly).
     return [
         *(folder for name, folder in folders.items() if name not in ("0", "2")),
         *_children(folders.get("2", {})).values(),
@@ -64,5 +69,5 @@ def _folders_of_clients(data_dir: Path, log: wal.Log) -> list[dict[str, Any]]:
 
 
 def _children(node: dict[str, Any]) -> dict[str, Any]:
-    """Return the nodes below this one, without the hidden ones, which etcd does not count."""
+    """Return a node's children by name, without the hidden ones (`_name`), which etcd's check does not count."""
     return {name: child for name, child in (node.get("Children") or {}).items() if not name.startswith("_")}

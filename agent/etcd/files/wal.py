@@ -1,7 +1,16 @@
 """Reads etcd's raft log (write-ahead log) without etcd, as raft would find it at its next start.
 
-The log is a sequence of segments `SEQUENCE-INDEX.wal` (server/storage/wal: wal.go), each parsed by
-`agent.etcd.files.records`. Reading is safe while etcd writes.
+The agent uses it to learn how far a member's log reaches, and which voters it names, also while etcd is stopped. The
+log is a sequence of files, the *segments* `SEQUENCE-INDEX.wal` (server/storage/wal: wal.go). All but the last are
+*sealed*: etcd no longer writes to them. Reading is safe while etcd writes. `records` parses each segment into these:
+
+    Mark        a position in the log: a term and an index
+    Run         consecutive entries of one term, and where they lie; not their content
+    Change      an entry that proposes a change of the members
+    HardState   raft's term, vote and commit index
+
+A *snapshot* here is raft's own, and no backup: a Mark up to which raft needs no entries, and a .snap file with the
+members at that point. `read` combines the segments by these rules. Names in parentheses are those in etcd's source.
 
 - A last record with an unwritten sector results from a crash and is not damage. etcd truncates the log there
   (wal.Repair, decoder.isTornEntry).
@@ -10,8 +19,8 @@ The log is a sequence of segments `SEQUENCE-INDEX.wal` (server/storage/wal: wal.
 - All segments that are not yet purged are read: etcd refuses to start on a corrupt old one (wal.ValidSnapshotEntries).
 - An entry that repeats an index replaces the earlier entry and all entries after it.
 - The log starts at the newest snapshot that it knows to be committed. Up to etcd 3.6, its .snap file must be intact.
-- A snapshot from the leader replaces all entries before its record. etcd still loads a deposed leader's uncommitted
-  ones after the snapshot's index (wal.ReadAll), but they are void.
+- A snapshot from the leader replaces all entries that were written before it. Those may include a deposed leader's
+  uncommitted entries with higher indices. etcd still loads such entries (wal.ReadAll), but they are void.
 
 etcd logs a membership change first, and validates it against its member list once it is committed. A rejected change (a
 second learner, a peer URL in use) stays in the log but never reaches raft. A wrong set of voters could falsely prove
@@ -81,19 +90,20 @@ class Log:
     cluster_id: ClusterId
     member_id: MemberId
     start: records.Mark  # the snapshot at which the log starts
-    start_membership: Membership  # as of that snapshot, or as of `applied`
+    start_membership: Membership  # as of that snapshot; after `on_database`, as of the index `applied`
     runs: tuple[records.Run, ...]  # they have all entries after the start, and the first may begin earlier
     state: records.HardState  # the last one
-    earlier: tuple[records.Change, ...]  # before the start, if still in a segment; the snapshot has their outcome
+    earlier: tuple[records.Change, ...]  # the changes up to the start that a segment still has; only for reference
     end: End  # a place in a file, unlike `ends`, which are raft positions
     torn: bool  # a partly written record lies at `end`
     is_restored: bool = False
-    """It records a snapshot of term 1, which only a restore writes. The restored keys are then in no entry."""
+    """Whether the log records a snapshot of term 1, which only a restore writes. No entry has the restored keys."""
     applied: int = 0  # set by `on_database`: the changes up to this index are in `start_membership` already
 
     @property
     def ends(self) -> tuple[records.Mark, ...]:
         """The start, and the last entry of each term after it."""
+        # The runs are in the log's order, so each term keeps the index of its last run.
         last_of = {run.term: run.last for run in self.runs}
         return (self.start, *(records.Mark(term, index) for term, index in last_of.items()))
 
@@ -135,7 +145,10 @@ class Log:
         return replace(self, start_membership=membership, applied=database.consistent_index)
 
     def valid_changes(self, in_database: Iterable[MemberId] = ()) -> Iterator[records.Change]:
-        """Yield the changes that etcd accepts once they are committed. `in_database`: present and past members."""
+        """Yield the changes after `start_membership` that etcd accepts once they are committed.
+
+        `in_database` has the IDs of the database's present and removed members, which etcd has provably accepted.
+        """
         # The members that etcd has provably accepted, whatever its limit on learners.
         admitted = {self.member_id, *in_database, *(change.member for change in self.changes if change.promotes)}
 
@@ -163,7 +176,8 @@ def uncached(_path: Path, parse: Callable[[], records.Segment]) -> records.Segme
 def read(data_dir: Path, cache: SegmentLoader = uncached, *, snap_files: bool = True) -> Log:
     """Read the raft log. Raise Damage or OSError; FileNotFoundError means that etcd purged a file meanwhile.
 
-    Without `snap_files` the log starts where etcd 3.7 starts it, and has no membership until `Log.on_database`.
+    With `snap_files`, the log starts as in etcd up to 3.6: at the newest committed snapshot whose .snap file is intact.
+    Without, it starts as in etcd 3.7: at the newest committed snapshot. It then has no members until `Log.on_database`.
     """
     # Parse the segments, and check that they belong together.
     paths = segment_paths(data_dir)
@@ -202,7 +216,10 @@ def read(data_dir: Path, cache: SegmentLoader = uncached, *, snap_files: bool = 
 
 
 def entries(folder: Path, runs: Iterable[records.Run], after: int) -> Iterator[bytes]:
-    """Yield the runs' entries after this index, from the segments in the folder. Raise Damage or OSError."""
+    """Yield the content of the runs' entries whose index is above `after`. Raise Damage or OSError.
+
+    `folder` has the segments. They are read again, because a run has only the place of its entries.
+    """
     for name, of_segment in itertools.groupby(runs, key=lambda run: run.segment):
         content = (folder / name).read_bytes()
         for run in of_segment:
@@ -260,11 +277,12 @@ def _last_segment(path: Path) -> records.Segment:
     """Parse the last segment, without reading the preallocated zeros at its end."""
     segment = records.parse_segment(b"".join(_until_zeros(path)), path.name, last=True)
 
-    # The zeros may have been part of a record, such as a large value. Only the whole file can show that it is torn.
+    # If the last record seems torn, the zeros may have been a part of it, such as a large value. So parse it all.
     return records.parse_segment(path.read_bytes(), path.name, last=True) if segment.torn else segment
 
 
 def _until_zeros(path: Path) -> Iterator[bytes]:
+    """Yield the file in chunks, up to the first chunk that has only zeros."""
     with path.open("rb", buffering=0) as file:
         while (chunk := file.read(CHUNK_BYTES)) and any(chunk):
             yield chunk
@@ -313,8 +331,12 @@ def snap_path(data_dir: Path, mark: records.Mark) -> Path:
 def snapshot_membership(path: Path, mark: records.Mark) -> Membership | None:
     """Return the membership in a .snap file, or None if the file is missing or corrupt.
 
-    snappb.Snapshot {crc, data} wraps raftpb.Snapshot {data, metadata {conf_state {voters, learners}, index, term}}.
-    Raise Unavailable if etcd's member list has an unknown format.
+    Raise Unavailable if the file is intact, but etcd's member list in it has an unknown format. The file's protobuf
+    messages nest as follows, with the numbers of their fields:
+
+        snappb.Snapshot   1 crc, 2 the raftpb.Snapshot
+        raftpb.Snapshot   1 etcd's v2 store as JSON, which has the member list, 2 the metadata
+        metadata          1 raft's voters and learners, 2 index, 3 term
     """
     try:
         bounded_reads.checked(path, RAFT_FILE)
@@ -327,7 +349,7 @@ def snapshot_membership(path: Path, mark: records.Mark) -> Membership | None:
         metadata = bytes_fields(raft_snapshot)[2]
         if google_crc32c.value(raft_snapshot) != int_fields(outer)[1]:
             return None
-        # The file must be of this very position: field 2 of the metadata is the index, and 3 the term.
+        # The file must describe the very position that the log has recorded.
         values = int_fields(metadata)
         if (values.get(3, 0), values.get(2, 0)) != (mark.term, mark.index):
             return None
@@ -371,7 +393,10 @@ def _ids(value: int | bytes) -> Iterator[MemberId]:
 
 
 def _runs_after(start: records.Mark, written: Iterable[records.Run | records.Mark]) -> tuple[records.Run, ...]:
-    """Repeat raft's writes, and return the runs that remain after the start. Raise Damage if entries are missing."""
+    """Repeat raft's writes, and return the runs that remain after the start. Raise Damage if entries are missing.
+
+    `written` has the runs and the snapshots (as a Mark) in the order in which etcd wrote them.
+    """
     runs = list[records.Run]()
     for item in written:
         if isinstance(item, records.Run):
@@ -414,6 +439,7 @@ def _is_valid(change: records.Change, membership: Membership, admitted: Containe
     if change.promotes:
         return existing is not None and existing.is_learner
 
+    # An update or an addition remains. Neither may use a peer URL of another member.
     others = [member for member in membership.listed.values() if member is not existing]
     urls_in_use = {url for member in others for url in member.peer_urls}
     if not urls_in_use.isdisjoint(change.entry.peer_urls):
