@@ -73,6 +73,7 @@ def restore(
 
     `name` and `peer_url` are this member's. `initial_cluster` has those of all initial members, and `token` is etcd's
     `--initial-cluster-token`.
+
     A positive `bump_revision` raises the revision by that amount and marks all earlier revisions as compacted. A
     watching client then gets an error and resynchronizes, instead of silently missing events.
 
