@@ -3,6 +3,7 @@
 - Each has a real implementation, and a simulated one under `tests/simulation`.
 - Every method may raise `Unavailable` (no answer; a write may have taken effect) or `Refused` (a definite refusal).
 - Every method returns within its own deadline.
+- A method that writes *once* never replaces an object. If several agents try it, at most one object is stored.
 - Only requests to S3 are retried (`agent.aws.retries`). For all others, the next round is the retry.
 """
 
@@ -75,7 +76,9 @@ class Clock(Protocol):
 class Metadata(Protocol):
     """IMDS, the instance metadata service."""
 
-    def me(self) -> Me: ...
+    def me(self) -> Me:
+        """Return this instance's own ID, address and place in AWS."""
+        ...
 
     def target_lifecycle_state(self) -> str | None:
         """Return `autoscaling/target-lifecycle-state`, or None (404) if the instance belongs to no group."""
@@ -94,9 +97,13 @@ class Cloud(Protocol):
     """EC2 and Auto Scaling."""
 
     def fleet(self, also: frozenset[InstanceId], desired_capacity_too: bool) -> Fleet:
-        """Return all instances found by tag or group, from every page, plus those in `also` that the listing omits.
+        """Return the complete listing of the fleet, with the instances' groups.
 
-        Unless `desired_capacity_too` is set, the groups may come from an earlier read.
+        `also` names instances that the caller knows of, such as those of the members. Any that the listing omits is
+        looked up by its ID, and is in `Fleet.unheard_of` if AWS does not know it.
+
+        With `desired_capacity_too`, the groups are read again. Otherwise all that comes from Auto Scaling may be from
+        an earlier read: the desired capacity, and also the lifecycle states.
         """
         ...
 
@@ -105,7 +112,7 @@ class Cloud(Protocol):
         ...
 
     def complete_hook_of(self, instance: InstanceId, group: str) -> None:
-        """Send CONTINUE to the terminating hooks of another instance that its agent would handle."""
+        """Send CONTINUE to the terminating hooks of another instance, in place of that instance's own agent."""
         ...
 
     def abandon_launch(self) -> None:
@@ -149,11 +156,18 @@ class Bucket(Protocol):
 
     # Generations.
     def head(self, after: GenerationRecord | None) -> GenerationRecord | None:
-        """Return the newest generation. With `after`, ask only for its successors: one GET in a steady state."""
+        """Return the newest generation's record, or None if the bucket has none.
+
+        `after` is the newest record that the caller knows. Only its successors are then asked for, which usually takes
+        one GET. If it has no successor, `after` itself is returned.
+        """
         ...
 
     def newest_records(self) -> tuple[GenerationRecord | None, Mapping[GenerationNumber, Unknown]]:
-        """Return the newest valid record, and what is wrong with each later one."""
+        """Return the newest valid record or None, and what is wrong with each invalid record after it.
+
+        It is for commands such as `recover`, which must work even if the newest record is invalid.
+        """
         ...
 
     def records(self, generations: Collection[GenerationNumber]) -> tuple[GenerationRecord, ...]:
@@ -253,7 +267,8 @@ class Bucket(Protocol):
     def write_handover(self, entry: Handover) -> bool:
         """Write the entry once. Return False if another has its number.
 
-        It first writes the object that keeps older agents from recovering (`handover.GUARD`).
+        It first writes `handover.GUARD`. Older agents know no handover, and would overlook the unmanaged members. That
+        object keeps them from starting a recovery.
         """
         ...
 
@@ -273,7 +288,8 @@ class Bucket(Protocol):
     def write_volume_entry(self, entry: VolumeEntry) -> bool:
         """Write the entry once. Return False if another has its number.
 
-        Before a volume's use, it writes the object that keeps older agents from recovering (`kept_volumes.GUARD`).
+        Before an entry that puts a volume to use, it writes `kept_volumes.GUARD`. Older agents know no kept volumes,
+        and would take a terminated instance for lost data. That object keeps them from starting a recovery.
         """
         ...
 
@@ -295,7 +311,7 @@ class Replication(Protocol):
 
 
 class VolumeTags(Protocol):
-    """The cluster's kept volumes in EC2. Their tags only show what the ledger says."""
+    """The cluster's kept volumes in EC2. A tag only displays that a volume is retired; the ledger decides it."""
 
     def known(self, volumes: Sequence[VolumeId]) -> tuple[EbsVolume, ...]:
         """Return those of the volumes that EC2 lists, whatever their tags."""
@@ -319,7 +335,10 @@ class Etcd(Protocol):
         ...
 
     def probe(self, via: ClientUrl, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, MemberStatus | Unknown]:
-        """Commit one or two entries that change nothing, and return `statuses` that show which members work."""
+        """Commit one or two raft entries that change nothing, through the member at `via`.
+
+        Return each endpoint's status once it has had time to apply them. Its `works` says whether it has.
+        """
         ...
 
     def metrics(self, endpoint: ClientUrl) -> MemberMetrics:
@@ -327,7 +346,10 @@ class Etcd(Protocol):
         ...
 
     def listening(self, endpoints: Sequence[ClientUrl]) -> frozenset[ClientUrl]:
-        """Return the endpoints that accept a connection, even if they refuse requests. Silence proves nothing."""
+        """Return the endpoints that accept a connection, even if they refuse requests.
+
+        An endpoint that is missing from the result may still have an etcd, which this instance cannot reach.
+        """
         ...
 
     def membership(self, endpoint: ClientUrl) -> Membership:
@@ -343,8 +365,9 @@ class Etcd(Protocol):
         ...
 
     def has_leader(self, metrics_url: str) -> bool:
-        """Return whether a voter sees a leader. False for a learner, which names its last leader as long as it runs.
+        """Return whether the member is a voter that sees a leader.
 
+        It is always False for a learner. A learner keeps reporting its last leader, even if that leader is gone.
         This reads etcd's metrics port, which needs no certificate and answers even when the client port does not.
         """
         ...
@@ -401,7 +424,10 @@ class Host(Protocol):
         ...
 
     def v2_requests(self) -> int:
-        """Return the number of v2 requests in the local raft log after its last raft snapshot."""
+        """Return the number of v2 requests in the local raft log after its last raft snapshot.
+
+        etcd applies that part of the log again at its start, and some versions panic on a v2 request.
+        """
         ...
 
     def v2_data(self) -> V2Data:
@@ -458,7 +484,10 @@ class Host(Protocol):
         ...
 
     def put_in_place(self, nonce: Nonce) -> None:
-        """Rename the data directory that was restored for this nonce over the empty `data/`, atomically."""
+        """Make a restored snapshot this member's data: rename its directory over the empty `data/`, atomically.
+
+        `nonce` says which restored directory is meant.
+        """
         ...
 
     # The process.
@@ -514,7 +543,10 @@ class ChunkStore(Protocol):
         ...
 
     def put(self, chunk: log_archive.Chunk) -> bool:
-        """Write the chunk once. Return False if its number exists, possibly from this very call."""
+        """Write the chunk once. Return False if a chunk with its number exists.
+
+        That may be this very chunk, if the request was retried after a lost reply.
+        """
         ...
 
     def delete(self, generation: GenerationNumber, numbers: Sequence[int]) -> None: ...
@@ -528,7 +560,10 @@ class RaftLog(Protocol):
         ...
 
     def applied(self) -> tuple[LogEnd, int]:
-        """Return the last entry that the database has, and its revision. After a clean stop, etcd applied no more."""
+        """Return the last raft entry that the database on disk has applied, and the database's revision.
+
+        A running etcd may be further. After a clean stop, etcd has applied no later entry.
+        """
         ...
 
     def archived_digest(self, entry: bytes) -> int:
@@ -542,19 +577,27 @@ class RaftLog(Protocol):
     def read(
         self, first: int, applied: LogEnd, most_bytes: int
     ) -> log_archive.CommittedEntries | log_archive.NotInLog | None:
-        """Return the entry `first`, and the entries after it up to `applied` or until they reach `most_bytes`.
+        """Return the entry at the index `first`, and those after it up to `applied` or until they reach `most_bytes`.
 
-        `applied` is from etcd's status before this call. Return None if the log does not show those entries yet.
+        `applied` is from etcd's status before this call, so all these entries are committed. Return None if the log's
+        files do not show them yet, and `NotInLog` if this log will never have the entry `first`.
         """
         ...
 
 
 class Database(Protocol):
-    """A private copy of etcd's database, for a replay. A *stage* is one run of etcd on it, by `with_entries`."""
+    """A private copy of etcd's database, for a replay.
+
+    A replay applies the archived raft entries in *stages*. A stage is one call of `with_entries`, and so one run of a
+    temporary etcd. Each stage returns the copy that the next one starts from.
+    """
 
     @property
     def index(self) -> int:
-        """The last raft entry that it has applied. Meaningful only before the first `with_entries`."""
+        """The index of the last raft entry that it has applied.
+
+        It is an index of the real cluster only before the first stage, because the temporary etcd has its own indexes.
+        """
         ...
 
     @property
@@ -566,7 +609,10 @@ class Database(Protocol):
         ...
 
     def ends_with(self, entry: bytes) -> bool:
-        """Return whether this archived entry, which is at `index`, has the term that the database remembers."""
+        """Return whether the archived entry at `index` has the term that the database has stored for that index.
+
+        If not, the archive is of another history. A database that has stored no term accepts any entry.
+        """
         ...
 
     def has_corrupt_alarm(self) -> bool: ...
@@ -574,8 +620,8 @@ class Database(Protocol):
     def stage_bytes(self, *, short: bool = True) -> int:
         """Return how many bytes of entries the next stage may take. Raise Refused if the disk has no room for one.
 
-        A replay to a chosen point uses `short` stages, which the memory limits too. Others may take all that the disk
-        allows.
+        A `short` stage is limited by the instance's memory as well as by the disk. A replay to a chosen point uses
+        short stages. Any other replay may take all that the disk allows.
         """
         ...
 
@@ -667,7 +713,7 @@ class InstallationReader(Protocol):
     """What this instance has installed, and its disk space and memory."""
 
     def read(self, etcd_version: str | Unknown) -> Installation:
-        """Return what this instance has for a restore. It makes no request."""
+        """Return the installation, to judge whether this instance could restore a snapshot. It makes no request."""
         ...
 
 
@@ -714,7 +760,7 @@ class TaskRunner(Protocol):
     def begin(self, task: Task) -> None:
         """Start a task and return at once. Raise Refused while another task runs.
 
-        A running restore test is the exception: it is in the way of no other kind of task.
+        A running restore test does not block a task of another kind.
         """
         ...
 

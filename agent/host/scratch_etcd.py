@@ -1,9 +1,16 @@
-"""Runs a temporary etcd on loopback, for replays and restore tests.
+"""Runs a temporary etcd on a copied or restored directory, never on a member's data.
 
-- It runs only on a copied or restored directory, never on a member's data.
-- It uses free ports that no client knows, and inherits neither AWS credentials nor `ETCD_…` variables.
-- Its peer port is a Unix socket in the private folder. That port asks for no login, and takes any raft entry.
-- It exits at the end of the `with` block, or with the agent.
+There are two kinds:
+
+- `scratch_etcd` starts a cluster of one member that serves clients on loopback. A restore test uses it.
+- `follower` starts a member that serves no client, and only applies the raft entries that it is sent. A replay uses it.
+
+For both:
+
+- The ports are free ones that no client knows. etcd inherits neither AWS credentials nor `ETCD_…` variables.
+- The peer port accepts any raft entry without a login, so other users must not reach it. It is therefore a Unix socket
+  in the data directory's parent folder, which the caller must keep private.
+- etcd exits at the end of the `with` block, or with the agent.
 """
 
 from __future__ import annotations
@@ -35,7 +42,7 @@ from agent.system.child_process import attached
 
 LOOPBACK = "127.0.0.1"
 NO_PEER = url_of("http", LOOPBACK, 2380)
-"""Only advertised: a member never dials itself."""
+"""The peer URL that etcd advertises. Nothing connects to it, because a member never dials itself."""
 NO_QUOTA = "-1"
 """A copy must not raise the alarm NOSPACE, whatever its size."""
 
@@ -49,6 +56,7 @@ LONGEST_POLL_SECONDS = 0.05
 
 MESSAGE_SECONDS = 10.0
 """The timeout for delivering one raft message."""
+# The timeouts of each read that tests whether etcd serves yet.
 PROBE_DEADLINES = Deadlines(status=timedelta(seconds=1), read=timedelta(seconds=1), change=timedelta(seconds=1))
 AUTHENTICATION_ERRORS = ("user name is empty", "permission denied")
 """etcd rejects a read with these only after the read has passed the quorum, so they prove that it serves."""
@@ -65,11 +73,13 @@ def scratch_etcd(
 ) -> Iterator[ClientUrl]:
     """Start etcd and yield its URL once it serves linearizable reads. Stop it with SIGTERM, which flushes its files.
 
-    `extra` holds flag names without leading dashes, and their values. The log is written beside the data directory. The
-    thread that enters the block must also leave it (see `child_process`).
+    `name` is the member's name. `extra` holds flag names without leading dashes, and their values; they override those
+    of `_environment`. The log is written beside the data directory. The thread that enters the block must also leave
+    it, because etcd is killed when that thread ends (`attached`).
 
-    Raise `exit_error` if etcd exits before it serves. Raise Unavailable if it does not serve within the deadline (by
-    default `timeout_for`), or if it exits before the block ends: its files may be incomplete then.
+    If etcd exits before it serves, raise Refused or Unavailable, as `exit_error` chooses. Raise Unavailable if it does
+    not serve within `deadline` (by default `timeout_for`). Also raise Unavailable if it exits before the block ends, or
+    does not stop cleanly: its files may be incomplete then.
     """
     deadline = deadline or timeout_for(data_dir)
     with _started(binary, data_dir, name, extra) as (process, port, _):
@@ -91,7 +101,7 @@ class Follower:
     process: subprocess.Popen[bytes]
     data_dir: Path
     peer_socket: Path
-    deadline: timedelta
+    deadline: timedelta  # how long each `send` or `wait_until` may take
 
     def send(self, message: bytes, headers: Mapping[str, str]) -> None:
         """Deliver a raft message, as soon as etcd listens. Raft ignores one that arrives twice."""
@@ -132,9 +142,13 @@ def _connect(client: socket.socket, path: Path) -> None:
 def follower(
     binary: str | Path, data_dir: Path, name: str, extra: tuple[tuple[str, str], ...], deadline: timedelta
 ) -> Iterator[Follower]:
-    """Start an etcd without a client port, and kill it at the end of the block.
+    """Start an etcd without a client port, and yield it at once, even if it does not listen yet.
 
-    Its data directory must list a second voter that does not exist. Only that keeps it from becoming the leader.
+    Its data directory must list a second voter that does not exist. Only that keeps it from becoming the leader, which
+    would let leases expire and so change the data.
+
+    At the end of the block etcd is killed, and writes nothing more. So the caller must first wait until the database
+    has all that it needs.
     """
     flags = (*extra, ("listen-client-urls", "unix://client:0"))  # a socket file in the private folder, and no port
     with _started(binary, data_dir, name, flags) as (process, _, peer_socket):
@@ -192,7 +206,10 @@ def inherited_environment() -> dict[str, str]:
 
 
 def timeout_for(data: Path, more_bytes: int = 0) -> timedelta:
-    """Return the timeout for a start or a restore: one minute, plus one per GB (measured: 14 s on an idle host)."""
+    """Return the timeout for a start or a restore on this file or folder: one minute, plus one minute per GB.
+
+    A start was measured at up to 14 s per GB. `more_bytes` will be added to the data, such as a replay's entries.
+    """
     with durable_files.refusing(f"reading {data}"):
         files = [data] if data.is_file() else [path for path in data.rglob("*") if path.is_file()]
         size_bytes = more_bytes + sum(path.stat().st_size for path in files)
@@ -246,7 +263,7 @@ def _wait_until(
 def _serves(client: EtcdClient, endpoint: ClientUrl) -> bool:
     """Return whether etcd answers a linearizable read, even if only to reject the client."""
     try:
-        client.membership(endpoint)
+        client.membership(endpoint)  # it begins with a linearizable read
     except (Unavailable, Refused) as trouble:
         return any(text in str(trouble) for text in AUTHENTICATION_ERRORS)
     return True
@@ -257,6 +274,7 @@ def _stop_cleanly(process: subprocess.Popen[bytes]) -> bool:
     if process.poll() is not None:
         return False
     process.terminate()
+    # A return code of `-SIGTERM` means that the process ended by that signal, which is the stop that was asked for.
     return _wait_for_exit(process, AFTER_SIGTERM.total_seconds()) and process.returncode in (0, -signal.SIGTERM)
 
 

@@ -1,7 +1,12 @@
 """Finds causes that would keep etcd from starting on this instance, whatever its data.
 
-Only an observed cause is reported. An error that proves none (no permission, an address that is not local) raises
-`Refused`, which the caller treats as unknown.
+An etcd that keeps exiting may have damaged data, or its instance may be at fault. These tests tell the two apart, so
+that good data is not blamed. They also run before a planned restart, to see whether etcd would come back.
+`find_failure` tests the binary, the disk and the ports. `FlagTrials` tests the operator's flags and the TLS files.
+
+Only a cause that was observed is returned as a `StartFailure`. Any other error, such as a missing permission or an
+address that is not local, raises `Refused`. The caller then has an unknown fact, and does not take the instance for
+healthy.
 """
 
 from __future__ import annotations
@@ -36,13 +41,18 @@ FAILING = frozenset({errno.EIO, errno.EROFS, errno.ENXIO, errno.ENODEV})
 def find_failure(
     root: Path, address: str, ports: Sequence[int], etcd_version: Callable[[], str]
 ) -> StartFailure | None:
-    """Return the first cause found: a missing binary, a full or failing disk, or a port in use."""
+    """Return the first cause found: a missing binary, a full or failing disk, or a port in use. None: there is none.
+
+    `root` is the data root, and must exist. `ports` must be free at `address`, so the caller leaves out those that its
+    running etcd holds. `etcd_version` runs the binary, and is called only to see whether that works.
+    """
     try:
         etcd_version()
     except Refused as refused:
         return StartFailure(StartFailureKind.BINARY, str(refused))
 
     failure = _disk_failure(root) or _port_failure(address, ports)
+    # Missing access has no `StartFailureKind`, so it raises. It is tested last, so that it cannot hide a known cause.
     if failure is None:
         _require_access(root / "data")
     return failure
@@ -61,14 +71,18 @@ def _require_access(data: Path) -> None:
 
 
 class FlagTrials:
-    """A cached test for flags that keep etcd from starting. Each trial starts an etcd."""
+    """Tests whether the operator's flags or the TLS files keep etcd from starting.
+
+    A *trial* starts a temporary etcd with those flags on an empty directory (`try_flags`). That is too slow to repeat
+    in every round, so the last result is kept.
+    """
 
     def __init__(self, binary: str, settings: EtcdSettings) -> None:
         self._binary = binary
         self._settings = settings
 
         # The last trial.
-        self._arguments: tuple[str, bool, bool] | None = None  # those of `failure`; None: a new trial is due
+        self._arguments: tuple[str, bool, bool] | None = None  # what `failure` was called with; None: a trial is due
         self._result: StartFailure | Unknown | None = None  # None: it passed; Unknown: the trial itself failed
         self._tried_at = 0.0  # by `perf_counter`
 
@@ -79,9 +93,11 @@ class FlagTrials:
     def failure(self, version: str, *, has_failed: bool, has_data: bool = True) -> StartFailure | None:
         """Return the failure that the flags cause, if any. Raise Unavailable if the trial could not tell.
 
-        `has_failed`: the real etcd has exited with an error. `has_data`: it did so on a member's data.
+        `version` is that of the installed etcd. `has_failed` says that the real etcd has exited with an error, and
+        `has_data` that it had a member's data then. With these two, the trial looks for more causes (see `_try`).
         """
-        # A trial that passed holds until `forget`. Any other is repeated after a while.
+        # A trial that passed is reused until `forget`, or until the arguments change. Any other trial is also repeated
+        # after `TRIAL_RETRY_SECONDS`, because its cause may have been fixed.
         arguments = (version, has_failed, has_data)
         is_stale = self._result is not None and perf_counter() - self._tried_at >= TRIAL_RETRY_SECONDS
         if is_stale or arguments != self._arguments:
@@ -95,8 +111,10 @@ class FlagTrials:
 
     def _try(self, version: str, *, has_failed: bool, has_data: bool) -> StartFailure | Unknown | None:
         """Run a trial, and return the failure that it shows, None, or why it could not run."""
-        # etcd's own unit may have access to a file that the trial cannot open. So such a file counts as the cause only
-        # if the real etcd has failed too, on data that would otherwise be blamed for it.
+        # `REFUSED`: etcd rejects the flag, which is always a cause. `NO_ACCESS`: the trial cannot open a file that the
+        # flag names. The real etcd runs in its own unit, and may well have access to that file. So `NO_ACCESS` counts
+        # only if the real etcd has failed too, and has data that would otherwise be blamed. Without data it must not
+        # count: a false cause would keep the instance from ever joining.
         fatal = (Effect.REFUSED, Effect.NO_ACCESS) if has_failed and has_data else (Effect.REFUSED,)
         tls = self._settings.tls if has_failed else None  # the TLS files are suspected only after a real failure
         try:
@@ -142,7 +160,11 @@ def _port_failure(address: str, ports: Sequence[int]) -> StartFailure | None:
 
 
 def is_in_use(address: str, url: PeerUrl, own: Sequence[int]) -> bool:
-    """Return whether the URL's port is one of etcd's other ports (`own`), or is bound by another process."""
+    """Return whether etcd could not listen on this peer URL's port. A URL without a port counts as in use.
+
+    A member whose peer URL has changed also listens on its old one, but only if that cannot make its start fail.
+    `own` are etcd's client and metrics ports, which are free now but which etcd is about to bind.
+    """
     port = urlsplit(url).port
     return port is None or port in own or _is_taken(address, port)
 

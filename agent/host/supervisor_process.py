@@ -1,11 +1,12 @@
 """Runs etcd as a child process that outlives the agent and is found again by the next agent.
 
-A file lock shows whether the local etcd is alive. The agent takes the lock, the child inherits it, and the kernel
-releases it when the last holder exits. Therefore:
+It is used if `etcd.supervisor` is "process". Without systemd, a file lock shows whether the local etcd is alive. The
+agent takes the lock, starts etcd with a copy of its descriptor, and closes its own copy. The kernel releases the lock
+when the last copy is closed, which is when etcd exits. Therefore:
 
 - An agent that is killed right after the fork cannot leave an etcd that the next agent misses.
-- A reused process ID is never mistaken for etcd. The ID in the lock file is only a hint: the process must also have the
-  file open and etcd's environment.
+- A reused process ID is never mistaken for etcd. The ID in the lock file is only a hint. A process counts as etcd only
+  if it has the lock file open, and has `ETCD_DATA_DIR` in its environment.
 - A second etcd cannot start on the same data directory.
 """
 
@@ -34,7 +35,7 @@ INHERITED = ("PATH", "HOME", "TMPDIR", "TZ", "GODEBUG", "GOGC", "GOMAXPROCS", "G
 """The variables that etcd inherits from the agent. They exclude AWS credentials and `ETCD_…`."""
 
 LOCK_TIMEOUT = timedelta(seconds=1)
-"""The time to wait for the lock. The command `plan`, or an agent that is being replaced, may hold it to test it."""
+"""How long a start waits for the lock. The command `plan`, or another agent, may hold it briefly in `_is_held`."""
 
 HOLDER_TIMEOUT = timedelta(milliseconds=500)
 """The time to wait for a starting or exiting process, which holds the lock but cannot be identified."""
@@ -42,6 +43,7 @@ HOLDER_TIMEOUT = timedelta(milliseconds=500)
 NO_WAIT = timedelta(0)
 
 AFTER_SIGKILL = timedelta(seconds=10)
+"""How long a stop waits for the exit after SIGKILL."""
 
 
 class ProcessSupervisor:
@@ -53,9 +55,11 @@ class ProcessSupervisor:
         self._lock = data_root / "etcd.lock"
         self._log = log
         self._clock = clock
+
         self._child: subprocess.Popen[bytes] | None = None  # the last etcd that this agent started
-        self._known_pid: int | None = None  # of the lock's holder, as last seen
-        self._earlier_etcd: linux.WatchedProcess | None = None  # the etcd that an earlier agent started
+        self._known_pid: int | None = None  # of the etcd that held the lock when last seen; None: the lock was free
+        # An etcd that an earlier agent started. It is kept only for its exit code, and unused once there is a `_child`.
+        self._earlier_etcd: linux.WatchedProcess | None = None
 
     # ---- state -----------------------------------------------------------------------------------------------------
 
@@ -65,7 +69,8 @@ class ProcessSupervisor:
         with durable_files.refusing(f"looking for the process that holds {self._lock}"):
             for _ in range(HOLDER_TIMEOUT // pause):
                 held = self._is_held()
-                # A free lock means that etcd has exited, so its exit code is worth a short wait.
+                # A free lock means that etcd has exited, so its exit code is worth a short wait. While the lock is
+                # held, the code is not used, and the call only keeps an exited child from staying a zombie.
                 exit_code = self._reap(NO_WAIT if held else HOLDER_TIMEOUT)
                 if not held:
                     self._known_pid = None
@@ -81,7 +86,10 @@ class ProcessSupervisor:
         raise Unavailable(UnknownReason.FAILED, message)
 
     def _is_held(self) -> bool:
-        """Return whether a process holds the lock. It asks for a shared lock, so two callers do not see each other."""
+        """Return whether etcd holds the lock, or an agent that is just starting etcd.
+
+        Those hold it exclusively. This test takes only a shared lock, so two tests at once do not see each other.
+        """
         try:
             descriptor = os.open(self._lock, os.O_RDONLY | os.O_CLOEXEC)
         except FileNotFoundError:
@@ -92,10 +100,12 @@ class ProcessSupervisor:
             os.close(descriptor)
 
     def _reap(self, timeout: timedelta) -> int | None:
-        """Return the exit code of this agent's last etcd, or else of an earlier agent's. None: it runs, or is unknown.
+        """Return the exit code of this agent's last etcd, or else of an earlier agent's.
 
-        etcd also exits with 0 after its removal from the cluster, so 0 does not prove that it was asked to stop.
-        Linux releases a process's lock slightly before it notifies the parent, hence the timeout.
+        None means that etcd still runs, or that its exit code is not known. The code 0 does not prove that etcd was
+        asked to stop: it also exits with 0 after its removal from the cluster.
+
+        Linux releases a process's lock slightly before it notifies the parent. `timeout` is the time to wait for that.
         """
         if self._child is not None:
             with suppress(subprocess.TimeoutExpired):
@@ -110,7 +120,8 @@ class ProcessSupervisor:
         lock = self._lock.stat()
         for pid in self._candidates():
             if _is_local_etcd(pid, lock):
-                # This agent has not started that process, so it needs a pidfd to learn its exit code later.
+                # `_spawn` sets `_known_pid`, so any other ID is of an etcd that this agent has not started. Only a
+                # parent can wait for a process, so watch it through a pidfd to learn its exit code later.
                 if pid != self._known_pid:
                     with suppress(OSError):
                         self._earlier_etcd = linux.WatchedProcess(pid)
@@ -129,6 +140,7 @@ class ProcessSupervisor:
     # ---- start -----------------------------------------------------------------------------------------------------
 
     def start(self, environment: Mapping[str, str]) -> None:
+        """Start etcd with these variables, and return once its process exists. Raise Refused if one runs already."""
         binary = shutil.which(self._binary)
         if binary is None:
             raise Refused(
@@ -152,7 +164,7 @@ class ProcessSupervisor:
 
     def _spawn(self, binary: str, environment: Mapping[str, str], lock: int) -> None:
         """Start etcd in its own session. It inherits the lock, and its PID is written to the lock file."""
-        self._reap(HOLDER_TIMEOUT)  # the previous child, before it is forgotten
+        self._reap(HOLDER_TIMEOUT)  # collect the previous child before `_child` is replaced, so that it is no zombie
         inherited = {name: os.environ[name] for name in INHERITED if name in os.environ}
         with self._log.open("ab") as log:
             self._child = subprocess.Popen(
@@ -167,14 +179,17 @@ class ProcessSupervisor:
             )
 
         self._known_pid = self._child.pid
-        with suppress(OSError):  # only a hint, and etcd runs already
+        with suppress(OSError):  # the ID is only a hint, and etcd runs already, so the start must not fail here
             os.ftruncate(lock, 0)
             os.pwrite(lock, f"{self._child.pid}\n".encode(), 0)
 
     # ---- stop ------------------------------------------------------------------------------------------------------
 
     def stop(self, timeout: timedelta) -> None:
-        """Stop etcd and wait for it. Allow at least 30 s: it transfers leadership and closes its log first."""
+        """Stop etcd with SIGTERM, and with SIGKILL after `timeout`. Return once it has exited and the lock is free.
+
+        The caller should allow at least 30 s, because etcd first transfers its leadership and closes its log.
+        """
         state = self.state()
         if isinstance(state, EtcdStopped):
             return
@@ -194,6 +209,7 @@ class ProcessSupervisor:
         except ProcessLookupError:
             return True
 
+        # The pidfd stays with one process. So check that this process is etcd after the pidfd is open, and not before.
         try:
             if not _is_local_etcd(pid, self._lock.stat()):
                 return True  # etcd has exited, and its process ID was reused
@@ -215,9 +231,10 @@ def _try_lock(descriptor: int, kind: int) -> bool:
 
 
 def _is_local_etcd(pid: int, lock: os.stat_result) -> bool:
-    """Return whether the process has etcd's environment and has this lock open. An agent has only the latter.
+    """Return whether the process has etcd's environment and has this lock file open.
 
-    Return False if its entries in /proc cannot be read.
+    The open file alone is not enough: an agent also opens it, to test or take the lock. Return False if the process's
+    entries in /proc cannot be read, as with another user's process.
     """
     with suppress(OSError):
         return b"ETCD_DATA_DIR=" in Path(f"/proc/{pid}/environ").read_bytes() and _has_open(pid, lock)

@@ -1,9 +1,11 @@
 """Runs etcd as a systemd unit. The agent writes its environment file and calls `systemctl`.
 
 - The unit must read `DATA_ROOT/etcd.env` (EnvironmentFile=).
-- The unit must have Restart=no. The agent decides when a member may start, and a removed member exits with 0.
+- The unit must have Restart=no. Only the agent can tell whether a member may start again: a removed member must not,
+  although it exits with 0.
 - Every call has a timeout. The result of a start or stop is read back from systemd, never assumed.
-- Each call starts a process, and costs more than a whole round. So /proc is asked whether a known etcd still runs.
+- A call of `systemctl` starts a process, and costs more than a whole round. So `state` remembers a running etcd, and
+  asks /proc whether that process still runs. `start` and `stop` always ask systemd.
 """
 
 from __future__ import annotations
@@ -22,6 +24,7 @@ from agent.model.known import UnknownReason
 from agent.system import durable_files
 from agent.system.programs import run_program
 
+# The unit's properties that `systemctl show` is asked for. Those that begin with `ExecMain` describe etcd's last exit.
 FILES = "EnvironmentFiles"  # one line per file, such as "/var/lib/etcd/etcd.env (ignore_errors=no)"
 PROPERTIES = (
     *("LoadState", "ActiveState", "SubState", "MainPID", "ExecMainStatus", "ExecMainExitTimestampMonotonic"),
@@ -31,9 +34,9 @@ PROPERTIES = (
 BINARY = "AGENT_ETCD_BINARY"
 """The variable in the environment file that tells the unit which etcd to run."""
 
-CALL_TIMEOUT = timedelta(seconds=10)
-START_TIMEOUT = timedelta(seconds=10)
-POLL = timedelta(milliseconds=100)
+CALL_TIMEOUT = timedelta(seconds=10)  # for one call of `systemctl`
+START_TIMEOUT = timedelta(seconds=10)  # until etcd's process exists, not until it serves
+POLL = timedelta(milliseconds=100)  # the pause between two questions while a start or a stop is awaited
 RECHECK = timedelta(seconds=30)
 """While the same etcd runs, systemd is asked only this often.
 
@@ -46,7 +49,7 @@ NO_SYSTEMD = ("Failed to connect to bus", "System has not been booted with syste
 
 
 class _Sighting(NamedTuple):
-    """A running etcd that systemd has named."""
+    """The last answer of systemd, if it was that etcd runs. `state` reuses it for up to `RECHECK`."""
 
     state: EtcdRunning
     start_time: bytes  # of the process; it shows that the process ID still belongs to the same process
@@ -91,18 +94,21 @@ class SystemdSupervisor:
         pid = shown["MainPID"]
         active = shown["ActiveState"]
 
-        # An etcd may still run in a masked unit. systemd shows no environment file for that, so none is checked.
+        # An operator can mask the unit while its etcd runs, so the state of a masked unit is still reported. systemd
+        # shows no environment file for such a unit, so the file is checked only for a loaded one.
         if shown["LoadState"] not in ("loaded", "masked"):
             raise Refused(f'{self._unit} is {shown["LoadState"]}: install it, or set etcd.supervisor to "process"')
         if shown["LoadState"] == "loaded" and not self._reads_environment_file(shown[FILES]):
             raise Refused(self._wrong_root_message(shown[FILES]), UnknownReason.OURS)
 
+        # systemd shows the process ID 0 if the unit has no process.
         if pid != "0":
             return EtcdRunning(int(pid))
         if shown["SubState"] == "auto-restart":
             raise Unavailable(UnknownReason.OURS, f"systemd restarts {self._unit} by itself: set Restart=no in it")
         if active in ("inactive", "failed"):
-            # Another result does not rule out a lack of memory, so that is left unknown (see `memory_kills`).
+            # Only the result "oom-kill" proves a lack of memory. Any other result does not rule it out, so the value is
+            # then None. `agent.host.memory_kills` can still find such a kill in the kernel's count.
             out_of_memory = True if shown.get("Result") == "oom-kill" else None
             return EtcdStopped(_exit_code(shown), out_of_memory=out_of_memory)
 
@@ -116,7 +122,11 @@ class SystemdSupervisor:
         return any(self._environment_file.resolve() == path.resolve() for path in read)
 
     def _wrong_root_message(self, files: str) -> str:
-        """Explain a unit that uses another data root. It would ignore the agent, and its data would seem lost."""
+        """Return the error message for a unit that reads its environment file from another data root.
+
+        Such a unit would ignore what the agent writes. The agent would also look for the member's data in the wrong
+        folder, and take it for lost.
+        """
         read = files.partition(" (")[0] or "no file"
         hint = (
             "was etcd.data_root changed? Put it back, or move the whole folder and the unit's EnvironmentFile= with it"
@@ -124,6 +134,7 @@ class SystemdSupervisor:
         return f"{self._unit} reads {read} and not {self._environment_file}: {hint}"
 
     def start(self, environment: Mapping[str, str]) -> None:
+        """Start the unit with these variables. Return once etcd's process has started, even if it has exited again."""
         if isinstance(self._shown_state(), EtcdRunning):
             raise Refused(f"{self._unit} runs already", UnknownReason.FAILED)
 
@@ -153,7 +164,10 @@ class SystemdSupervisor:
             raise Unavailable(UnknownReason.TIMEOUT, f"{self._unit} was asked to stop, and still runs")
 
     def _wait(self, timeout: timedelta, until: Callable[[EtcdProcess], bool]) -> bool:
-        """Poll until the condition holds, and return False on timeout. Transitional states are ignored."""
+        """Poll until the unit's state satisfies `until`, and return False on timeout.
+
+        Unavailable only leads to the next poll, because `_shown_state` raises it while the unit is between two states.
+        """
         for _ in range(max(1, timeout // POLL)):
             try:
                 if until(self._shown_state()):
@@ -176,7 +190,10 @@ class SystemdSupervisor:
         return shown
 
     def _run_systemctl(self, verb: str, *arguments: str) -> str:
-        """Run systemctl and return its output. A failure raises, except that of `reset-failed`, a mere precaution."""
+        """Run systemctl and return its output.
+
+        A failure raises. Only an error exit of `reset-failed` is ignored: the start that follows may work without it.
+        """
         command = [self._systemctl, verb, *arguments]
         doing = f"systemctl {verb} {self._unit}"
         try:
@@ -191,6 +208,7 @@ class SystemdSupervisor:
 
 
 def _translate_error(doing: str, stderr: str) -> Refused | Unavailable:
+    """Return Refused if systemctl's message shows that nothing was done for a lasting reason, and else Unavailable."""
     if any(denial in stderr for denial in DENIALS):
         return Refused(f"{doing} was denied ({stderr}): the package's polkit rule allows it to the user etcd")
     if any(text in stderr for text in NO_SYSTEMD):
@@ -212,9 +230,9 @@ def _start_time(pid: int) -> bytes:
 
 
 def _exit_code(shown: Mapping[str, str]) -> int | None:
-    """Return the exit code of the last run, or None for a unit that never ran, for which systemd shows 0.
+    """Return the exit code of the last run. After a signal, it is the signal's negated number, as in `subprocess`.
 
-    A signal is negative, as in `subprocess`.
+    Return None if the unit never ran. systemd shows 0 then, which would look like a clean exit.
     """
     status = shown.get("ExecMainStatus", "")
     never_ran = shown.get("ExecMainExitTimestampMonotonic", "0") == "0"

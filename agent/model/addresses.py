@@ -1,12 +1,17 @@
 """IP addresses as text: their canonical spelling, their form in URLs, and the address family that etcd uses.
 
+The setting `etcd.address_family` and the member's data decide the family:
+
 setting       data on the disk      the instance has     etcd uses
 auto          none                  IPv4 (and IPv6)      IPv4
 auto          none                  IPv6 only            IPv6
 auto          of an IPv6 member     both                 IPv6: existing data keeps its family
-auto          of an IPv4 member     IPv6 only            nothing: the operator must change the setting
+auto          of an IPv4 member     IPv6 only            no address: the operator must change the setting
 ipv4, ipv6    any                   that family          that family
-ipv4, ipv6    any                   only the other one   nothing
+ipv4, ipv6    any                   only the other one   no address
+
+`wanted` applies the first two columns. The client of IMDS compares its result with the instance's addresses, and raises
+`NoAddress` if none fits.
 
 A new setting applies from etcd's next start. While etcd runs, its data's family stays in use.
 """
@@ -37,7 +42,7 @@ class RequiredFamily:
     """The address family that this instance must use, and why."""
 
     family: Family | None = None  # None: IPv4 if the instance has it, else IPv6
-    because: str = ""
+    because: str = ""  # for the error message if the instance has no address of that family
 
 
 def wanted(setting: str, data_peer_url: str | None, runs: Callable[[], bool] = lambda: False) -> RequiredFamily:
@@ -55,6 +60,7 @@ def wanted(setting: str, data_peer_url: str | None, runs: Callable[[], bool] = l
     if is_explicit and (fits_the_data or not runs()):
         return RequiredFamily(Family(setting), f'etcd.address_family is "{setting}"')
 
+    # From here on, the setting is "auto", or it must wait until the running etcd has stopped.
     if data_family is None:
         return RequiredFamily()
 

@@ -1,4 +1,11 @@
-"""The DNS records through which clients find the cluster, as Route 53 record sets."""
+"""The DNS records through which clients find the cluster, as Route 53 record sets.
+
+The operator chooses one name for the cluster. Its A and AAAA records list the voters' addresses. Its SRV record lists a
+host name and a port for each voter, and each host name has an address record of its own. `DnsNames.of` has an example.
+
+The leader's agent writes these records. If it does not, the followers' agents write a `DnsNames.correction`. No record
+set is ever deleted. `agent.decide.clients.dns` has the rules.
+"""
 
 from __future__ import annotations
 
@@ -40,13 +47,17 @@ class RecordSet:
 class DnsNames:
     """The DNS names that the operator wants published."""
 
-    name: str  # with a trailing dot
+    name: str  # the cluster's name, with a trailing dot
     ttl: timedelta
-    services: tuple[str, ...] = (PLAIN_SERVICE,)  # both while the members answer plain text and TLS
+    # The SRV records to write: `PLAIN_SERVICE` or `TLS_SERVICE`, or both while the members accept plain text and TLS.
+    services: tuple[str, ...] = (PLAIN_SERVICE,)
 
     @property
     def watched(self) -> tuple[tuple[str, RecordType], ...]:
-        """The names and types of the record sets that are read and compared with the desired ones."""
+        """The names and types of the record sets that are read and compared with the desired ones.
+
+        The host names are left out, because a host name's address never changes.
+        """
         srv = ((f"{service}.{self.name}", RecordType.SRV) for service in self.services)
         return (self.name, RecordType.A), (self.name, RecordType.AAAA), *srv
 
@@ -66,7 +77,8 @@ class DnsNames:
         hosts = {address: f"{_label(address)}.{self.name}" for address, _ in endpoints}
         records = {RecordSet(host, _type(address), seconds, frozenset({address})) for address, host in hosts.items()}
 
-        # The cluster's name has an A record for the IPv4 addresses, and an AAAA record for the IPv6 ones.
+        # The cluster's name has an A record for the IPv4 addresses, and an AAAA record for the IPv6 ones. A family
+        # without an address gets no record set, so an older one of that family stays until an operator deletes it.
         for kind in set(map(_type, hosts)):
             addresses = frozenset(address for address in hosts if _type(address) is kind)
             records.add(RecordSet(self.name, kind, seconds, addresses))
@@ -80,8 +92,9 @@ class DnsNames:
     ) -> frozenset[RecordSet]:
         """Return the record sets that a follower's agent writes if the leader's agent has not. Empty: nothing to do.
 
-        They add the address of the voter `own`, and drop the addresses that belong to no voter. Any other voter's
-        address stays only if it is published already.
+        `own` is that follower. The record sets add its address, and drop the addresses that belong to no voter. Any
+        other voter's address stays if it is published, and stays out if it is not. A follower does not judge whether
+        another voter serves, because agents with different views of the network would keep overwriting each other.
         """
         published_addresses = {
             value for record_set in published if record_set.name == self.name for value in record_set.values
@@ -111,6 +124,7 @@ def _label(address: str) -> str:
     return "ip-" + re.sub("[.:]", "-", ip_address(address).exploded)
 
 
+# Its groups are an IPv6 address without its brackets, any other host, and the port. Only one of the first two matches.
 CLIENT_URL = re.compile(r"\w+://(?:\[([^\]]+)\]|([^\[\]:/]+)):([0-9]+)/?", re.ASCII)
 
 
@@ -128,5 +142,5 @@ def endpoint_of(url: ClientUrl) -> tuple[str, int] | None:
 
 
 def _endpoints_of(members: Iterable[Member]) -> frozenset[tuple[str, int]]:
-    """Return the IP addresses and ports of these members, skipping those without an IP address."""
+    """Return the IP address and port of each member's first client URL. Skip a member whose URL has no IP address."""
     return frozenset(filter(None, (endpoint_of(url) for member in members for url in member.client_urls[:1])))

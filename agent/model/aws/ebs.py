@@ -14,11 +14,13 @@ from agent.model.faults import Refused
 from agent.model.ids import InstanceId, VolumeId
 from agent.model.known import UnknownReason
 
-CLUSTER_TAG = "etcd-asg-agent:cluster"  # this tag and the next name the cluster: see `Owner`
-BUCKET_TAG = "etcd-asg-agent:bucket"
-CREATED_FOR_TAG = "etcd-asg-agent:created-for"
-RETIRED_TAG = "etcd-asg-agent:retired"
+# The tags of a kept volume.
+CLUSTER_TAG = "etcd-asg-agent:cluster"  # `Owner.cluster`
+BUCKET_TAG = "etcd-asg-agent:bucket"  # `Owner.bucket`
+CREATED_FOR_TAG = "etcd-asg-agent:created-for"  # the ID of the instance that created the volume
+RETIRED_TAG = "etcd-asg-agent:retired"  # only its presence counts
 NAME_TAG = "Name"
+
 OWN_PREFIX = "etcd-asg-agent:"
 RESERVED = ("aws:", OWN_PREFIX)  # the prefixes of tags that are never copied to a kept volume
 MOST_TAGS = 50
@@ -81,8 +83,8 @@ class EbsVolume:
     created_at: datetime
     tags: Mapping[str, str] = field(default_factory=dict)
     attachments: tuple[Attachment, ...] = ()  # without those that have ended
-    copy_of: str = ""  # the snapshot or the volume that it was created from
-    multi_attach: bool = False
+    copy_of: str = ""  # the EBS snapshot or the volume that it was created from; "": it was created empty
+    multi_attach: bool = False  # several instances can attach it at the same time
     encrypted: bool = True
 
     @property
@@ -100,9 +102,11 @@ class EbsVolume:
 
 
 def missing_user_tags(kept: EbsVolume, instance: InstanceId, listed: Sequence[EbsVolume]) -> dict[str, str]:
-    """Return the launch template's tags for volumes that the kept volume lacks, or has with another value.
+    """Return the tags to write to the kept volume, so that it has the same tags as the instance's other volumes.
 
-    The template does not create a kept volume, so it does not tag it either. `listed` are the instance's volumes.
+    An operator sets tags for volumes in the launch template. The template does not create a kept volume, so it does not
+    tag it either. The result has each such tag that `kept` lacks, or has with another value. `listed` are the volumes
+    that are attached to `instance`.
     """
     # Find the template's tags on the volumes that it has created: those that are deleted with the instance, which is
     # usually only the root volume. A tag counts only if all these volumes have it.
@@ -117,6 +121,7 @@ def missing_user_tags(kept: EbsVolume, instance: InstanceId, listed: Sequence[Eb
         for tag in volume.tags.items()
         if all(tag in other.tags.items() for other in launched)
     )
+    # A kept volume has a `Name` of its own.
     wanted = {key: value for key, value in shared if key != NAME_TAG and not key.lower().startswith(RESERVED)}
 
     # Stay within EC2's limit, and leave room for the tag of a retirement. A changed value takes no room.
@@ -128,7 +133,10 @@ def missing_user_tags(kept: EbsVolume, instance: InstanceId, listed: Sequence[Eb
 
 @dataclass(frozen=True, slots=True)
 class Owner:
-    """The cluster that kept volumes belong to. Two clusters may have the same name in different buckets."""
+    """The cluster that kept volumes belong to.
+
+    The name alone does not identify it, because two clusters may have the same name in different buckets.
+    """
 
     cluster: str
     bucket: str  # BUCKET/PREFIX, or BUCKET
@@ -142,11 +150,12 @@ class Owner:
         return {CLUSTER_TAG: self.cluster, BUCKET_TAG: self.bucket}
 
     def owns(self, volume: EbsVolume) -> bool:
+        """Return whether the volume has both of this cluster's tags."""
         return self.tags.items() <= volume.tags.items()
 
 
 class VolumeRefused(Refused):
-    """EC2 refused a call because of the state of a volume or of a device name. The permissions are in order."""
+    """EC2 refused a call because of a volume, a device name or a quota, and not for lack of a permission."""
 
     def __init__(self, detail: str) -> None:
         super().__init__(detail, UnknownReason.OURS)
@@ -161,7 +170,7 @@ class DeviceTaken(VolumeRefused):
 
 
 class TokenSpent(VolumeRefused):
-    """The client token belongs to a volume that was deleted, or that was created with other settings."""
+    """CreateVolume cannot use this ClientToken again: its volume was deleted, or was created with other settings."""
 
 
 class OverQuota(VolumeRefused):

@@ -1,4 +1,16 @@
-"""The fleet: the instances that have, had or may have a member, as EC2 and Auto Scaling describe them."""
+"""The fleet: the instances that have, had or may have a member, as EC2 and Auto Scaling describe them.
+
+An instance has two states. `state` is EC2's, and says whether it runs and still has its disk. `lifecycle` is Auto
+Scaling's, and says what its group is doing with it. A `Fleet` is a complete listing. A `FleetDescription` may be a
+partial answer, so an instance that is missing from it may still exist.
+
+These sets of instances are each a part of the one before:
+
+    live                 not shutting down or terminated, and not in a warm pool
+    up                   and pending or running
+    up_with_agent        and not in an agentless group
+    staying_with_agent   and not being terminated by its group
+"""
 
 from __future__ import annotations
 
@@ -43,14 +55,16 @@ UP = frozenset({InstanceState.PENDING, InstanceState.RUNNING})
 """The states in which an instance's agent is expected to report."""
 
 UNKNOWN_FOR = timedelta(minutes=5)
-"""How long every answer of EC2 must lack an instance ID before that counts as evidence. EC2 is eventually consistent:
-AWS advises retrying for "up to about five minutes"."""
+"""How long every answer of EC2 must lack an instance ID before that counts as evidence of a termination.
+
+EC2 is eventually consistent, so it may not know a new instance. AWS advises retrying for "up to about five minutes".
+"""
 
 TERMINATED_LISTED_FOR = timedelta(hours=1)
 """How long a terminated instance stays in DescribeInstances.
 
-So EC2 still lists a terminated instance that was launched less than this long ago. If such a young instance is missing,
-that is no sign of a termination: EC2 may not show it yet.
+An instance that was launched less than this long ago would still be listed, even if it was terminated at once. So if
+such a young instance is missing, it cannot have been forgotten after a termination: EC2 does not show it yet.
 """
 
 SHUTTING_DOWN_OR_TERMINATED = frozenset({InstanceState.SHUTTING_DOWN, InstanceState.TERMINATED})
@@ -77,7 +91,7 @@ class Instance:
     zone: str  # the availability zone
     group: str | None = None  # the Auto Scaling group's name
     lifecycle: str | None = None  # Auto Scaling's LifecycleState, e.g. `InService`, `Pending:Wait`
-    hold: Hold | None = None  # from a tag on the instance, which pauses only its own agent
+    hold: Hold | None = None  # from a tag on the instance; such a hold pauses only the agent on this instance
     protected: bool | None = None  # from scale-in; None: it is in no group, or this is unknown
     ipv6: str | None = None  # None: it has none, or EC2's answer omits it
     outsider: bool = False  # found only by its ID: it lacks the fleet's tags and is in none of the fleet's groups
@@ -88,7 +102,8 @@ class Instance:
     def awaits_its_end(self) -> bool:
         """Whether its group has begun to terminate it, and a hook can still delay that.
 
-        `group_terminates` also covers the stages after the hook. `FleetDescription.is_to_end` also looks ahead.
+        Two tests are wider. `group_terminates` is still true once the hook has ended. `FleetDescription.is_to_end` is
+        already true for a stopped instance that its group is going to replace.
         """
         return self.live and self.lifecycle in ("Terminating", "Terminating:Wait")
 
@@ -112,7 +127,7 @@ class Instance:
 
     @property
     def group_terminates(self) -> bool:
-        """Whether it is at any stage of a termination by its group: also past the hook, or retained."""
+        """Whether its group is terminating it, at any stage: also after the hook, or in `Terminating:Retained`."""
         return phase_of(self.lifecycle) is LifecyclePhase.TERMINATING
 
     @property
@@ -124,7 +139,7 @@ class Instance:
 def why_uncounted(unit: str, weights: Iterable[str]) -> str | None:
     """Return why a group's desired capacity is not a number of instances, or None if it is one.
 
-    `unit` is the group's DesiredCapacityType and `weights` has every WeightedCapacity. "" means that it is not set.
+    `unit` is the group's DesiredCapacityType, and `weights` has every WeightedCapacity. In both, "" means not set.
     """
     if unit not in ("", "units"):
         return f"its desired capacity counts {unit}, not instances (DesiredCapacityType)"
@@ -145,8 +160,8 @@ class Group:
     uncounted: str | None = None  # why the desired capacity is not a number of instances; None: it is one
     agentless: bool = False  # it has the cluster's tags but runs no agent (`agent.decide.formation.agentless_groups`)
     launches: bool = True  # False: its process `Launch` is suspended
-    replaces: bool = True  # False: it leaves a stopped instance alone, because a process for that is suspended
-    retains: bool = False  # it keeps an instance whose terminating hook is abandoned
+    replaces: bool = True  # False: a process that it needs to replace a stopped instance is suspended
+    retains: bool = False  # if a terminating hook is abandoned, it keeps the instance until an operator terminates it
     has_alarm: bool = False  # its tag asks for the metric of the CloudWatch alarm
 
 
@@ -174,7 +189,8 @@ class FleetDescription:
     def is_to_end(self, instance: Instance) -> bool:
         """Return whether the instance is going to be terminated unless an operator acts.
 
-        Its group has begun that, or will because the instance is stopped. It is False if the group retains instances.
+        That is so if its group has begun to terminate it, or will replace it because it is stopped. It is False for an
+        instance without a known group, and for a group that `retains`, which may keep the instance (`may_retain`).
         """
         group = next((listed for listed in self.groups if listed.name == instance.group), None)
         if group is None or group.retains:
@@ -216,7 +232,10 @@ class FleetDescription:
 
     @property
     def up_with_agent(self) -> tuple[Instance, ...]:
-        """`up` without the instances of agentless groups. Never use it for a proof, which must wait for all."""
+        """`up` without the instances of agentless groups.
+
+        Never use it for a proof of loss. That proof must wait for a report from every instance, of whatever group.
+        """
         agentless = self.agentless
         return tuple(instance for instance in self.up if instance.group not in agentless)
 
@@ -230,7 +249,8 @@ class FleetDescription:
 class Fleet(FleetDescription):
     """A complete listing: every instance found by tag or by group.
 
-    A client that cannot read every page raises Unavailable and never returns a shorter Fleet (`partial_listing`).
+    A client that cannot read every page raises Unavailable, and never returns a shorter Fleet. An instance that such a
+    Fleet lacked would look terminated.
     """
 
     unheard_of: frozenset[InstanceId] = frozenset()
@@ -240,28 +260,37 @@ class Fleet(FleetDescription):
 
     @property
     def forgotten(self) -> frozenset[InstanceId]:
-        """The instances that EC2 does not know, and whose termination no group remembers. A new one looks the same."""
+        """The instances that EC2 does not know, and whose termination no group remembers.
+
+        This alone proves no termination, because an instance that was only just launched looks the same.
+        """
         return self.unheard_of - self.ended_by_group
 
     def may_hold_data(self, instance: Instance) -> bool:
-        """Return whether it may hold member data: it is not terminated, and not waiting unused in a warm pool."""
-        # `returned`: the pool takes instances back on scale-in, so one in the pool may have been a member.
+        """Return whether the instance may have a member's data.
+
+        Any instance may until it is terminated, even while it is shutting down. The exception is an instance that waits
+        in a warm pool and has never been in service.
+        """
+        # If the pool takes instances back on scale-in, an instance in the pool may have been a member.
         returned = any(group.takes_back for group in self.groups if group.name == instance.group)
         return instance.state is not InstanceState.TERMINATED and (returned or not instance.in_warm_pool)
 
     @property
     def is_at_capacity(self) -> bool:
         """Whether the groups are known to have all the instances that they want, and so launch no more."""
+        # A desired capacity of 0 does not count. It is also the sum if no group is known.
         return self.uncounted is None and self.desired_capacity > 0 and self.surplus >= 0
 
     @property
     def surplus(self) -> int:
-        """How many more instances stay than are desired."""
+        """How many more instances stay than are desired: negative if some are missing. Meaningless if `uncounted`."""
         return len(self.staying_with_agent) - self.desired_capacity
 
     @property
     def undescribed_with_data(self) -> tuple[InstanceId, ...]:
         """The instances that only Auto Scaling lists, and that may have been members."""
+        # As in `may_hold_data`. But `undescribed` does not name the instance's group, so any group's pool counts.
         returned = any(group.takes_back for group in self.groups)
         return tuple(name for name, state in self.undescribed if returned or phase_of(state) not in IN_WARM_POOL)
 
@@ -271,8 +300,12 @@ class Fleet(FleetDescription):
         return tuple(instance for instance in self.instances if instance.live and not instance.in_warm_pool)
 
     def updated(self, news: FleetDescription) -> Fleet:
-        """Return this listing updated from a later, partial answer, which may also add instances and groups."""
-        # Auto Scaling still gives the lifecycle state of an instance that EC2 does not describe.
+        """Return this listing updated from a later, partial answer, which may also add instances and groups.
+
+        Nothing is removed: an instance or a group that a partial answer lacks may still exist.
+        """
+        # An instance that EC2 does not describe in `news` keeps its old description. Only its lifecycle state is
+        # updated, because Auto Scaling still gives that.
         known = (
             replace(instance, lifecycle=news.lifecycle_of(instance.id) or instance.lifecycle)
             for instance in self.instances

@@ -1,8 +1,11 @@
 """AWS settings that can terminate several members at once: how to detect each, its consequence, and its fix.
 
-`HAZARDS` is the table. `agent.aws.hazards` reads the settings; the doctor and the running agent show the findings.
-Only `agent.decide.lifecycle.hung_instances` decides by them. A setting that could not be read is unknown:
-neither harmful nor safe.
+`agent.aws.hazards` reads the settings into an `AwsSettings`. `HAZARDS`, at the end of this file, has one row for each
+kind of harmful setting. `found` applies the rows to each group, and `doctor` and the running agent show the findings.
+Of the rules, only `agent.decide.lifecycle.hung_instances` decides by them.
+
+A setting that could not be read is neither harmful nor safe. It gives no finding, so an empty result of `found` does
+not prove that all is well. `verdicts` and `unread` say what is unknown.
 """
 
 from __future__ import annotations
@@ -17,7 +20,7 @@ from agent.model.known import Unknown
 
 
 class Hazard(StrEnum):
-    """A kind of harmful setting. A metric label and the name of a doctor check, so the set is fixed."""
+    """A kind of harmful setting. The values are metric labels and `doctor`'s checks, so they must not change."""
 
     APPLICATION_CHECK = "application-status-check"
     BALANCER_CHECK = "load-balancer-health-check"
@@ -35,7 +38,7 @@ class Hazard(StrEnum):
 class Source(StrEnum):
     """A source of settings. Each is read by a separate call, which can fail independently."""
 
-    GROUP = "the group's settings"
+    GROUP = "the group's settings"  # never in `unread`: if this call fails, there is no `AwsSettings` at all
     HOOKS = "the group's lifecycle hooks"
     REFRESHES = "the group's instance refreshes"
     ACCOUNT = "Auto Scaling's account settings"
@@ -101,11 +104,11 @@ class GroupSettings:
     """The settings of one Auto Scaling group."""
 
     name: str
-    desired: int  # in instances
+    desired: int  # the desired capacity; if that is no number of instances, the present number stands in for it
     uncounted: str | None = None  # why the desired capacity is not a number of instances; None: it is one
-    # The next two are for the fix of `uncounted`.
+    # If `uncounted` is set, the next two say how to fix it (see `_capacity_unit`).
     unweighted: str = ""  # its mixed instances policy without the weights, in JSON; "": that policy has no weights
-    weighted: tuple[str, ...] = ()  # the IDs of instances that still have a weight that the group no longer sets
+    weighted: tuple[str, ...] = ()  # instances that keep a weight from their launch; empty until the group is fixed
 
     health_checks: frozenset[str] = frozenset({"EC2"})  # HealthCheckType
     policy: HealthyRange | None = None  # its instance maintenance policy; None: it has none
@@ -179,6 +182,7 @@ def needs_an_administrator(command: str) -> bool:
 
 def unread(seen: AwsSettings) -> Mapping[Source, Unknown]:
     """Return the sources that could not be read, each with its first error."""
+    # A source counts as unread if it has failed for any one group.
     read: list[tuple[Source, object]] = [(Source.ACCOUNT, seen.launches_first)]
     for group in seen.groups:
         read += [
@@ -191,7 +195,10 @@ def unread(seen: AwsSettings) -> Mapping[Source, Unknown]:
 
 
 def by_reason(missing: Iterable[tuple[str, Unknown]]) -> Mapping[Unknown, str]:
-    """Return each distinct error with the names of everything that it prevented from being read."""
+    """Return each distinct error with the names of all that it kept from being read, joined for one message.
+
+    `missing` has pairs of such a name and its error.
+    """
     reasons = dict[Unknown, list[str]]()
     for what, why in missing:
         reasons.setdefault(why, []).append(what)
@@ -199,15 +206,18 @@ def by_reason(missing: Iterable[tuple[str, Unknown]]) -> Mapping[Unknown, str]:
 
 
 def verdicts(seen: AwsSettings) -> Mapping[Hazard, bool | None]:
-    """Return whether each hazard is present. None means unknown: one of its sources could not be read."""
+    """Return whether each hazard is present in any group.
+
+    None means unknown: nothing was found, but one of the hazard's sources could not be read.
+    """
     missing = set(unread(seen))
     not_found = {row.hazard: None if row.reads & missing else False for row in HAZARDS}
     return not_found | {finding.hazard: True for finding in found(seen)}
 
 
 # ---- the table ------------------------------------------------------------------------------------------------------
-# Each function that takes a group and the settings is the `facts` of one row of `HAZARDS`. For each harmful setting, it
-# yields the fact in words, and the command that fixes it.
+# Each function that takes a `GroupSettings` and an `AwsSettings` is the `facts` of one row of `HAZARDS`. For each
+# harmful setting, it yields the fact in words, and the command that fixes it. Its row says why the setting is harmful.
 
 
 def _update(group: GroupSettings, *args: str) -> str:
@@ -220,7 +230,11 @@ def _aws(*args: str) -> str:
 
 
 def _application_checks(group: GroupSettings, seen: AwsSettings) -> Iterator[tuple[str, str]]:
-    """Yield each check that does not probe the agent's /livez. No fix edits the check: other fleets may use it."""
+    """Yield each check that probes anything but the agent's /livez.
+
+    /livez passes while the agent's loop runs, even without a quorum. Any other check may fail on all members at once.
+    No fix edits the check itself, because other fleets may use it.
+    """
     livez = ("https" if seen.agent_tls else "http", seen.agent_port, "/livez")
     for check in () if isinstance(group.checks, Unknown) else group.checks:
         if (check.protocol.lower(), check.port, check.path) != livez:
@@ -234,13 +248,14 @@ def _scope_and_fix(check: StatusCheck, group: str) -> tuple[str, str]:
     if own_tag(group) in check.tags:
         return f"probes every instance of {group}, new ones included", _disassociate(check, [own_tag(group)])
 
-    # A suppression concerns only the named instances.
+    # Suppressing the check affects only the named instances. That is the whole fix if no tag applies it to new ones.
     current = f"probes {', '.join(check.instances)} of {group}"
     suppress = _aws("ec2", "enable-application-status-check-suppression", "--instance-ids", *check.instances)
     if not check.tags:
         return current, suppress
 
-    # Any other tag may be shared with other fleets. So taking the check off that tag is advised last, with a warning.
+    # Any other tag may be shared with other fleets. So the current instances are protected by a suppression first.
+    # Only when none is left does the advice take the check off that tag, with a warning.
     future = f"every new instance of {group} with the tag {' or '.join(map('='.join, check.tags))}"
     if check.instances:
         then = "The command protects only the current instances: run `doctor` afterwards for the permanent fix"
@@ -261,6 +276,7 @@ def _disassociate(check: StatusCheck, tags: Iterable[tuple[str, str]]) -> str:
 
 
 def _balancer_checks(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
+    """Yield a finding if the group replaces the instances that fail a load balancer's health check."""
     harmful = group.health_checks & {"ELB", "VPC_LATTICE"}
     if harmful:
         kept = ",".join(sorted(group.health_checks - harmful)) or "EC2"
@@ -269,6 +285,7 @@ def _balancer_checks(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str
 
 
 def _policy(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
+    """Yield a finding if the group's instance maintenance policy replaces several instances at once."""
     at_once = 0 if group.policy is None else group.policy.at_once(group.desired)
     if group.policy is not None and at_once > 1:
         fact = f"the maintenance policy of group {group.name} ({group.policy.least} to {group.policy.most} % healthy)"
@@ -277,19 +294,26 @@ def _policy(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
 
 
 def _refreshes(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
+    """Yield each refresh in progress whose own range replaces several instances at once."""
     default = group.policy or DEFAULT_RANGE
     for refresh in () if isinstance(group.refreshes, Unknown) else group.refreshes:
         least = default.least if refresh.least is None else refresh.least
         most = default.most if refresh.most is None else refresh.most
         at_once = HealthyRange(least, most).at_once(group.desired)
-        has_own_range = refresh.least is not None or refresh.most is not None  # if not, `_policy` judges the group's
+
+        # A refresh without a range of its own follows the group's policy, which `_policy` reports already.
+        has_own_range = refresh.least is not None or refresh.most is not None
         if at_once > 1 and has_own_range:
             fact = f"instance refresh {refresh.id} of group {group.name} replaces {at_once} instances at once"
             yield fact, _aws("autoscaling", "cancel-instance-refresh", "--auto-scaling-group-name", group.name)
 
 
 def _without_hook(group: GroupSettings, fact: str) -> Iterator[tuple[str, str]]:
-    """Yield the fact only if the group has no terminating hook, which would keep a member while it is needed."""
+    """Yield the fact, with the command that adds a terminating hook, if the group is known to have none.
+
+    `fact` names a setting that replaces healthy instances. With the hook that is harmless, because the agent delays
+    the termination while its member is needed.
+    """
     if group.has_terminating_hook is False:
         hook = ("--lifecycle-hook-name", "terminating", "--default-result", "ABANDON", "--heartbeat-timeout", "3600")
         where = ("--auto-scaling-group-name", group.name, *hook)
@@ -312,6 +336,7 @@ def _lifetime(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]
 
 
 def _launch_first(group: GroupSettings, seen: AwsSettings) -> Iterator[tuple[str, str]]:
+    """Yield a finding if the account's setting decides how this group replaces, because the group has no policy."""
     if seen.launches_first is True and group.policy is None:
         yield from _without_hook(group, "the account setting launchBeforeTerminate decides how instances are replaced")
 
@@ -324,8 +349,10 @@ def _zonal_shift(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, st
 
 
 def _capacity_unit(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
+    """Yield a finding if the desired capacity is no number of instances. The fix is for the group or an instance."""
     if group.uncounted is not None and group.weighted:
-        # Only instances are at fault, and a replacement gets a weight of 1.
+        # The group sets no weights any more, but these instances keep the weight that they were launched with. The
+        # command replaces only the first of them. Its replacement gets a weight of 1.
         replace = ("--instance-id", group.weighted[0], "--no-should-decrement-desired-capacity")
         fact = f"group {group.name}: {group.uncounted}, because {', '.join(group.weighted)} had a weight at launch"
         yield fact, _aws("autoscaling", "terminate-instance-in-auto-scaling-group", *replace)
@@ -333,12 +360,14 @@ def _capacity_unit(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, 
         unit = (
             ("--mixed-instances-policy", group.unweighted) if group.unweighted else ("--desired-capacity-type", "units")
         )
-        # The group's sizes are still in the old unit, so its minimum may be above the number of instances.
+        # The group's sizes are still in the old unit, such as vCPUs. So the command also sets the desired capacity to
+        # the present number of instances, and lowers the minimum, which may be above that number.
         size = ("--min-size", "0", "--desired-capacity", str(group.desired))
         yield f"group {group.name}: {group.uncounted}", _update(group, *unit, *size)
 
 
 def _agentless(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
+    """Yield the finding for an agentless group; `found` passes no other. The operator fills in KEY with a tag's key."""
     fact = f"group {group.name} has the cluster's tags and no agent: remove a tag (KEY) from it and its instances"
     tag = f"ResourceId={group.name},ResourceType=auto-scaling-group,Key=KEY"
     yield fact, _aws("autoscaling", "delete-tags", "--tags", tag)

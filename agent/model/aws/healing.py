@@ -1,8 +1,11 @@
 """The hazards to a replacement or a recovery: how to detect each, its consequence, and its fix.
 
 A cluster can serve for months while something that only a new instance needs is broken, such as a deleted image.
-`findings` follows a new instance from its launch to its first write. `status`, `doctor` and `replace` show the result,
-and no rule decides by it. What could not be read gives no finding.
+`findings` judges the `Prerequisites` that were read from AWS, in the order in which a new instance needs them: for its
+launch, for its join, and for a recovery. `status`, `doctor` and `replace` show the result, and no rule decides by it.
+
+A part that could not be read gives no finding, so each `known_or` here has the harmless value as its default.
+`Prerequisites.unread` lists those parts.
 """
 
 from __future__ import annotations
@@ -22,7 +25,7 @@ UNSEEN = "EC2's capacity, quotas, Auto Scaling's own rights, and whether the ima
 
 
 class Need(StrEnum):
-    """What a finding is about. The name of a doctor check, so the set is fixed."""
+    """What a finding is about. The values are the names of `doctor`'s checks, so they must not change."""
 
     PROCESSES = "suspended-processes"
     TEMPLATE = "launch-template"
@@ -42,11 +45,11 @@ class HealingFinding:
     """One obstacle to a replacement or a recovery."""
 
     need: Need
-    fact: str
-    consequence: str
-    fix: str
-    severe: bool = False  # `doctor` fails
-    bars_successors: bool = False  # it is certain that no new instance would become a member
+    fact: str  # what is wrong
+    consequence: str  # it completes the sentence "FACT, so …"
+    fix: str  # what an operator should do
+    severe: bool = False  # `doctor` fails, and does not only warn
+    bars_successors: bool = False  # certainly no new instance would become a member, so `replace` refuses
 
     def __str__(self) -> str:
         return f"{self.fact}, so {self.consequence}"
@@ -55,7 +58,8 @@ class HealingFinding:
 def findings(seen: Prerequisites, *, members_are_well: bool = False) -> tuple[HealingFinding, ...]:
     """Return each finding once, the severe ones first.
 
-    Only with `members_are_well` may a fix advise resuming a suspended process, which can terminate instances.
+    `members_are_well` says that a quorum answers, and that every member works whose instance still exists. Only then
+    does a fix advise resuming a suspended process. Otherwise the group could terminate a failed member, with its disk.
     """
     obstacles: list[HealingFinding] = []
     for group in seen.known_groups:
@@ -72,6 +76,7 @@ def findings(seen: Prerequisites, *, members_are_well: bool = False) -> tuple[He
     if not isinstance(seen.rules, Unknown):
         obstacles += of_bucket_rules(seen.rules)
 
+    # Groups that share a launch template give equal findings, which `fromkeys` drops.
     return tuple(sorted(dict.fromkeys(obstacles), key=lambda finding: not finding.severe))
 
 
@@ -90,6 +95,7 @@ _REPLACING = ("HealthCheck", "ReplaceUnhealthy", "Terminate", "Launch")
 
 
 def _suspensions(group: GroupLaunch, members_are_well: bool) -> Iterator[HealingFinding]:
+    """Yield one finding if the group has suspended any process that a replacement needs."""
     needed = (*_REPLACING, "AddToLoadBalancer") if group.target_groups else _REPLACING
     suspended = [process for process in needed if process in group.suspended]
     if not suspended:
@@ -99,6 +105,7 @@ def _suspensions(group: GroupLaunch, members_are_well: bool) -> Iterator[Healing
     if group.suspended.isdisjoint(_REPLACING):
         consequence = "a new instance would get no clients"
 
+    # `unwell` must have been read, and be empty. An Unknown is not equal to `()`, and so gets the cautious advice.
     if members_are_well and group.unwell == ():
         resume = _command("resume-processes", group, "--scaling-processes", *suspended)
         fix = f"once the suspension is not needed, run {resume} with an operator's credentials"
@@ -142,7 +149,7 @@ def faults_of(template: Template) -> Iterator[tuple[str, str]]:
 
 
 def _subnets(group: GroupLaunch) -> Iterator[HealingFinding]:
-    """Yield each subnet that is full or does not exist."""
+    """Yield each subnet that is full or does not exist. It is severe only if none of the group's subnets exists."""
     subnets = known_or(group.subnets, ())
     # A full subnet does not rule a new instance out, because a termination frees an address.
     all_gone = not any(subnet.exists for subnet in subnets)
@@ -158,7 +165,7 @@ def _subnets(group: GroupLaunch) -> Iterator[HealingFinding]:
 def _tags(group: GroupLaunch, seen: Prerequisites) -> Iterator[HealingFinding]:
     """Yield each tag of `discovery.tags` that neither the group nor all its templates put on a new instance.
 
-    AWS itself sets the tags that begin with `aws:`. A boot script might set the others, so no finding is certain.
+    AWS itself sets the tags that begin with `aws:`. A boot script might set the others, so no finding is severe.
     """
     templates = [template for template in known_or(group.templates, ()) if template.exists]
     for key, value in sorted(seen.discovery_tags - group.tags):
@@ -170,6 +177,7 @@ def _tags(group: GroupLaunch, seen: Prerequisites) -> Iterator[HealingFinding]:
 
 # ---- the join --------------------------------------------------------------------------------------------------------
 
+# Only the running agents remember what a group used to have. So their restart ends a finding about a loss.
 _IF_MEANT = "If the change was meant, restart each agent to clear this warning"
 
 _WITHOUT_HOOK = {
@@ -180,6 +188,7 @@ _WITHOUT_HOOK = {
 
 def _lost_hooks(group: GroupLaunch) -> Iterator[HealingFinding]:
     """Yield each hook that an agent has seen on the group, and that is gone."""
+    # While the hooks cannot be read, `lost` has every hook that was seen earlier, although none may be gone.
     if isinstance(group.hooks, Unknown):
         return
     for hook in group.lost.hooks:
@@ -193,9 +202,11 @@ def _lost_hooks(group: GroupLaunch) -> Iterator[HealingFinding]:
 def _named_hooks(seen: Prerequisites) -> Iterator[HealingFinding]:
     """Yield each name in `autoscaling.hooks` that no group has. A hook that was lost has its own finding."""
     groups = seen.known_groups
-    # Each group may have other names, so a name is missing only if the hooks of all groups are known.
+    # The setting may name different hooks for different groups. So a name is missing only if the hooks of all groups
+    # are known. Those of an idle group, which wants no instance, are not read.
     if not groups or seen.has_idle_groups or any(isinstance(group.hooks, Unknown) for group in groups):
         return
+    # `attachments` includes the lost hooks, which `_lost_hooks` reports.
     known = {hook.name for group in groups for hook in group.attachments.hooks}
     for name in seen.named_hooks:
         if name not in known:
@@ -215,6 +226,7 @@ def _target_groups(group: GroupLaunch, seen: Prerequisites) -> Iterator[HealingF
 
 
 def _authority(seen: Prerequisites) -> Iterator[HealingFinding]:
+    """Yield a finding if the cluster's certificate authority (CA) can sign no certificate."""
     if fact := known_or(seen.authority_fault, ""):
         consequence = "a new instance gets no certificate, and none is renewed"
         fix = _as_administrator("restore the CA or the use of its KMS key: see `etcd-asg-agent runbook no-authority`")
@@ -222,6 +234,7 @@ def _authority(seen: Prerequisites) -> Iterator[HealingFinding]:
 
 
 def _record(seen: Prerequisites) -> Iterator[HealingFinding]:
+    """Yield a finding if S3 refuses the newest generation's record to any reader."""
     if why := known_or(seen.record_fault, ""):
         fact = f"the newest generation's record cannot be read ({why})"
         consequence = "a new instance can neither join nor recover the cluster"
@@ -241,7 +254,11 @@ _WITHOUT_SNAPSHOT = {
 
 
 def of_bucket_rules(rules: BucketRules) -> Iterator[HealingFinding]:
-    """Yield the findings about lifecycle rules that harm the records or the backups."""
+    """Yield the findings about S3 lifecycle rules that archive or delete the generations' records or the backups.
+
+    Each field of `rules` is the most harmful rule for one kind of object, or None. `old_records` is about the
+    noncurrent versions of records. It is the milder fault, so it is reported only if the current ones are safe.
+    """
     fix = _as_administrator(SPARE_THE_RECORDS)
     if rules.records is not None:
         consequence = f"joins and recoveries stop once that reaches the newest record, and {_OLDER_AGENTS}"

@@ -14,7 +14,7 @@ class LifecyclePhase(Enum):
     """A group of lifecycle states that mean the same for the member."""
 
     LAUNCHING = auto()  # it is entering service: its member joins or restarts
-    IN_SERVICE = auto()  # it keeps running, in its group or outside it
+    IN_SERVICE = auto()  # its member keeps running, also if the instance is on standby or detached from its group
     REPLACING = auto()  # the root volume is replaced and the instance reboots; other volumes, ID and address stay
     TERMINATING = auto()  # it is being terminated, with its disks
     WARMED = auto()  # it is in a warm pool or entering one, and does not join
@@ -22,7 +22,7 @@ class LifecyclePhase(Enum):
 
 
 RETAINED = "Terminating:Retained"
-"""Its terminating hook was abandoned, and only an operator can terminate it."""
+"""The state of an instance that is kept after an abandoned terminating hook, until an operator terminates it."""
 
 PHASES: Mapping[str, LifecyclePhase] = {
     "Pending": LifecyclePhase.LAUNCHING,
@@ -68,7 +68,10 @@ TERMINATING_OR_IN_WARM_POOL = frozenset({LifecyclePhase.TERMINATING}) | IN_WARM_
 
 
 def phase_of(state: object) -> LifecyclePhase | None:
-    """Return the meaning of a lifecycle state. None if the state is absent, unknown, or not in the table."""
+    """Return the phase of a lifecycle state, or None if `state` is None, an Unknown, or a name that `PHASES` lacks.
+
+    None is in none of the sets above. So such an instance is taken neither for terminating nor for being in service.
+    """
     return PHASES.get(state) if isinstance(state, str) else None
 
 

@@ -1,6 +1,9 @@
 """What a new instance needs from the account, from its launch to its first write. `agent.model.aws.healing` judges it.
 
-Each default is the state in which nothing is wrong.
+Each default is the state in which nothing is wrong. A part that could not be read is Unknown.
+
+One read cannot show that a hook was deleted or a target group detached, because AWS keeps no trace of either. So the
+caller remembers the `attachments` of each read, and passes them to `after` on the next one, which sets `lost`.
 """
 
 from __future__ import annotations
@@ -31,7 +34,7 @@ class Template:
     missing_security_groups: tuple[str, ...] | Unknown = ()
     missing_key_pairs: tuple[str, ...] | Unknown = ()
     serves_metadata: bool = True
-    tags: Tags = frozenset()  # that it puts on an instance
+    tags: Tags = frozenset()  # the tags that the template puts on a new instance
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,13 +56,13 @@ class Hook:
 
 @dataclass(frozen=True, slots=True)
 class Attachments:
-    """What an agent has seen on a group. AWS keeps no trace of a deleted hook, or of a detached target group.
+    """The lifecycle hooks and the target groups that an agent has seen on an Auto Scaling group.
 
-    It appears in `/status`, where `doctor` reads it.
+    They appear in `/status`. `doctor` has no earlier read of its own, so it takes them from there.
     """
 
     hooks: tuple[Hook, ...] = ()
-    target_groups: tuple[str, ...] = ()
+    target_groups: tuple[str, ...] = ()  # ARNs
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,12 +73,14 @@ class GroupLaunch:
     suspended: frozenset[str] = frozenset()  # the names of its suspended processes
     unwell: tuple[str, ...] | Unknown = ()  # its stopped and unhealthy instances; read only if a process is suspended
     templates: tuple[Template, ...] | Unknown = ()  # a mixed instances policy may have several
-    has_warm_instances: bool = False  # they were launched earlier, and need no template
+    has_warm_instances: bool = False  # its warm pool has instances, which can enter service without a template
     subnets: tuple[Subnet, ...] | Unknown = ()
-    tags: Tags = frozenset()  # that it puts on an instance
-    hooks: tuple[Hook, ...] | Unknown = ()  # those that the agent completes
-    target_groups: tuple[str, ...] = ()  # ARNs
-    lost: Attachments = field(default_factory=Attachments)  # seen earlier, and neither back nor replaced
+    tags: Tags = frozenset()  # the tags that the group puts on a new instance
+    hooks: tuple[Hook, ...] | Unknown = ()  # only the lifecycle hooks that the agent completes
+    target_groups: tuple[str, ...] = ()  # the ARNs of those that are attached to the group
+    lost: Attachments = field(
+        default_factory=Attachments
+    )  # seen earlier, and neither back nor replaced; set by `after`
 
     def after(self, earlier: Attachments) -> GroupLaunch:
         """Return the group with `lost` set to what `earlier` has and the group lacks."""
@@ -85,14 +90,17 @@ class GroupLaunch:
         transitions = {hook.transition for hook in known_or(self.hooks, ())}
         hooks = tuple(hook for hook in earlier.hooks if hook.transition not in transitions)
 
-        # If the group has as many target groups as before, others have taken the place of the detached ones.
+        # If the group has at least as many target groups as before, others have taken the place of the detached ones.
         detached = tuple(arn for arn in earlier.target_groups if arn not in self.target_groups)
         are_replaced = len(self.target_groups) >= len(earlier.target_groups)
         return replace(self, lost=Attachments(hooks, () if are_replaced else detached))
 
     @property
     def terminating_timeout(self) -> timedelta | Unknown:
-        """How long a terminating instance is sure to last without a heartbeat."""
+        """How long a terminating instance is sure to last without a heartbeat.
+
+        That is the shortest timeout of its terminating hooks, or zero if the group has none.
+        """
         if isinstance(self.hooks, Unknown):
             return self.hooks
         return min(self.terminating_timeouts, default=timedelta(0))
@@ -116,11 +124,15 @@ class Prerequisites:
 
     groups: tuple[GroupLaunch, ...] | Unknown = ()
     rules: BucketRules | Unknown = field(default_factory=BucketRules)
+    # In the next two, "" means that there is no fault.
     record_fault: str | Unknown = ""  # why S3 refuses the newest generation's record to any reader
     authority_fault: str | Unknown = ""  # why the cluster's CA can sign no certificate
-    discovery_tags: Tags = frozenset()
+
+    # The agent's settings.
+    discovery_tags: Tags = frozenset()  # `discovery.tags`, which an instance needs to belong to the fleet
     named_hooks: tuple[str, ...] = ()  # `autoscaling.hooks`
     own_target_groups: tuple[str, ...] = ()  # `load_balancer.target_groups`, in which the agents register
+
     has_idle_groups: bool = False  # some groups want no instance, and so are not in `groups`
 
     @property
@@ -128,13 +140,14 @@ class Prerequisites:
         return known_or(self.groups, ())
 
     def after(self, earlier: Mapping[str, Attachments]) -> Prerequisites:
-        """Return these facts with what each group has lost. `earlier` is by the group's name."""
+        """Return these facts with `lost` set in each group. `earlier` is the `attachments` of the previous read."""
         if isinstance(self.groups, Unknown):
             return self
         return replace(self, groups=tuple(group.after(earlier.get(group.name, Attachments())) for group in self.groups))
 
     @property
     def attachments(self) -> dict[str, Attachments]:
+        """What to remember for the next call of `after`, by the group's name. Empty if the groups could not be read."""
         return {group.name: group.attachments for group in self.known_groups}
 
     @property
@@ -143,6 +156,7 @@ class Prerequisites:
         return {name: part for name, part in self._parts() if isinstance(part, Unknown)}
 
     def _parts(self) -> Iterator[tuple[str, object]]:
+        """Yield each part whose read can fail, with its name in messages. A name repeats for each group or template."""
         yield "the group's settings", self.groups
         for group in self.known_groups:
             yield "the launch template", group.templates

@@ -1,13 +1,15 @@
 """The catalogue of backups: which snapshots can be restored, in which order, and how far each reaches.
 
-The functions work on a listing of the bucket's snapshots, and make no request.
+The functions work on `listed`, a listing of the bucket's snapshots, and make no request.
 
 - Only a valid snapshot (`sound`) can be restored. A snapshot that a rollback has undone is also marked as bad, so it is
-  not valid (see `rollback`).
-- A generation is restored only from its history: its own snapshots, its source snapshot, or a snapshot that is older
-  than that source. What a fenced generation wrote after its successor started never qualifies, whatever its revision.
+  not valid (see `agent.model.bucket.rollback`).
+- A generation is restored only from its *history*: its own snapshots, its source snapshot, or a snapshot that is older
+  than that source. If generation 2 began from revision 100 of generation 1, a snapshot of generation 1 at revision 120
+  is not in that history. Generation 2 never had those writes.
 - The snapshots of a history are tried from the newest (`history_order`). Retention and the revision bump do not use
   this module's selection. They read the whole listing, because undone snapshots count for them.
+- A replay applies the log archive to a snapshot, which is called its *base*. The last section says how far that leads.
 """
 
 from __future__ import annotations
@@ -51,8 +53,9 @@ def newest_served(
 ) -> Manifest | Unknown | None:
     """Return the manifest of this generation's newest snapshot of a serving member, or None if there is none.
 
-    Newer rescues and replays are skipped, because their member lists need not be the cluster's. If a manifest on the
-    way is missing or cannot be read, the search ends with that None or Unknown.
+    The result shows the cluster's member list. Newer rescues and replays are skipped, because their member lists need
+    not be the cluster's. `read` returns a snapshot's manifest. If it returns None or Unknown, so does this function: an
+    older snapshot could have an outdated member list.
     """
     for snapshot in newest_first(listed, record.generation):
         manifest = read(snapshot.name)
@@ -72,8 +75,9 @@ def undone_names(listed: Collection[ListedSnapshot]) -> set[SnapshotName]:
 def candidates(record: GenerationRecord, listed: Collection[ListedSnapshot]) -> list[ListedSnapshot]:
     """Return the snapshots that this generation can be restored from, the best first."""
     source = source_snapshot_of(record)
-    # An operator who starts a generation from an undone snapshot rejects the history that followed the rollback.
-    # So of the older generations, only that source can count.
+    # An operator who starts a generation from an undone snapshot rejects the history that followed the rollback. The
+    # snapshots of that history may have lower revisions than the source, and so would pass `is_in_history`. So drop all
+    # snapshots of other generations but the source. `newest_first` drops the source too, unless it is valid.
     if source in undone_names(listed):
         listed = [
             snapshot for snapshot in listed if snapshot.name.generation == record.generation or snapshot.name == source
@@ -88,7 +92,7 @@ def best_snapshot(record: GenerationRecord, listed: Collection[ListedSnapshot]) 
 
 
 def newest_readable(record: GenerationRecord, listed: Collection[ListedSnapshot]) -> ListedSnapshot | None:
-    """Return the best of `candidates` that S3 has not archived, or None."""
+    """Return the best of `candidates` that is not in a storage class such as Glacier, or None."""
     return next((snapshot for snapshot in candidates(record, listed) if not snapshot.archived), None)
 
 
@@ -107,7 +111,11 @@ def is_in_history(name: SnapshotName, record: GenerationRecord) -> bool:
 
 
 def unrecorded(head: GenerationRecord | None, listed: Iterable[ListedSnapshot]) -> tuple[ListedSnapshot, ...]:
-    """Return the snapshots of later generations than the newest record's. Even a bad one shows that its cluster ran."""
+    """Return the snapshots of later generations than `head`, the newest record. Without a record, any but imports.
+
+    Such a snapshot shows that a later generation has run and its record is lost, so restoring the generation of `head`
+    would go back to older data. A bad or incomplete snapshot shows that too.
+    """
     newest = IMPORTED_GENERATION if head is None else head.generation
     return tuple(snapshot for snapshot in listed if snapshot.name.generation > newest)
 
@@ -121,13 +129,19 @@ def newest_unrecorded(head: GenerationRecord | None, listed: Iterable[ListedSnap
 
 
 def is_continued(base: Manifest | None, chunk: ChunkHeader, listed: Iterable[ListedSnapshot]) -> bool:
-    """Return whether the snapshot can be restored, and this chunk's series has or will have the entries after it."""
+    """Return whether `base` is valid, and this chunk's series has or will have the entries after it.
+
+    Unlike `leads_to`, it is also true if `base` is newer than the chunk, because the series is still growing.
+    """
     usable = (snapshot.name for snapshot in newest_first(listed, chunk.generation))
     return base is not None and base.name in usable and chunk.series.continues(base)
 
 
 def leads_to(base: Manifest, chunk: ChunkHeader) -> bool:
-    """Return whether a replay on the snapshot can end with this chunk, if no chunk between them is lost."""
+    """Return whether a replay on `base` can end with this chunk, if no chunk between them is lost.
+
+    It does not test that `base` is valid.
+    """
     is_same_generation = base.name.generation == chunk.generation
     return is_same_generation and chunk.series.continues(base) and base.raft_index <= chunk.end.index
 
@@ -140,7 +154,7 @@ class Reach:
     """
 
     base: Manifest  # the snapshot
-    at_most: ChunkHeader | UnreadEnd  # the end of the log archive
+    at_most: ChunkHeader | UnreadEnd  # the log archive's last chunk; `UnreadEnd`: its header is not known
 
     @property
     def expected(self) -> ChunkHeader | None:
@@ -153,8 +167,9 @@ class Reach:
         if isinstance(end, UnreadEnd):
             return None
 
-        # `base` may itself be the result of a replay. `continues` is then false, because such a database has the raft
-        # indexes of a temporary etcd. But if that replay got into this series without stopping, no gap lies between.
+        # Usually `continues` says whether the series has the entries after `base`. It is always false if `base` is
+        # itself the result of a replay, because such a database has the raft indexes of a temporary etcd. So compare
+        # chunk numbers instead: if that replay got into this series without stopping, no gap lies between.
         replay_reached_series = (
             replayed is not None and not replayed.stopped and replayed.chunk >= end.series.first_chunk
         )
@@ -164,7 +179,7 @@ class Reach:
 
 def reach_beyond(base: Manifest, archive: ArchiveEnd, listed: Iterable[ListedSnapshot]) -> Reach | None:
     """Return how far the log archive leads beyond the snapshot `base`, or None if a replay would add nothing."""
-    # Without the last chunk's header, a replay may add something, so it is tried.
+    # `archive.last` is None if the last chunk's header is not known. A replay may then add something, so it is tried.
     end = archive.last or UnreadEnd(base.name.generation, archive.newest.number)
     if isinstance(end, ChunkHeader) and not archive.extends(base, listed):
         return None
@@ -174,7 +189,11 @@ def reach_beyond(base: Manifest, archive: ArchiveEnd, listed: Iterable[ListedSna
 
 
 def is_archive_undone(archive: ArchiveEnd, newest: Manifest, listed: Iterable[ListedSnapshot]) -> bool:
-    """Return whether the archive's entries after the generation's newest snapshot are from before a rollback."""
+    """Return whether the archive ends with entries of a history that a rollback has abandoned.
+
+    `newest` is the generation's newest snapshot. An archive that is ahead of it normally `extends` it. If it does not,
+    it has a sign of a rollback or another cluster ID, so its entries must not be replayed.
+    """
     last = archive.header
     is_ahead = last is not None and last.generation == newest.name.generation and last.end > newest.end
     return is_ahead and not archive.extends(newest, listed)

@@ -1,6 +1,9 @@
 """`clients/CLIENT/MACHINE.json`: the last certificate that `tls issue` made for a client on one machine.
 
 etcd does not tell which certificates its clients present, so only these records can show an expiry ahead of time.
+They also show which clients are *shut out*: their certificate is from a CA that the cluster no longer trusts.
+
+A record here is one such object, and has nothing to do with a generation's record.
 """
 
 from __future__ import annotations
@@ -18,7 +21,10 @@ MACHINE_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,252}")
 _KEY = re.compile(rf"{FOLDER}({CLIENT_NAME.pattern})/({MACHINE_NAME.pattern})\.json")
 
 SHORT_LIFE = timedelta(days=1)
-"""A certificate that lasts at most this long is for one task. It gets no record, and does not replace a record."""
+"""A certificate that lasts at most this long is for a single job, so its expiry needs no warning.
+
+`tls issue` writes no record for it, and leaves the record of an earlier certificate in place.
+"""
 
 LONGEST_WARNING = timedelta(days=30)
 """The warning of a certificate's expiry begins no earlier than this before it."""
@@ -50,7 +56,7 @@ class Issuer:
     """One of the cluster's certificate authorities (CAs)."""
 
     number: int  # the first CA is 1, and a later CA has a higher number
-    since: datetime | None  # it has issued no certificate before this time; None: unknown
+    since: datetime | None  # the CA has issued no certificate before this time; None: unknown
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,19 +65,25 @@ class ClientRecord:
 
     issued_at: datetime
     expires_at: datetime
-    by: str  # user@host
+    by: str  # who ran `tls issue`, as user@host
     authority: int | None = None  # the `Issuer.number` of its CA; None: written by release 0.5.0, which records none
     is_shut_out: bool = False  # its CA is no longer trusted; not stored, but set by `with_shut_out`
 
     def precedes(self, issuer: Issuer) -> bool:
-        """Return whether the certificate is known to come from an earlier CA than `issuer`."""
+        """Return whether the certificate is known to come from an earlier CA than `issuer`. In doubt it is False."""
         if self.authority is not None:
             return self.authority < issuer.number
-        # Without the CA's number, the time decides. No CA is earlier than the first.
+
+        # Without the CA's number, the time decides: a certificate from before `issuer.since` must be another CA's. That
+        # cannot be so if `issuer` is the first CA.
         return issuer.number > 1 and issuer.since is not None and self.issued_at < issuer.since
 
     def is_due(self, now: datetime) -> bool:
-        """Return whether less than a third of its life is left, and less than `LONGEST_WARNING`."""
+        """Return whether the certificate should be renewed, which is also true once it has expired.
+
+        It is due when less than a third of its life is left, and also less than `LONGEST_WARNING`. So a certificate for
+        a year is due for its last 30 days, and one for 30 days for its last 10.
+        """
         life = self.expires_at - self.issued_at
         return self.expires_at - now < min(life / 3, LONGEST_WARNING)
 
@@ -106,6 +118,9 @@ def with_shut_out(records: ClientRecords, oldest_trusted: Issuer) -> ClientRecor
 
 
 def machine_named(hostname: str) -> str:
-    """Return the hostname as a valid name of a machine."""
+    """Return the hostname as a valid `MACHINE_NAME`, or "unnamed" if it has no letter or digit.
+
+    Invalid characters become hyphens. The search then skips leading punctuation, and cuts a name that is too long.
+    """
     match = MACHINE_NAME.search(re.sub(r"[^A-Za-z0-9._@-]", "-", hostname))
     return "unnamed" if match is None else match[0]
