@@ -1,9 +1,16 @@
-"""The etcd client, built on python-etcd3's channels and messages. `wire.proto` has the messages that those lack.
+"""The etcd client, built on python-etcd3's channels and messages.
+
+A parameter `endpoint` is the client URL of the member to ask. A `Link` is the gRPC channel to one endpoint. Most calls
+share the links of a pool. A snapshot or a defragmentation opens a *dedicated* link, which the pool cannot close.
+`lib.etcdrpc` has python-etcd3's messages, and `lib.wire` (from `wire.proto`) has what those lack.
+
+A failed call raises Refused if etcd certainly did nothing, and otherwise Unavailable (see `agent.etcd.errors`).
 
 - Every call has a deadline. Without one, a call to a frozen server hangs for ever.
 - The gRPC stubs are called directly, because python-etcd3's methods take no deadline and drop the error text.
-- Only two calls are retried: one that lacked a token (see `agent.etcd.auth`), and `cancel_downgrade`.
-- Ctrl-C waits for the end of a call. Inside gRPC it can leave the channel locked, and a command's undo would hang.
+- Only two calls are retried: one that lacked a login token (see `agent.etcd.auth`), and `cancel_downgrade`.
+- Ctrl-C takes effect only after a call has ended (`interrupt_deferred`). An interrupt inside gRPC can leave the channel
+  locked, and a command would then hang while it cleans up.
 - Only this package uses python-etcd3, so the library can be replaced.
 """
 
@@ -67,7 +74,7 @@ class Deadlines:
     change: timedelta = timedelta(seconds=10)  # longer than etcd's own 7 s timeout, to receive etcd's error
     probe: timedelta = timedelta(seconds=5)  # for each entry's commit, and again for the members to apply it
     metrics: timedelta = timedelta(seconds=1)  # etcd serves the page from memory
-    count: timedelta = timedelta(seconds=60)  # scans all keys
+    count: timedelta = timedelta(seconds=60)  # for `count_keys` and `hash_kv`, which scan all keys
     compact: timedelta = timedelta(seconds=30)  # etcd continues after the deadline
     defragment: timedelta = timedelta(minutes=10)  # for each 4 GB, which etcd may have to read page by page
     progress: timedelta = timedelta(seconds=20)  # the longest pause in a snapshot stream
@@ -109,7 +116,9 @@ class EtcdClient:
         return self._noted_status(endpoint, response)
 
     def statuses(self, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, MemberStatus | Unknown]:
-        """Return the status of each endpoint. Up to `BATCH_SIZE` endpoints take one Status deadline together.
+        """Return the status of each endpoint, or the Unknown that says why there is none.
+
+        Up to `BATCH_SIZE` endpoints are queried at once, so together they take one Status deadline.
 
         With more endpoints, only those that accept a connection are queried, batch by batch. Most instances of a large
         fleet run no etcd, and each batch of them would take a whole deadline.
@@ -117,7 +126,7 @@ class EtcdClient:
         if len(endpoints) <= BATCH_SIZE:
             return self._batch(endpoints, self._links.to)
 
-        # An endpoint with an open channel is queried without that test.
+        # An endpoint with an open channel is queried directly. The others must first accept a TCP connection.
         connected = [url for url in endpoints if self._links.is_open(url)]
         others = [url for url in endpoints if url not in connected]
         reachable = try_read(partial(accepting, others, self._deadlines.status))
@@ -131,7 +140,7 @@ class EtcdClient:
     def _batches(self, endpoints: Sequence[ClientUrl]) -> dict[ClientUrl, MemberStatus | Unknown]:
         """Query in batches, until `BATCH_DEADLINES` have passed. The remaining endpoints are then unknown.
 
-        Only the first batch uses the pool, because more would evict the channels of other threads.
+        Only the first batch uses the pool of links. Further batches would push out the links that other threads use.
         """
         end = perf_counter() + BATCH_DEADLINES * self._deadlines.status.total_seconds()
         results = self._batch(endpoints[:BATCH_SIZE], self._links.to)
@@ -154,6 +163,7 @@ class EtcdClient:
         self, endpoints: Sequence[ClientUrl], link_to: Callable[[ClientUrl], Link]
     ) -> dict[ClientUrl, MemberStatus | Unknown]:
         """Send all Status requests first and then wait for each answer, so that they share one deadline."""
+        # Each value of `asked` is a function that waits for the answer, or an Unknown if the request was not sent.
         asked = {endpoint: try_read(partial(self._send_status, endpoint, link_to)) for endpoint in endpoints}
         return {
             endpoint: pending if isinstance(pending, Unknown) else try_read(pending)
@@ -168,6 +178,7 @@ class EtcdClient:
         """
 
         def commit() -> int:
+            """Commit one entry, and return an index that is at least as high as that entry's."""
             self._alarms(via, self._deadlines.probe)
             return self.status(via).committed_index
 
@@ -177,8 +188,8 @@ class EtcdClient:
         """Return the endpoints at which an etcd may listen: they accept a TCP connection, and do not refuse Status.
 
         Status need not succeed, so an etcd that rejects the agent's certificate or waits for its quorum is included.
-        Some proxies accept connections for any address. They are excluded because they answer that they lack Status
-        (DENIED), which every etcd has.
+        Some proxies accept connections for any address. Such a proxy answers that it has no Status call, which gives
+        the reason DENIED. Every etcd has that call, so the endpoint is left out.
         """
         results = self._batches(accepting(endpoints, self._deadlines.status)).items()
         return frozenset(
@@ -203,6 +214,7 @@ class EtcdClient:
         time_left = timedelta(seconds=end - perf_counter())
         listed = self._call(link, link.member_list, lib.wire.MemberListRequest(linearizable=True), time_left)
 
+        # The read vouches only for the member that served it. A proxy may have sent the two calls to different members.
         if _responder(read) != _responder(listed):
             raise Unavailable(UnknownReason.MALFORMED, f"{endpoint}: two different members answered: is it a proxy?")
         return Membership(
@@ -237,7 +249,7 @@ class EtcdClient:
         return self._read_metrics(partial(member_metrics, endpoint, self._deadlines.metrics, self._tls))
 
     def keyspace(self, endpoint: ClientUrl) -> Keyspace:
-        """Return the size of a member's keyspace, from the same page."""
+        """Return the size of a member's keyspace, from the metrics page on its client port."""
         return self._read_metrics(partial(keyspace, endpoint, self._deadlines.read, self._tls))
 
     def _read_metrics(self, read: Callable[[], Answer]) -> Answer:
@@ -289,14 +301,15 @@ class EtcdClient:
         try:
             self._call(link, link.compact, request, self._deadlines.compact)
         except Refused as refusal:
+            # "Has been compacted" counts as success: the history is already compacted up to this revision or beyond.
             if "has been compacted" not in str(refusal):
                 raise
 
     def defragment(self, endpoint: ClientUrl, most_bytes: int = 0) -> None:
         """Shrink this member's database to the space in use. The member serves no requests meanwhile.
 
-        etcd finishes the work even if the call is cancelled. `most_bytes` is the largest size that the database may
-        have. It only lengthens the deadline.
+        etcd finishes the work even if the call is cancelled. `most_bytes` is an upper limit of the database's present
+        size, such as its quota. Above 4 GB it lengthens the deadline in proportion, and it has no other effect.
         """
         deadline = self._deadlines.defragment * max(1, most_bytes / 4e9)
         link = self._links.dedicated(endpoint)
@@ -321,7 +334,8 @@ class EtcdClient:
     def require_root(self, endpoint: ClientUrl) -> None:
         """Raise Unavailable(OURS) if authentication is on and this client lacks the role root. Nothing is written.
 
-        HashKV needs that role, and rejects a future revision before it reads a key.
+        The test is a HashKV call for a revision far in the future. etcd checks the role first, and then rejects the
+        revision before it reads a key. So the refusal "future revision" means that the test is passed.
         """
         try:
             self.hash_kv(endpoint, 1 << 62)
@@ -341,7 +355,7 @@ class EtcdClient:
             if is_off or "authentication failed" in str(fault):
                 return not is_off
             raise
-        return True
+        return True  # a login can succeed only while authentication is on
 
     def set_authentication(self, endpoint: ClientUrl, *, enabled: bool) -> None:
         """Switch authentication on or off. On needs the user root with the role root. Idempotent."""
@@ -387,6 +401,7 @@ class EtcdClient:
     def count_keys(self, endpoint: ClientUrl, revision: int) -> int:
         """Return this member's key count at the revision (0: the current one). Raise Refused like `hash_kv`."""
         link = self._links.to(endpoint)
+        # The range from a zero byte to a zero byte is etcd's notation for all keys.
         request = lib.etcdrpc.RangeRequest(
             key=b"\0", range_end=b"\0", count_only=True, serializable=True, revision=revision
         )
@@ -417,7 +432,10 @@ class EtcdClient:
             self._on_call("Snapshot", result, perf_counter() - started)
 
     def _snapshot_chunks(self, link: Link) -> Iterator[bytes]:
-        """Stream the snapshot, logging in if needed. etcd authenticates before the first chunk, so none repeats."""
+        """Stream the snapshot. If etcd asks for a token, log in and begin again.
+
+        etcd checks the token before it sends the first chunk, so the second attempt repeats no chunk.
+        """
         timeout = self._deadlines.progress
         try:
             yield from snapshot_chunks(link, timeout, self._tokens.metadata(link.endpoint))
@@ -425,7 +443,8 @@ class EtcdClient:
             try:
                 renewed = self._tokens.renew(link, error, timeout)
             except Unavailable as fault:
-                # FAILED means that the member could issue no token, as without a leader. The password may be right.
+                # FAILED means that the member could issue no token, as without a leader. The password may be right,
+                # so the caller gets a reason of its own for this case.
                 if fault.unknown.why is not UnknownReason.FAILED:
                     raise
                 raise Unavailable(UnknownReason.UNAUTHENTICATED, fault.unknown.detail) from error
@@ -444,7 +463,8 @@ class EtcdClient:
         except Refused as refusal:
             if "member not found" not in str(refusal):
                 raise
-            # etcd derives the ID from the peer URL, the token and the current second, and never reuses a removed ID
+            # etcd derives the new ID from the peer URL, the cluster's token and the current second. Within one second
+            # it thus derives the ID of the member that was just removed, and it never accepts a removed ID again.
             detail = f"{refusal}: this URL's last member was removed within the same second"
             raise Refused(detail, refusal.unknown.why) from refusal
         return MemberId(answer.member.ID)
@@ -514,7 +534,10 @@ class EtcdClient:
         deadline: timedelta,
         first: Callable[[], Answer] | None = None,
     ) -> Answer:
-        """Make the call, and resend it once if etcd requires a token. `first` awaits a call that is already sent."""
+        """Make the call, and resend it once if etcd requires a token. The deadline covers both attempts and the login.
+
+        `_send_status` has sent its request in advance. It passes `first`, which waits for the answer to that request.
+        """
         end = perf_counter() + deadline.total_seconds()
 
         def send() -> Answer:
@@ -544,7 +567,7 @@ class EtcdClient:
         return lambda: self._noted_status(endpoint, self._await_and_report(link, link.status, started, wait))
 
     def _noted_status(self, endpoint: ClientUrl, response: lib.wire.StatusResponse) -> MemberStatus:
-        """Convert a Status response. Note its cluster too, so that another cluster's token is dropped."""
+        """Convert a Status response, and drop the endpoint's login token if another cluster now answers there."""
         self._tokens.note_cluster(endpoint, response.header.cluster_id)
         return _status_from(endpoint, response)
 
@@ -556,7 +579,9 @@ class EtcdClient:
             with _translate_closed_channel(link):
                 answer = wait()
         except lib.grpc.RpcError as error:
-            # Status needs no quorum. So a silent member has exited, is frozen, or is blocked by the token.
+            # Status needs no quorum, so a member that does not answer it has exited, is frozen, or is held up by the
+            # login token. etcd waits for the raft index that a token names, and a token from an earlier cluster may
+            # name an index far ahead. So the token is dropped, and a later call logs in again if it must.
             if method.name == "Status" and error.code().name in NO_RESPONSE_CODES:
                 self._tokens.forget(link.endpoint)
             fault = translate_rpc_error(f"{method.name} at {link.endpoint}", error)

@@ -1,10 +1,11 @@
-"""Classifies a failed etcd call by its gRPC code and its details.
+"""Turns a failed etcd call into the error that the client raises, by the call's gRPC code and its details (its text).
+
+`Refused` promises that etcd did nothing, so only a known refusal becomes one. Any other error, also an unrecognized
+one, becomes `Unavailable`: a write may have been applied. Both carry an `UnknownReason`.
 
 The code alone is ambiguous. `UNAVAILABLE` covers a refusal by etcd ("unhealthy cluster"), a closed port and a bad
-client certificate. The order of checks is therefore: etcd's own message, a local fault, the network.
-
-- A local fault is never classified as a dead member.
-- An unrecognized error is `Unavailable`. Only a definite refusal is `Refused`.
+client certificate. So the text is checked first: for a message of etcd itself, and then for a fault of this instance
+(OURS). Only what remains is blamed on the network. Otherwise a bad certificate would make healthy members look dead.
 
 etcd's texts are from api/v3rpc/rpctypes/error.go (the same in 3.4, 3.5 and 3.6). gRPC's texts were found by experiment
 with grpcio 1.85. `tests/etcd/test_client.py` provokes them.
@@ -21,6 +22,7 @@ from agent.model.known import UnknownReason
 from agent.model.settings.lockout import LoginRefused
 
 # The messages of etcd itself. Those of gRPC follow further down.
+# The first two have names because `give-back` looks for them in a refusal.
 NO_LEASE = "etcdserver: requested lease not found"
 TOO_LARGE = ("etcdserver: request is too large", "grpc: received message larger than max")
 
@@ -62,9 +64,10 @@ AUTHENTICATION = (
 """The beginnings of the messages with which etcd's authentication rejects a call."""
 
 NO_LOGIN = ("user name is empty", "name not found", "user not found", "permission denied", "authentication failed")
-"""Parts of those `AUTHENTICATION` messages that become `LoginRefused`, because they last until the operator acts.
+"""Parts of those `AUTHENTICATION` messages that become `LoginRefused`, a kind of Unavailable that needs the operator.
 
-An example is the rejection of a certificate that names no root user.
+An example is the rejection of a certificate that names no root user. "user name is empty" is in the next list too: the
+client first tries to log in, if it has a login, and translates only an error that remains.
 """
 
 UNAUTHENTICATED = (
@@ -106,13 +109,13 @@ class Classification:
     refused: bool = False
 
 
-DENIED = Classification(UnknownReason.DENIED, refused=True)  # the server refused the request itself, not the caller
+DENIED = Classification(UnknownReason.DENIED, refused=True)  # the server refuses this request, whoever sends it
 OURS = Classification(UnknownReason.OURS)  # this agent's certificate, password, permissions or settings are at fault
 FAILED = Classification(UnknownReason.FAILED)
 TIMEOUT = Classification(UnknownReason.TIMEOUT)
 UNREACHABLE = Classification(UnknownReason.UNREACHABLE)
 
-# By gRPC's status code, for a call whose details have not decided.
+# The classification by gRPC's status code, for a call whose text matches none of the lists above.
 BY_CODE = {
     "UNAUTHENTICATED": OURS,
     "PERMISSION_DENIED": OURS,
@@ -125,7 +128,7 @@ BY_CODE = {
 
 
 def classify(code: lib.grpc.StatusCode, details: str) -> Classification:
-    """Classify a failed call as a fault of etcd, the network or this instance."""
+    """Return why a call failed. A known text takes precedence over the code, and an unknown code gives FAILED."""
     if details.startswith(REFUSALS):
         return DENIED
     if details.startswith(AUTHENTICATION):
@@ -149,9 +152,9 @@ def _unavailable(details: str) -> Classification:
 
 
 def _closed_on_connect(details: str) -> bool:
-    """Return whether the server accepted and closed at once, as a TLS port does on plain text.
+    """Return whether the server closed the connection while it was set up, as a TLS port does if it gets plain text.
 
-    "Socket closed" on an established connection means that the server exited.
+    "Socket closed" alone is not enough: on an established connection it means that the server has exited.
     """
     return details.startswith("failed to connect to all addresses") and details.endswith("Socket closed")
 
@@ -170,7 +173,7 @@ def translate_rpc_error(doing: str, error: Any) -> Unavailable | Refused:
 
 
 def translate_error(doing: str, code: lib.grpc.StatusCode, details: str) -> Unavailable | Refused:
-    """Return the error to raise. Its text is `doing` and the relevant part of the details, on one line."""
+    """Return the error to raise. Its text is `doing`, such as "Status at URL", and the relevant part of the details."""
     classified = classify(code, details)
     # gRPC reports a failed connection as "failed to connect to all addresses; last error: CAUSE".
     cause = details.rpartition("last error: ")[2] or code.name

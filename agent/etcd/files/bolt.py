@@ -1,7 +1,17 @@
 """Reads a few facts from etcd's database, member/snap/db, without etcd. Never writes. `btree` parses the format.
 
+The database consists of bbolt's *buckets*, which are named maps from bytes to bytes. These are read here:
+
+    meta                        the last applied raft entry, the compaction's revision, and the storage version
+    key                         one record for each write or deletion of a key (see `key_versions`)
+    members, members_removed    the present members as JSON, and the former ones, both by their ID in hex
+    cluster                     the cluster's version
+    auth, authUsers, authRoles  whether authentication is on, the users, and the roles
+    alarm                       the active alarms
+
 `read`, `accounts`, `members` and `has_corrupt_alarm` work while etcd runs: they repeat a read that a commit has
-disturbed. An *idle* database is a file that nothing writes to, such as a snapshot or the database of a stopped etcd.
+disturbed. Most others need an *idle* database: a file that nothing writes to, such as a snapshot or the database of a
+stopped etcd. `Damage` is raised if the file's content is invalid.
 """
 
 from __future__ import annotations
@@ -53,7 +63,7 @@ class Contents:
 
     @property
     def format_version(self) -> str | None:
-        """The version below which etcd refuses this database. None until the cluster's version is determined."""
+        """The version of the file's format, which an older etcd refuses. None until the cluster has a version."""
         if minor_of(self.cluster_version or "") in (None, UNDETERMINED):
             return None
 
@@ -77,12 +87,12 @@ def accounts(path: Path) -> Accounts:
 
 
 def members(path: Path) -> tuple[Member, ...]:
-    """Return the members with the client URLs that they advertised. Raise as `read` does."""
+    """Return the members with their advertised client URLs. `is_learner` is never set. Raise as `read` does."""
     return _in_one_transaction(path, lambda tree: tuple(_advertised(tree)))
 
 
 def backup_inspection(path: Path) -> BackupInspection:
-    """Return what a cluster would have that is restored from this idle database. Raise as `read` does."""
+    """Return the size, revision, accounts, CORRUPT alarm and version in this idle database. Raise as `read` does."""
     logins = accounts(path)
     database = read(path)
     users = tuple(logins.users) if logins.enabled else None
@@ -96,7 +106,11 @@ def has_corrupt_alarm(path: Path) -> bool:
 
 
 def _in_one_transaction(path: Path, reader: Callable[[Tree], T]) -> T:
-    """Return the reader's result from a read during which etcd committed nothing. Only then does damage count."""
+    """Call `reader` until etcd commits nothing during the call, and return that call's result or raise its Damage.
+
+    After a commit, etcd may overwrite pages that the reader is using. So a result or a Damage from such a call is
+    discarded.
+    """
     for _ in range(ATTEMPTS):
         with path.open("rb", buffering=0) as file:
             tree = Tree(file.fileno())
@@ -110,7 +124,10 @@ def _in_one_transaction(path: Path, reader: Callable[[Tree], T]) -> T:
 
 @contextmanager
 def unchanged(path: Path) -> Iterator[None]:
-    """Raise Unavailable if etcd commits during the block. Otherwise a copy made in it is whole. May raise OSError."""
+    """Guard a block that copies the database: raise Unavailable at its end if etcd has changed the file meanwhile.
+
+    If nothing is raised, the copy is consistent. May raise OSError.
+    """
     with path.open("rb", buffering=0) as file:
         tree = Tree(file.fileno())
         yield
@@ -121,7 +138,7 @@ def unchanged(path: Path) -> Iterator[None]:
 def damage_in_pages(path: Path, seconds: float) -> Damage | None:
     """Walk the pages of a *stopped* etcd's database, as etcd's start does, and return the first damage.
 
-    None means that none was found within this time, and the walk may not have ended. May raise OSError.
+    The walk stops after `seconds`. So None means only that the pages read by then showed no damage. May raise OSError.
     """
     deadline = perf_counter() + seconds
     with path.open("rb", buffering=0) as file:
@@ -174,6 +191,7 @@ def defragmented_bytes(path: Path) -> int:
         tree = Tree(file.fileno())
 
         def packed(bucket: bytes) -> int:
+            """Return the bytes that this bucket takes in newly filled pages. Its last key serves as a typical key."""
             sizes = (LEAF.size + len(key) + len(value) for key, value in tree.pairs(bucket))
             return packed_bytes(sizes, len(tree.last_key(bucket)), tree.meta.page_size)
 
@@ -220,7 +238,9 @@ def contents(tree: Tree) -> Contents:
         return Contents(
             consistent_index=_number(meta, b"consistent_index"),
             term=_number(meta, b"term"),
-            revision=max(1, _revision(tree.last_key(buckets.get(b"key"))), compacted),  # as in etcd's mvcc/kvstore
+            # As in etcd's mvcc/kvstore: an empty store has revision 1, and a compaction may have dropped the newest
+            # record, if that was a deletion.
+            revision=max(1, _revision(tree.last_key(buckets.get(b"key"))), compacted),
             members=tuple(_member(key, value) for key, value in tree.pairs(buckets.get(b"members"))),
             removed=frozenset(MemberId(int(key, 16)) for key, _ in tree.pairs(buckets.get(b"members_removed"))),
             cluster_version=_text(dict(tree.pairs(buckets.get(b"cluster"))), b"clusterVersion"),
@@ -283,7 +303,7 @@ def _is_same_file(path: Path, descriptor: int) -> bool:
 
 
 def _revision(encoded: bytes) -> int:
-    """Return the revision at the start of a record's name or of a compaction's mark. No bytes give 0."""
+    """Return the revision that begins a key of the bucket `key`, or a compaction's value in `meta`. b"" gives 0."""
     return int.from_bytes(encoded[:8], "big")
 
 

@@ -3,12 +3,16 @@
 The format (go.etcd.io/bbolt: page.go, db.go) is a copy-on-write tree of fixed-size pages. Two meta pages with checksums
 are written alternately. The valid one with the higher transaction ID points to the root.
 
-A *bucket* here is bbolt's term for a named tree of keys, and has nothing to do with S3. Its leaves hold the pairs, and
-its branches point to further pages. A large page continues in the following ones, which are its *overflow*.
+A *bucket* here is bbolt's term for a named tree of keys, and has nothing to do with S3. The *root bucket* maps the name
+of each other bucket to that bucket's top page. A small bucket is *inline*: its only page is stored in that value.
 
-Reading is safe while etcd writes. A transaction reuses only pages that its predecessor freed, so a read is valid if the
-newest transaction is still the same afterwards. The file is read with `pread` and not mapped, because truncating a
-mapped file kills the reader.
+A page is a *leaf*, whose elements are keys with their values, or a *branch*, whose elements point to further pages. It
+has a page header, then a header for each element, and then the elements' bytes. A large page continues in the following
+ones, which are its *overflow*. Only the meta pages have checksums, so a wrong byte in a key or a value goes unnoticed.
+
+Reading is safe while etcd writes. A transaction never overwrites a page that the last committed transaction uses. So a
+read is valid if no transaction was committed during it, which the caller checks afterwards with `Tree.unchanged`. The
+file is read with `pread` and not mapped, because truncating a mapped file kills the reader.
 """
 
 from __future__ import annotations
@@ -48,7 +52,8 @@ META_PAGES = 2
 MAX_DEPTH = 32  # it also ends a walk through pages that point to each other
 MAX_PAGE_BYTES = 64 << 20  # including overflow; values are below 2 MiB, and even a huge request is below this
 
-# How etcd fills pages: it starts a new one at the share `FILL` of the size, once the page has `FEWEST_ELEMENTS`.
+# How etcd fills pages: it begins a new page when the next element would fill the present one beyond the share `FILL`,
+# but only if the present one has at least `FEWEST_ELEMENTS`.
 FILL = 0.9
 FEWEST_ELEMENTS = 2
 
@@ -79,6 +84,7 @@ class Page(NamedTuple):
 
     def children(self) -> list[tuple[bytes, int]]:
         """Return the first key and the number of each page below this branch."""
+        # `at` is the place of an element's header in the page. The key's `offset` counts from there.
         below = [
             (self.content[at + offset : at + offset + length], child)
             for at, (offset, length, child) in self._headers(BRANCH)
@@ -88,7 +94,7 @@ class Page(NamedTuple):
         return below
 
     def elements(self) -> Iterator[tuple[int, bytes, int, int]]:
-        """Yield the flags and the key of each element of this leaf, and where its value begins and ends."""
+        """Yield the flags and the key of each element of this leaf, and where its value begins and ends in the page."""
         content = self.content
         # `at` is the offset of an element's header. The key's offset counts from there. [2]: the number of elements.
         for at in range(PAGE.size, PAGE.size + PAGE.unpack_from(content)[2] * LEAF.size, LEAF.size):
@@ -116,12 +122,13 @@ class Page(NamedTuple):
 class Tree:
     """A view of the transaction that was the newest when the object was created. Methods raise Damage or OSError.
 
-    A bucket is given by its value in the root bucket. None stands for a bucket that does not exist.
+    A parameter `bucket` is not the bucket's name, but its value from `buckets()`, or else `root`. None stands for a
+    bucket that does not exist, and reads as an empty one.
     """
 
     def __init__(self, descriptor: int) -> None:
         self._file = descriptor
-        self._meta = self._newest()
+        self._meta = self._newest()  # if None, only `meta` raises, so that the caller can still ask `unchanged`
 
     @property
     def meta(self) -> Meta:
@@ -143,7 +150,7 @@ class Tree:
 
     @property
     def root(self) -> bytes:
-        """The bucket that has all others."""
+        """The root bucket, in the form that the methods take as `bucket`."""
         return BUCKET.pack(self.meta.root, 0)
 
     def buckets(self) -> dict[bytes, bytes]:
@@ -179,7 +186,11 @@ class Tree:
                 path.pop()
 
     def count_leaves(self, bucket: bytes) -> int:
-        """Return the number of the bucket's leaves. They all have the same depth, so only one of them is read."""
+        """Return the number of the bucket's leaves, from its branches.
+
+        All leaves have the same depth, so the first page of a level shows whether that level consists of leaves. Thus
+        only one leaf is read.
+        """
         numbers = [BUCKET.unpack_from(bucket)[0]]  # the pages of one level, from the top down; 0: the bucket is inline
         depth = 0
         while numbers[0] and self._page(numbers[0], depth).is_branch:
@@ -188,7 +199,10 @@ class Tree:
         return len(numbers)
 
     def last_key(self, bucket: bytes | None) -> bytes:
-        """Return the bucket's last key, or no bytes. It depends on no other key, so damage there cannot falsify it."""
+        """Return the bucket's last key, or b"" if there is none.
+
+        It follows the last child of each branch, and compares no keys. So a damaged earlier key cannot falsify it.
+        """
         if bucket is None:
             return b""
         page = self._top(bucket)
@@ -210,7 +224,10 @@ class Tree:
         return page
 
     def leaf_at(self, bucket: bytes, number: int) -> Page | None:
-        """Return the bucket's leaf that occupies this page, or None if the page is free or has another use."""
+        """Return the bucket's leaf that occupies the page with this number, or None if it is free or has another use.
+
+        With this, a caller can sample a bucket at random places of the file, without walking the tree.
+        """
         first = self._first_page_of_leaf(number)
         if first is None:
             return None
@@ -227,6 +244,7 @@ class Tree:
     def _first_page_of_leaf(self, number: int) -> int | None:
         """Return where the leaf that covers this page begins, or None. Only a leaf's first page has a header."""
         size = self.meta.page_size
+        # Go back to the nearest header, but no further than the largest page with its overflow can reach.
         lowest = max(META_PAGES, number - MAX_PAGE_BYTES // size)
         for first in reversed(range(lowest, number + 1)):
             own_number, flags, _, overflow = PAGE.unpack(os.pread(self._file, PAGE.size, first * size))
@@ -240,7 +258,7 @@ class Tree:
         return Page(0, bucket[BUCKET.size :]) if number == 0 else self._page(number)
 
     def _page(self, number: int, depth: int = 0) -> Page:
-        """Read a page with its overflow. Raise Damage if it is no branch or leaf."""
+        """Read a page with its overflow. Raise Damage if it is no branch or leaf, or if `depth` suggests a cycle."""
         meta = self.meta
         size = meta.page_size
         if depth > MAX_DEPTH or not META_PAGES <= number < meta.pages:
@@ -256,7 +274,11 @@ class Tree:
 
 
 def packed_bytes(elements: Iterable[int], key_bytes: int, page_size: int) -> int:
-    """Estimate the size of a bucket that is written in one go. `elements` are their sizes, with header and key."""
+    """Estimate the bytes of a bucket that is written in one go, as by a defragmentation.
+
+    `elements` has the size of each element: its header, its key and its value. `key_bytes` is the length of a typical
+    key, for the size of the branches.
+    """
     # `leaves` and `pages` count what is complete. `count` and `used` are the elements and bytes of the current leaf.
     leaves = pages = count = 0
     used = PAGE.size
@@ -287,6 +309,7 @@ def _meta_at(head: bytes, offset: int) -> Meta | None:
     if len(head) < begin + META.size:
         return None
     magic, version, size, _, root, _, _, pages, txid, checksum = META.unpack_from(head, begin)
+    # The offset was a guess at the page size. A second meta page counts only if it names that very size.
     if (magic, version) != (MAGIC, VERSION) or size not in PAGE_SIZES or offset not in (0, size):
         return None
 

@@ -1,4 +1,9 @@
-"""Writes a bbolt file from sorted pairs, in one pass and in constant memory. `btree` describes the format."""
+"""Writes a bbolt file from sorted pairs, in one pass and in constant memory. `btree` describes the format.
+
+The agent uses this to change a copy of a database without etcd, for example to merge in the kept keys or to drop an
+alarm. `write_database` writes a new file. `replace_buckets` changes a few buckets, and avoids rewriting all the keys.
+Neither is a transaction: after an error or a crash, the file must be discarded.
+"""
 
 from __future__ import annotations
 
@@ -25,6 +30,7 @@ Pair = tuple[bytes, bytes]
 
 def write_database(file: IO[bytes], buckets: Mapping[bytes, Iterable[Pair]], page_size: int) -> None:
     """Write the buckets to an empty file. The keys of each must ascend. Raise OSError."""
+    # The first three pages name the root page and the number of pages, so they are left free and written last.
     pages = _Pages(file, page_size, count=FREELIST + 1)
     root = pages.write_root(buckets, {})
     file.seek(0)
@@ -32,7 +38,10 @@ def write_database(file: IO[bytes], buckets: Mapping[bytes, Iterable[Pair]], pag
 
 
 def replace_buckets(file: IO[bytes], buckets: Mapping[bytes, Iterable[Pair]]) -> None:
-    """Replace these buckets in a private copy, and leave the others' pages as they are. Raise Damage or OSError."""
+    """Replace or add these buckets, and leave the other buckets' pages as they are. Raise Damage or OSError.
+
+    The file must be a copy that no etcd has open. The keys of each bucket must ascend.
+    """
     # Append the new buckets and a new root.
     tree = btree.Tree(file.fileno())
     pages = _Pages(file, tree.meta.page_size, tree.meta.pages)
@@ -58,36 +67,48 @@ def first_pages(page_size: int, root: int, count: int, freelist: int = FREELIST)
 
 @dataclass(slots=True)
 class _Pages:
-    """Appends pages to the file. An element of a branch is a pair too: a child's first key, and its number."""
+    """Appends pages to the file.
+
+    A method that writes a page returns the `Pair` that stands for it in its parent branch: the page's first key, and
+    the page's number as 8 bytes. So the same code can group the elements of leaves and those of branches.
+    """
 
     file: IO[bytes]
     size: int  # of a page, in bytes
     count: int  # of the pages so far, and so the number of the next one
 
     def write_root(self, new: Mapping[bytes, Iterable[Pair]], old: Mapping[bytes, bytes]) -> int:
-        """Write the new buckets, and a root that also has the other old ones. Return the number of its page."""
+        """Write the new buckets and the root bucket, and return the number of the root's top page.
+
+        `old` has the buckets that are in the file already, as `Tree.buckets` returns them. The root keeps each of them
+        that `new` does not replace.
+        """
         self.file.seek(self.count * self.size)
+        # A bucket's value is its top page and its sequence number, which is 0 here.
         written = {name: btree.BUCKET.pack(self._write_tree(new[name], 0), 0) for name in sorted(new)}
         return self._write_tree(sorted({**old, **written}.items()), btree.IS_BUCKET)
 
     def _write_tree(self, pairs: Iterable[Pair], flags: int) -> int:
-        """Write the leaves and the branches above them, and return the number of the top page."""
+        """Write the leaves and the branches above them, and return the number of the top page.
+
+        Each element of a leaf gets `flags`: IS_BUCKET in the root bucket, and 0 in any other.
+        """
         # A level is a lazy iterator that writes each of its pages when that is consumed, so no level is kept in memory.
         # While a level has more than one page, a level of branches is put on top. Writing the single top page then
         # consumes all levels below it.
         level: Iterator[Pair] = (self._leaf(group, flags) for group in self._groups(pairs))
         while len(first := list(islice(level, 2))) > 1:
             level = map(self._branch, self._groups(chain(first, level)))
-        return int.from_bytes(first[0][1])
+        return int.from_bytes(first[0][1])  # `first` has only the top page's pair, whose value is the page's number
 
     def _groups(self, pairs: Iterable[Pair]) -> Iterator[list[Pair]]:
-        """Yield the elements of each page. An empty bucket gets one page without elements."""
+        """Divide the pairs into pages, and yield the pairs of each. An empty bucket gets one page without elements."""
         # A full page is held back as `previous` until the next is full too: the last element may have to join it.
         previous: list[Pair] = []
         group: list[Pair] = []
         used = btree.PAGE.size
         for pair in pairs:
-            size = btree.LEAF.size + len(pair[0]) + len(pair[1])
+            size = btree.LEAF.size + len(pair[0]) + len(pair[1])  # for a branch this is a little too much
             if len(group) >= btree.FEWEST_ELEMENTS and used + size > btree.FILL * self.size:
                 yield from filter(None, [previous])  # unless there is none yet
                 previous, group, used = group, [], btree.PAGE.size

@@ -1,11 +1,16 @@
 """Determines whether a data directory holds a member's data.
 
+- PRESENT: it does, or it has something unexpected.
+- EMPTY: the agent has prepared it, and etcd has never contacted a peer from it.
+- ABSENT: it was never prepared, or it was lost or emptied.
+
+Only EMPTY lets an initial member start for the first time, or a new member join. So no doubtful case counts as EMPTY.
 etcd creates `member/snap/db` first. It then builds its raft log in a temporary directory, renames that to `member/wal`,
 and only then opens its peer port. A joining member that is rejected exits earlier and leaves the database.
 
-A directory without a log therefore counts as empty, unless its database lists members. Such a database has lost its
-log, and etcd would skip the entries that it believes it has applied. (Measured with 3.4.23 and 3.5.30: before the log
-exists, the database uses 4 to 5 pages and lists no member.)
+A directory without a log therefore counts as empty, unless its database is large or lists members. Such a database has
+lost its log, and etcd would skip the entries that it believes it has applied. (Measured with 3.4.23 and 3.5.30: before
+the log exists, the database uses 4 to 5 pages and lists no member.)
 
 The agent creates `member/snap` when it prepares the directory, and etcd never removes it. A directory that lacks it may
 have been emptied after etcd had run, so it counts as absent.
@@ -26,6 +31,7 @@ PREPARED = ("", "member", "member/snap")
 """The folders of a prepared data directory, outermost first."""
 
 UNFINISHED_LOG = "member/wal.tmp"
+"""The temporary directory in which etcd builds its raft log. etcd has contacted no peer while the log is there."""
 FRESH_PAGES = 16
 """The most pages of a database that counts as new. That leaves a margin above the 4 to 5 that were measured."""
 
@@ -62,7 +68,10 @@ def written_by_etcd(data: Path) -> Iterator[Path]:
 
 
 def _walk(folder: Path) -> list[Path]:
-    """List everything below the directory, except the contents of `wal`. Links are not followed."""
+    """List everything below the directory. Links are not followed.
+
+    The contents of `wal` are left out, because that folder alone shows that there is data.
+    """
     paths = []
     for path in sorted(folder.iterdir()):
         paths.append(path)
@@ -72,12 +81,13 @@ def _walk(folder: Path) -> list[Path]:
 
 
 def _is_fresh(database: Path) -> bool:
-    """Return whether the database uses only a few pages and lists no member."""
+    """Return whether the database is an empty file, or uses only a few pages and lists no member."""
     with database.open("rb") as file:
         head = file.read(2 * LARGEST_PAGE_BYTES)  # both meta pages
         if not head:
             return True
 
+        # Either meta page may be the newer one, so the larger size counts. 0 means that neither page is valid.
         used = max((_used_bytes(head, offset) for offset in (0, _page_size(head))), default=0)
         if not 0 < used <= FRESH_PAGES * _page_size(head):
             return False

@@ -1,9 +1,12 @@
 """Inspects etcd's raft log and database for a member's report, whether or not etcd is running.
 
-The proof of a loss needs to know where the raft log ends, and which voters this member could be elected under.
+The proof of a loss needs to know where the raft log ends, and under which voters this member could be elected. A wrong
+set of voters could falsely prove the cluster lost. So if the files leave two sets possible, the report has both.
+`rescuable` reads the files. Of its two databases, `files.database` is the newest, which the leader may have sent, and
+`files.at_start` is the one on which etcd would start. Usually they are the same.
 
-Member names and peer URLs come from the database. Where raft gets its voters at startup depends on the version
-(etcdserver/bootstrap.go):
+The voters. Member names and peer URLs come from the database. Where raft gets its voters at startup depends on the
+version (etcdserver/bootstrap.go):
 
 - Up to 3.6: from the newest .snap file and the changes in the log after it. The database may differ: old releases of
   3.5 do not write a promotion to it, or leave a removed member in it.
@@ -11,15 +14,16 @@ Member names and peer URLs come from the database. Where raft gets its voters at
 
 The cluster version in the database selects the rule. Both 3.6 and 3.7 start on data of 3.6, so there both lists count.
 
-Neither file alone gives the commit index. Raft's HardState reaches the disk late, so the database may be ahead of it.
-The database may also be behind: etcd writes it every 100 ms, and 3.4 writes its index only with a key. The member list
-is taken at the higher of the two. If a restart from the HardState alone would give other voters, both lists are
-possible and both are reported. The same holds if the voters depend on `--max-learners`, which no file records.
+The commit index. Only committed changes of the members count, and neither file alone gives the commit index. The log
+has it in raft's HardState, which reaches the disk late, so the database may be ahead of it. The database may also be
+behind: etcd writes it every 100 ms, and 3.4 writes its index only with a key. The member list is taken at the higher of
+the two. If a restart from the HardState alone would give other voters, both lists are possible and both are reported.
+The same holds if the voters depend on `--max-learners`, which no file records.
 
-The log position is that of a rescue (`rescuable`). A member counts as damaged if its own database is ahead of its log.
-A truncated log looks like that, and may have lost writes that the member acknowledged. If the report called it intact,
-agents of every version would count on it to have those writes. etcd still runs on such files, so their member lists
-are reported too.
+The log's end. The report names the last entry that a rescue could use. A member counts as damaged if its own database
+is ahead of its log. A truncated log looks like that, and may have lost writes that the member acknowledged. If the
+report called the member intact, agents of every version would count on it to have those writes. etcd still runs on such
+files, so their member lists are reported too.
 """
 
 from __future__ import annotations
@@ -65,6 +69,7 @@ class SegmentCache:
         if segment is None:
             segment = self._segments[key] = parse()
 
+        # Keep only the most recently used segments.
         self._segments.move_to_end(key)
         if len(self._segments) > CACHED_SEGMENTS:
             self._segments.popitem(last=False)
@@ -98,7 +103,8 @@ def _inspect_once(data_dir: Path, cache: wal.SegmentLoader) -> DataInspection | 
     except Damage as damage:
         return Damaged(str(damage))
     except FileNotFoundError as error:
-        # Another attempt helps only if the file is really gone, and the directory is still there.
+        # etcd purges old files while it runs. Another attempt helps only in that case: the file is really gone, and
+        # the directory is still there.
         if Path(error.filename).exists() or not data_dir.exists():
             raise Unavailable(UnknownReason.FAILED, f"reading {data_dir}: {durable_files.explained(error)}") from error
         return None
@@ -107,7 +113,10 @@ def _inspect_once(data_dir: Path, cache: wal.SegmentLoader) -> DataInspection | 
 
 
 def inspection_of(files: rescuable.Rescuable) -> DataInspection | Damaged:
-    """Describe the files for a report. Raise Unavailable if etcd could start with too many member lists."""
+    """Describe the files for a report. Raise Unavailable if they allow more than two sets of voters.
+
+    If the log may be truncated, return Damaged, which then has the description in its field `readable`.
+    """
     try:
         lists = _member_lists(files)
     except Unavailable:
@@ -144,10 +153,11 @@ def _member_lists(files: rescuable.Rescuable) -> _MemberLists:
     log = files.log
     contents = files.at_start.contents
 
-    # etcd has accepted every member that the database knows, including those that were removed since.
+    # etcd has accepted every member that the database knows, including those that were removed since. `log` needs that
+    # proof to count a second learner, which it otherwise takes for refused.
     in_database = [*(member.id for member in contents.members), *contents.removed]
 
-    # 1. The highest index that is known to be committed, and the members at that index.
+    # 1. The highest index that is known to be committed (`committed`), and the members at that index (`listed`).
     if files.is_ahead_of_log:
         # The log does not continue the newest database, so that database alone counts.
         contents = files.database.contents
@@ -155,13 +165,14 @@ def _member_lists(files: rescuable.Rescuable) -> _MemberLists:
         listed = log.on_database(contents).start_membership
         known_at_start = log.state.commit  # the commit index that a starting etcd would know
     else:
-        # Either file may be behind. A change of members that shows in the database is committed too.
+        # Either file may be behind, so the higher index counts. A change of members that shows in the database is
+        # committed too, even if the database's own index has not reached it yet.
         applied = (change.index for change in log.valid_changes(in_database) if _is_applied(contents, change))
         committed = known_at_start = max(log.state.commit, contents.consistent_index, *applied)
         listed = log.membership_at(committed, in_database)
 
     # 2. The lists that a restart may give: by the HardState alone, by the rule of etcd 3.7 on data of 3.6, and with
-    # each higher `--max-learners`.
+    # each higher `--max-learners`. Only a list with other voters than `listed` is reported.
     at_restart = [log.membership_at(log.state.commit, in_database)]
     if files.at_start.cluster_minor == VERSION_WITH_BOTH_RULES:
         at_restart.append(log.on_database(files.at_start.contents).membership_at(known_at_start, in_database))

@@ -1,7 +1,8 @@
 """Reads from a raft entry which keys it may write or delete (etcdserverpb.InternalRaftRequest).
 
 `give-back` uses this to search the log archive for writes to some keys. The log has requests, and not their results. A
-transaction yields the requests of both its branches, so only a replay shows what took effect.
+transaction yields the requests of both its branches, so only a replay shows what took effect. But a `KeyRequest` says
+what its transaction demanded of the key. By that, `give-back` can skip a put whose condition must have failed.
 
 A search sees every entry of the archive, so the messages are decoded by hand. A *tag* is the byte that begins a field.
 """
@@ -30,15 +31,18 @@ MOD_REVISION, VALUE, RANGE_END = 6, 7, 64
 
 
 class KeyRequest(NamedTuple):
-    """A put, or the deletion of a range."""
+    """A put, or the deletion of a key or of a range of keys."""
 
     key: bytes
     value: bytes | None = None  # None: a deletion
-    end: bytes = b""  # of a deleted range; empty: only the key; a zero byte: all keys from it on
+    end: bytes = b""  # the first key after a deleted range; empty: only `key`; a zero byte: all keys from `key` on
     is_leased: bool = False  # the put names a lease, or keeps the key's present one
-    needs_key: bool = False  # its condition fails if the key does not exist
-    is_conditional: bool = False  # it is in a transaction that has comparisons
-    expects: int = 0  # the revision at which its condition requires the key to be last written; 0: any
+
+    # The *condition*: the comparisons of the transactions around the request. Only a conditional request has
+    # `needs_key`, and only one with `needs_key` has `expects`.
+    needs_key: bool = False  # the request runs only if the key exists
+    is_conditional: bool = False  # it is in a transaction that has comparisons, so it may not have run
+    expects: int = 0  # it runs only if the key was last written at this revision; 0: no such demand is known
 
     def covers(self, key: bytes) -> bool:
         """Return whether this is the request's key, or lies in its deleted range."""
@@ -50,7 +54,7 @@ def is_compaction(entry: bytes) -> bool:
 
 
 def key_requests(entry: bytes, words: Sequence[bytes]) -> list[KeyRequest]:
-    """Return the entry's puts and deletions.
+    """Return the puts and deletions that this encoded raft entry requests.
 
     For speed, a put or a transaction is parsed only if its bytes contain one of `words`, such as a wanted prefix. A
     plain deletion is always parsed, because a wider range need not contain the word. `[b""]` selects every entry.
@@ -60,7 +64,7 @@ def key_requests(entry: bytes, words: Sequence[bytes]) -> list[KeyRequest]:
     if tag != DELETE and not (tag in (PUT, TRANSACTION) and any(word in entry for word in words)):
         return []
     length, begin = varint(entry, at + 1)
-    return list(_puts_and_deletions(tag, entry[begin : begin + length], None))
+    return list(_puts_and_deletions(tag, entry[begin : begin + length], None))  # None: no condition so far
 
 
 def _request_tag(entry: bytes) -> tuple[bytes, int]:
@@ -86,7 +90,8 @@ def _puts_and_deletions(tag: bytes, message: bytes, conditions: Mapping[bytes, i
         comparisons = [part for number, part in parts if number == COMPARISON]
 
         # A transaction without comparisons adds no condition. With comparisons both branches are conditional, so None
-        # becomes {}. Only the success branch learns from them which keys exist.
+        # becomes {}. In the success branch all comparisons held, so each key that one of them needs must exist. In the
+        # failure branch any one of them may have failed, which says nothing about a key.
         on_failure = (conditions or {}) if comparisons else conditions
         on_success = (
             {**(conditions or {}), **dict(filter(None, map(_needed_by, comparisons)))} if comparisons else conditions
@@ -128,7 +133,8 @@ def _needed_by(comparison: bytes) -> tuple[bytes, int] | None:
     operator = numbers.get(1, EQUAL)
     has_nonzero_operand = any(numbers.get(field) for field in (4, 5, 6))
 
-    # For a missing key all these numbers are 0, and any comparison of the value fails.
+    # For a missing key the version and both revisions are 0, so "greater than" and "equal to a number other than 0"
+    # fail. Any comparison of the value fails too.
     fails_without_key = VALUE in strings or operator == GREATER or (operator == EQUAL and has_nonzero_operand)
     expects = numbers.get(MOD_REVISION, 0) if operator == EQUAL else 0
     return (strings.get(3, b""), expects) if fails_without_key and RANGE_END not in strings else None

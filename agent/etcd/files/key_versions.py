@@ -1,8 +1,12 @@
 """Reads the keys in etcd's database (mvcc/kvstore.go, lease/lessor.go). The format is the same from 3.4 to 3.7.
 
-The bucket `key` has one record for each write that no compaction has dropped, in the order of revisions. A record's
-name is its revision, followed by `t` for a deletion. Its content is a `KeyValue`; that of a deletion has only the key.
-A restore that bumps the revision adds a record without content.
+The bucket `key` has one *record* for each write or deletion that no compaction has dropped, in the order of revisions.
+A record's *name* is its key in that bucket: 8 bytes for the revision, `_`, and 8 bytes for its place within the
+revision. The name of a deletion has a further `t`. A record's *content* is a protobuf `KeyValue`; that of a deletion
+has only the key. A restore that bumps the revision adds a record without content.
+
+`KeyVersions` reads all records of a snapshot, for the commands that index its keys. `sample` reads a few pages of a
+running member's database, to estimate which keys fill it.
 """
 
 from __future__ import annotations
@@ -41,14 +45,16 @@ The tags 0x10, 0x18 and 0x20 begin the create revision, the mod revision and the
 
 
 Record = tuple[bytes, int, int, int, int, int, int]
-"""A write or a deletion, without its value. A named tuple takes too long to create. The fields are:
+"""The summary of one record, without its value. It is a plain tuple, because a named one takes too long to create.
+
+The fields are:
 
 0. the key
 1. the revision
 2. 1 for a deletion, or else 0
 3. the length of the value
 4. all bytes that the record takes in its page
-5. the offset of its `KeyValue` in the file (for a database of less than a page, in the inline bucket)
+5. the offset of its `KeyValue` in the file, or in the bucket's only page if that is inline (see `btree`)
 6. the length of its `KeyValue`
 """
 
@@ -74,7 +80,7 @@ class KeyVersions:
             self._keys = buckets.pop(KEYS, None)  # so `buckets` keeps only the others
             self._leases = buckets.get(LEASES)
 
-            # The size of all that is not in the bucket of the keys.
+            # The bytes of all pages that do not belong to the bucket of the keys.
             others = (page for bucket in (self._tree.root, *buckets.values()) for page in self._tree.pages(bucket))
             self._other_bytes = META_PAGES * self._tree.meta.page_size + sum(map(_own_bytes, others))
             self.has_nospace = any(
@@ -88,11 +94,12 @@ class KeyVersions:
         """The size of the pages that are not free. It is complete once `records` has ended."""
 
     def records(self, on_bytes: Callable[[int], None] = lambda _: None) -> Iterator[Record]:
-        """Yield all records, oldest first, and report the bytes read."""
+        """Yield all records, oldest first, and count `in_use_bytes`. `on_bytes` gets that count as progress."""
         self.in_use_bytes = self._other_bytes
         with errors_as_damage():
             for page in self._tree.pages(self._keys):
                 self.in_use_bytes += _own_bytes(page)
+                # The pages in use cannot add up to more than the file, unless two branches point to the same page.
                 if self.in_use_bytes > self.size_bytes:
                     raise Damage("database: its tree has a page more than once")
                 if page.is_branch:
@@ -106,7 +113,7 @@ class KeyVersions:
         try:
             return KeyValue.decode(message)
         except (ValueError, IndexError):
-            with errors_as_damage():  # entered only now, because that takes as long as decoding
+            with errors_as_damage():  # entered only on an error, because entering takes as long as decoding
                 raise
 
     def lease_ttl(self, lease: int) -> int | None:
@@ -120,7 +127,7 @@ class KeyVersions:
             return next((int_fields(granted).get(2) for granted in leases), None)  # field 2 of a Lease is its TTL
 
     def defragmented_bytes(self, stored: Iterable[int]) -> int:
-        """Estimate the database's size after a defragmentation, if it had records of these sizes."""
+        """Estimate the database's size after a defragmentation, if it had only records with these `STORED_BYTES`."""
         return self._other_bytes + packed_bytes(stored, NAME_BYTES, self._tree.meta.page_size)
 
 
@@ -135,6 +142,7 @@ def _records_of(leaf: Page) -> Iterator[Record]:
     for _, name, begin, end in leaf.elements():
         if begin == end:  # the record of a revision bump
             continue
+        # The key has `length` bytes from `at` on. The tuple below has the fields of `Record`, in their order.
         length, at = varint(content, begin + 1)
         if content[begin] != KEY_TAG or at + length > end:
             raise Damage("database: a record has no key")
@@ -153,7 +161,9 @@ def _records_of(leaf: Page) -> Iterator[Record]:
 def sample(path: Path, count: int) -> Iterator[tuple[bytes, float]]:
     """Yield the keys on `count` pages, each with the share of the file that it stands for. Raise OSError.
 
-    etcd may be running. Each page is read in the newest transaction, and left out if it is not valid by then.
+    A key may be yielded several times. A page that is free, or is no leaf of the key bucket, yields nothing, so the
+    shares add up to less than 1. etcd may be running: each page is read in the transaction that is then the newest,
+    and a page that looks damaged is left out, because etcd may just have overwritten it.
     """
     # Take one page at random from each of `count` equal parts of the file.
     chance = random.Random(0)  # evenly spaced pages could keep in step with a pattern of writes

@@ -1,12 +1,15 @@
 """Raises the raft index of a freshly restored directory, so that the login tokens of earlier clusters do not hang.
 
 etcd's login token names a raft index, and etcd waits for that index before it rejects an unknown token. A restore
-begins near index 0, so a client with a token from before it would wait for a very long time.
+begins near index 0, so a client with a token from before it would wait for a very long time. With an index above those
+of all earlier clusters, etcd rejects the token at once, and the client logs in again.
 
-The result looks like a follower that has received raft's snapshot at that index: the raft log, the .snap file and the
-database all name it. `agent.decide.membership.start_index` says when an initial member may do this.
+The result looks like a follower that has received raft's snapshot at that index. Three files must name the index: the
+.snap file, which describes that snapshot, the database, and the raft log. `agent.decide.membership.start_index` says
+when an initial member may do this.
 
-Never use it on a directory that etcd has run on.
+Never use it on a directory that etcd has run on. The three changes are not atomic, so the caller works on a temporary
+directory, and renames that only afterwards.
 """
 
 from __future__ import annotations
@@ -21,7 +24,7 @@ from agent.etcd.files.damage import Damage, LogDamage
 from agent.etcd.files.records import SNAPSHOT, STATE, Mark, encode_record
 from agent.etcd.protobuf_fields import bytes_fields, encode_bytes, encode_ints, encode_varint
 
-INDEX_BYTES = 8
+INDEX_BYTES = 8  # the size of `consistent_index` in the database
 
 
 def raise_index(restored: Path, index: int) -> None:
@@ -34,6 +37,7 @@ def raise_index(restored: Path, index: int) -> None:
     if log.start.index != log.last_index:
         raise LogDamage("log: it does not end with its snapshot, as after a restore")
 
+    # The snapshot keeps its term, and gets the new index: first in the .snap file, and then in the database.
     start = Mark(log.start.term, index)
     with errors_as_damage():
         conf_state = _move_snap_file(wal.snap_path(restored, log.start), wal.snap_path(restored, start), start)
@@ -65,13 +69,18 @@ def _move_snap_file(old: Path, new: Path, to: Mark) -> bytes:
 
 
 def _set_consistent_index(database: Path, old: int, new: int) -> None:
-    """Overwrite the number in place: it has a fixed size, and only bolt's meta pages have checksums."""
+    """Change the index of the database's last applied entry from `old` to `new`. Raise Damage if it is not `old`.
+
+    The number is overwritten in place: it has a fixed size, and only bbolt's meta pages have checksums.
+    """
     with database.open("r+b", buffering=0) as file:
         tree = Tree(file.fileno())
+        # Find the bucket `meta` in the root bucket, and then the leaf of `meta` that has the index.
         bucket_at, bucket = _value_in(tree.leaf_of(tree.root, b"meta"), b"meta")
         leaf = tree.leaf_of(bucket, b"consistent_index")
 
-        # A small bucket has no page of its own (offset 0). Its leaf then follows its header, inside the root's leaf.
+        # A small bucket has no page of its own, which shows as the offset 0. Its leaf then follows the bucket's header,
+        # inside the root's leaf. `leaf_at` is the leaf's true offset in the file in both cases.
         leaf_at = leaf.offset or bucket_at + BUCKET.size
         at, value = _value_in(Page(leaf_at, leaf.content), b"consistent_index")
         if value != old.to_bytes(INDEX_BYTES, "big"):

@@ -1,8 +1,15 @@
 """Parses one segment of etcd's raft log, and encodes records for it.
 
+A *segment* is one file of the raft log; `wal` combines the segments. A *record* is the unit that etcd appends to it,
+and holds one of these: a raft entry, raft's hard state, the position of a raft snapshot, the IDs of the member and its
+cluster (metadata), or a checksum.
+
 The format is etcd's (server/storage/wal: encoder.go, decoder.go; walpb and raftpb). A segment is a sequence of frames.
 Each has an 8-byte length, whose top byte gives the padding to a multiple of 8, and a record {type, crc, data}. The
 CRC-32C runs over all records of all segments. Each segment begins with a record of type CRC: the value so far.
+
+A crash can leave the last record *torn*: some of its sectors were never written, and still hold zeros. etcd cuts the
+log off there, so a torn record at the log's end is no damage. Any other invalid record raises `LogDamage`.
 
 For speed, the messages are decoded by hand. These are their protobuf tags:
 
@@ -56,7 +63,7 @@ class Change:
     index: int
     kind: ChangeKind
     entry: MemberEntry  # for a removal or a promotion, only the ID is set
-    promotes: bool  # adds a member that is already a learner (etcd's ConfigChangeContext)
+    promotes: bool  # this ADD makes a learner a voter (`isPromote` in etcd's ConfigChangeContext)
 
     @property
     def member(self) -> MemberId:
@@ -82,14 +89,14 @@ class Mark:
 
 @dataclass(slots=True)
 class Run:
-    """Consecutive entries of one term, in the order in which they were written."""
+    """Consecutive entries of one term. It says where they lie, so that a parsed log need not keep their data."""
 
-    first: int
-    last: int
+    first: int  # the index of its first entry
+    last: int  # the index of its last entry
     term: int
     segment: str = ""  # the name of its file
-    offset: int = 0  # of its first record
-    changes: list[Change] = field(default_factory=list)
+    offset: int = 0  # of its first record in that file
+    changes: list[Change] = field(default_factory=list)  # those of its entries that propose a change of the members
 
     # Requests of the v2 API, at which a newer etcd may exit (see `v2_requests`).
     v2_requests: list[int] = field(default_factory=list)  # the indices of all
@@ -107,7 +114,11 @@ class Segment:
     metadata: tuple[bytes, ...]  # each names the member and the cluster
     state: HardState | None  # the last one in this segment
     snapshots: frozenset[Mark]  # all that it records, committed or not
-    written: tuple[Run | Mark, ...]  # in order: the entries, and each snapshot that the next hard state commits
+    written: tuple[Run | Mark, ...]
+    """The runs of entries and the committed snapshots, in the order in which etcd wrote them.
+
+    The order matters, because a later run or a snapshot from the leader can replace earlier entries.
+    """
 
 
 class _Builder:
@@ -134,7 +145,8 @@ class _Builder:
         elif kind == METADATA:
             self.metadata.append(data)
         elif kind == CRC:
-            # The first such record starts the checksum. A later one must repeat it. Like etcd, accept any after a 0.
+            # The first such record gives the checksum's starting value. A later one must repeat the running checksum,
+            # unless that is 0: etcd does not compare in that case either.
             if self.begins_with is not None and self.crc not in (0, crc):
                 raise LogDamage(f"log: {self.name}: a checksum within it is wrong")
             self.begins_with = crc if self.begins_with is None else self.begins_with
@@ -149,10 +161,12 @@ class _Builder:
             raise LogDamage(f"log: {self.name}: a record of the unknown type {kind}")
 
     def _drop_snapshots_above(self, commit: int) -> None:
-        """Drop the undecided snapshots that this commit index does not cover.
+        """Decide the snapshots in `_undecided`: remove from `written` those that lie above this commit index.
 
-        etcd records a received snapshot, and then commits it. After a crash in between, it goes on without it.
+        A follower records a snapshot from its leader, and then writes a hard state that commits it. After a crash in
+        between, etcd goes on without that snapshot.
         """
+        # The last place comes first, so that a deletion does not shift the places that remain.
         while self._undecided:
             place = self._undecided.pop()
             mark = self.written[place]
@@ -177,6 +191,7 @@ class _Builder:
 
     def build(self, end: int, torn: bool) -> Segment:
         """Return the segment, whose records end at this offset."""
+        # No hard state follows the snapshots that are still undecided, so the segment's last one decides them.
         self._drop_snapshots_above(0 if self.state is None else self.state.commit)
         return Segment(
             begins_with=self.begins_with or 0,
@@ -224,7 +239,7 @@ def _is_etcds_own(request: Mapping[int, bytes]) -> bool:
 
 
 def parse_segment(data: bytes, name: str, last: bool) -> Segment:
-    """Parse one segment. `last` says that it is the log's last one: only that may end in a torn record."""
+    """Parse one segment, or raise LogDamage. Only the log's `last` segment may end in a torn record."""
     builder = _Builder(name)
     at = 0
     size = len(data)
@@ -265,7 +280,10 @@ def _frame(data: bytes, at: int) -> tuple[int, int]:
 
 
 def _add_if_intact(builder: _Builder, data: bytes, begin: int, end: int) -> bool:
-    """Add the record to the builder if it is intact, and return whether it was."""
+    """Add the record to the builder and return True, or return False if its structure or its checksum is wrong.
+
+    Raise LogDamage if the checksum is right and the content is invalid. A torn write cannot explain that.
+    """
     try:
         kind, crc, payload = parse_record(data, begin, end)
     except (IndexError, ValueError):
@@ -337,10 +355,11 @@ def _change(index: int, entry_type: int, data: bytes) -> Change:
 def without_login(entry: bytes) -> bytes:
     """Return the entry as the log archive stores it: a login loses its data, and any other entry is unchanged.
 
-    A login's entry has the random part of the client's token. The other part is the entry's index, so anyone who reads
-    the archive could use the token. The whole login is dropped, which changes nothing in the database. If only the
-    random part were emptied, a replay would issue a token that can be guessed.
+    A client's login token consists of a random part, which is in the login's entry, and that entry's index. So anyone
+    who reads the archive could use the token. The entry therefore loses its whole request, which changes nothing in the
+    database. If only the random part were emptied, a replay would issue a token that can be guessed.
     """
+    # The search for the tag is only a quick filter, because a key or a value may contain the same bytes.
     if LOGIN_TAG not in entry:
         return entry
     entry_type, _, _, at = entry_header(entry)

@@ -5,7 +5,8 @@ that received the request makes its reads. Any other skips them, misses the erro
 (https://github.com/etcd-io/etcd/issues/18667). A replay's etcd is such a member. All later revisions are then too high,
 so an acknowledged compare-and-swap can fail in the replay.
 
-The entries do not show which branch a transaction took, so a finding is no proof.
+The entries do not show which branch a transaction took, so a finding is no proof. The replay goes on, and its result
+carries the finding as a *doubt*, which the manifest and the commands' warnings repeat.
 """
 
 from __future__ import annotations
@@ -18,29 +19,36 @@ from agent.etcd.files.records import entry_header
 from agent.etcd.protobuf_fields import bytes_fields, fields, int_fields, varint
 
 LAST_AFFECTED = "3.6"
-"""The last line of etcd with this bug. A replay on a newer etcd needs no watch."""
+"""The last minor version of etcd with this bug. A replay on a newer etcd does not use `RefusedTransactions`."""
 
 # Protobuf's field numbers.
 TRANSACTION, COMPACTION = 6, 7  # of InternalRaftRequest
-TAGS = (TRANSACTION << 3 | 2, COMPACTION << 3 | 2)  # the first byte of such a request
+TAGS = (TRANSACTION << 3 | 2, COMPACTION << 3 | 2)  # the first byte of such a request: its field, and the wire type 2
 BRANCHES = (2, 3)  # of TxnRequest: success and failure
-READ, REVISION = 1, 4  # of RequestOp, and of RangeRequest
+READ, REVISION = 1, 4  # the read in a RequestOp, and the revision in that read (RangeRequest)
 
 NEGATIVE = 1 << 63
-"""A negative revision is decoded as at least this. Like 0, it means the newest revision."""
+"""A negative revision is decoded as a number of at least this size. Like 0, it asks for the newest revision."""
 
 
 @dataclass(slots=True)
 class RefusedTransactions:
-    """Tracks which revisions can be read while entries are replayed. It starts with the range of the database."""
+    """Tracks the range of revisions that can be read while entries are replayed, and notes a read outside it.
+
+    The caller passes the compact revision and the revision of the database on which the replay begins.
+    """
 
     oldest: int  # the revision of the last compaction
-    newest: int  # an upper limit: an entry adds at most one revision
+    newest: int
+    """An upper limit of the newest revision. Each entry counts as one revision, although some add none. So a read just
+    beyond the true revision may go unnoticed, but a read that was valid is never taken for one in the future.
+    """
     doubt: str = ""  # describes the first transaction that reads outside this range; "": none so far
 
     def watch(self, entries: Iterable[bytes]) -> Iterator[bytes]:
-        """Yield the entries unchanged. An invalid one is left to the replay."""
+        """Yield the entries unchanged, and examine each on its way. `doubt` is final once all are consumed."""
         for entry in entries:
+            # An empty entry has no request and raises here. So may an invalid one, which is for the replay to reject.
             with suppress(IndexError, ValueError):
                 self._note(entry)
             self.newest += 1
@@ -53,7 +61,8 @@ class RefusedTransactions:
         if entry_type or entry[begin] not in TAGS:
             return
 
-        # A compaction names its revision in field 1. etcd refuses one that lies outside the range.
+        # A compaction names its revision in field 1. etcd refuses a compaction outside the range, so that one is
+        # ignored here. If the request is a transaction, `compacted` is 0 and is ignored too.
         request = bytes_fields(entry[begin:])
         compacted = int_fields(request.get(COMPACTION, b"")).get(1, 0)
         if self.oldest < compacted <= self.newest:
@@ -68,7 +77,11 @@ class RefusedTransactions:
 
 
 def _read_beside_writes(transaction: bytes) -> Iterator[int]:
-    """Yield each revision that a read names, in a branch that also has an operation that is no read."""
+    """Yield each specific revision at which the transaction reads, in a branch that may also write.
+
+    A branch that only reads does no harm, because the replay has nothing to apply. A nested transaction counts as a
+    write, and its own reads are not examined.
+    """
     operations = [(field, value) for field, value in fields(transaction) if isinstance(value, bytes)]
     for branch in BRANCHES:
         of_branch = [value for field, value in operations if field == branch]

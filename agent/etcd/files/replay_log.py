@@ -4,9 +4,11 @@ A replay restores the snapshot as one member of a new cluster of two. The other 
 raft messages in that member's name, as if it were the leader, and etcd applies their entries like any follower.
 
 - The new cluster has its own term and indexes, so the entries are renumbered.
-- Entries about the original cluster's members are left out, because the new cluster lacks those members.
+- Entries about the original cluster's members are left out, because the new cluster lacks those members. So are empty
+  entries, and requests of the v2 API.
 - Changes of the cluster's version, and its downgrades, are replayed.
-- A *marker* is an added entry that makes etcd store its applied index. The database file then shows how far etcd is.
+- The agent learns how far etcd has got from the applied index in the database file. etcd does not store that index
+  after every entry, so the agent adds *markers*: entries whose only purpose is to make etcd store it.
 
 Never use it on a member's own directory. Every function may raise Damage or OSError.
 """
@@ -33,13 +35,13 @@ APPEND = 3  # raftpb.MsgApp
 ENTRIES_TAG, COMMIT_TAG = b"\x3a", b"\x40"  # of raftpb.Message, after type, to, from, term, and the previous entry
 
 MESSAGE_BYTES = 1 << 20
-"""A message ends with the entry that reaches this size."""
+"""A message is closed as soon as its entries have this many bytes."""
 
 KEPT_ENTRIES = 5000
-"""etcd keeps so many applied entries in memory, however large they are. 3.5 has no flag for it."""
+"""etcd keeps this many applied entries in memory, however large they are. 3.5 has no flag to lower the number."""
 
 SECTION_BYTES = 8 * MESSAGE_BYTES
-"""A *section* is so many bytes of entries, and ends with a marker.
+"""The entries are sent in *sections* of about this many bytes, and each section ends with a marker.
 
 A section with few entries is filled up to `KEPT_ENTRIES` with empty ones. They push the large entries out of etcd's
 memory, where 5,000 entries of 1 MB each would take 5 GB.
@@ -49,7 +51,7 @@ memory, where 5,000 entries of 1 MB each would take 5 GB.
 def require_version(cluster_version: str, installed: str) -> None:
     """Raise Refused if the installed etcd is too old for this version of the cluster.
 
-    The reason is OURS, and no proof against the archive: another instance may have a newer etcd.
+    The refusal has the reason OURS, because the archive is not at fault: another instance may have a newer etcd.
     """
     line = minor_of(cluster_version)
     if line is not None and is_newer_minor(cluster_version, installed):
@@ -62,7 +64,8 @@ class ReplayLog:
 
     def __init__(self, restored: Path, etcd_version: str) -> None:
         log = wal.read(restored, snap_files=False)
-        # The restore has logged the addition of both members. The one that is not etcd itself plays the leader.
+        # The restore has logged the addition of both members, before the log's start (`earlier`). The member that is
+        # not the temporary etcd itself is the one in whose name the agent sends.
         leader = next((change.member for change in log.earlier if change.member != log.member_id), None)
         if leader is None:
             raise Damage("log: the restore has not stored its members")
@@ -72,8 +75,9 @@ class ReplayLog:
         self._term = log.last_term
         self._version = etcd_version
         self._index = log.last_index  # of the last entry in a message
-        # The number of entries by which the database's index may stay behind a marker's end. It is 0 except on
-        # etcd 3.4, whose marker has that many empty entries before its last one (see `_marker`).
+        # How far the database's index may stay behind the last entry that was sent. On etcd 3.4, a marker makes etcd
+        # store the index at some point within `KEPT_ENTRIES` empty entries (see `_marker`). A newer etcd stores it at
+        # the marker itself.
         self._lag = 0 if is_newer_minor(etcd_version, "3.4") else KEPT_ENTRIES
         self.headers = {  # etcd's peer port requires them (rafthttp/http.go)
             "X-Etcd-Cluster-ID": f"{int(log.cluster_id):x}",
@@ -83,7 +87,7 @@ class ReplayLog:
 
     @property
     def stored_index(self) -> int:
-        """The index that the database reaches once etcd has applied all messages so far, and a marker."""
+        """The index to wait for in the database after a message. After a marker, it shows that all is applied."""
         return self._index - self._lag
 
     def messages(self, entries: Iterable[bytes]) -> Iterator[bytes]:
@@ -105,7 +109,8 @@ class ReplayLog:
             parts += (ENTRIES_TAG, encode_varint(len(position) + len(data)), position, data)
             size += len(data)
 
-            # A message also ends with a marker. `is` tells that from an archived entry with the same bytes.
+            # A message also ends with a marker's last entry. `is` distinguishes that entry from an archived one with
+            # the same bytes.
             if size >= MESSAGE_BYTES or data is marker[-1]:
                 # The fields are: type, to, from, term, and the term and index of the previous entry.
                 start = encode_ints(APPEND, self._member, self._leader, self._term, self._term, previous)
@@ -117,11 +122,12 @@ class ReplayLog:
     def _marker(self) -> list[bytes]:
         """Return the Data fields of a marker's entries.
 
-        etcd stores its applied index only with a change of the database. The marker's change is one that no restore
-        keeps: it renames the member.
+        etcd stores its applied index only with a change of the database. So the marker renames the temporary member.
+        That leaves no trace in a later cluster, because every restore replaces the members.
         """
-        # etcd 3.4 lacks that request. It gets so many empty entries that it takes a raft snapshot within them, which
-        # stores the index too. The last is empty as well, but an object of its own, so that `messages` recognises it.
+        # etcd 3.4 lacks the request to rename a member. It gets so many empty entries that it takes a raft snapshot
+        # within them, which stores the index too. The last entry is empty as well, but is encoded differently, so that
+        # `messages` can recognise the marker's end.
         if self._lag:
             return [*repeat(b"", self._lag), encode_bytes(DATA, b"")]
 
@@ -136,7 +142,10 @@ def _encode_request(kind: int, request: bytes) -> bytes:
 
 
 def _data_fields(entries: Iterable[bytes], marker: list[bytes], etcd_version: str) -> Iterator[bytes]:
-    """Yield the Data field of each entry to send: the archived ones that are replayed, the filling, and the markers."""
+    """Yield the Data field of each entry to send.
+
+    These are the archived entries that are replayed, the empty entries that fill up a section, and the markers.
+    """
     count = size = 0  # the entries and bytes of the current section
     for entry in entries:
         try:
@@ -172,7 +181,8 @@ def _is_replayed(entry: bytes, at: int, etcd_version: str) -> bool:
     request = bytes_fields(entry[begin:])
     if SET_VERSION in request:
         require_version(bytes_fields(request[SET_VERSION]).get(1, b"").decode(), etcd_version)
-    if SET_DOWNGRADE in request:  # etcd 3.5 accepts a downgrade to 3.4, and then never starts again
+    if SET_DOWNGRADE in request:
+        # A downgrade to 3.4 is left out: etcd 3.5 would accept it, and then never start again.
         return minor_of(bytes_fields(request[SET_DOWNGRADE]).get(2, b"").decode()) != (3, 4)
 
     return SET_MEMBER not in request

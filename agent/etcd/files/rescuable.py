@@ -1,4 +1,6 @@
-"""Finds what a member's files hold. The reports, the agents' rescue and `recover --from` all rely on this one rule:
+"""Finds the most complete state that a member's database and raft log hold together.
+
+The reports, the agents' rescue and `recover --from` must agree on that state, so they all rely on this one rule:
 
     Take the newest database. Take the entries after it only if the raft log has that database's last entry.
 
@@ -8,8 +10,9 @@ has this entry continues the database. A log that lacks it has no committed entr
 - Uncommitted entries at the log's end count, because the leader may have acknowledged them.
 - A database can be ahead of its log: etcd 3.6 and later apply an entry while they log it. A truncated log looks the
   same.
-- A leader sends its database to a member that lags. This *received* database lies beside the member's *own*. It is on
-  the disk before the raft log records it, so it can be ahead of the log too, but that casts no doubt on the log.
+- A leader sends its database to a member that lags. This *received* database lies beside the member's *own*, until etcd
+  installs it in place of that one. It is on the disk before the raft log records it, so it can be ahead of the log too.
+  That does not suggest that the log was truncated.
 - A database of etcd 3.4 names no term, so its index alone must match.
 - Without a database, a complete log is taken from its first entry.
 """
@@ -65,14 +68,16 @@ class Rescuable:
 
     database: Database  # the newest, from which a rescue starts
     log: wal.Log  # as raft would find it at its next start, whether or not it continues the database
-    at_start: Database  # the one that etcd would start on. That is an older one if the log does not record the newest
+    at_start: Database
+    """The database on which etcd would start. It is `database`, unless etcd would ignore that received one."""
 
     @property
     def is_ahead_of_log(self) -> bool:
         """Whether the log lacks the database's last entry."""
         index = self.database.index
         term = self.database.term
-        # The terms can be compared only if the database has one, and if its entry is not before the log's start.
+        # The log lacks the entry if it ends before that index, or has an entry of another term there. The terms can
+        # be compared only if the database names one, and if its entry is not before the log's start.
         is_comparable = term > 0 and index >= self.log.start.index
         return index > self.log.last_index or (is_comparable and self.log.term_at(index) != term)
 
@@ -86,18 +91,19 @@ class Rescuable:
 
     @property
     def ends(self) -> tuple[LogEnd, ...]:
-        """The last entry of each term, as in `LogPosition`."""
+        """The last entry of each term, for `LogPosition`. If the log lacks the database's last entry, only that."""
         if self.is_ahead_of_log:
             return (LogEnd(self.database.term, self.database.index),)
         return tuple(LogEnd(end.term, end.index) for end in self.log.ends)
 
     @property
     def end(self) -> LogEnd:
+        """The last entry that a rescue can use."""
         return self.ends[-1]
 
     @property
     def runs(self) -> tuple[records.Run, ...]:
-        """The runs that have the entries after the database."""
+        """The runs of the log that have the entries after the database. Empty if the log does not continue it."""
         return () if self.is_ahead_of_log else tuple(run for run in self.log.runs if run.last > self.database.index)
 
     def entries(self) -> Iterator[bytes]:
@@ -109,25 +115,30 @@ class Rescuable:
 def read(data_dir: Path, cache: wal.SegmentLoader = wal.uncached) -> Rescuable:
     """Read a data directory, also while etcd runs. Raise like `wal.read`.
 
-    The databases are read first, so that the log has had time to get what they have applied.
+    The databases are read before the log. In the other order, a running etcd could apply further entries between the
+    two reads, and the database would seem to be ahead of the log.
     """
     data_dir.stat()  # a missing directory is an OSError, not damage
     own = _database(data_dir / "member" / "snap" / "db")
     newest = _newest(own)
 
-    # The newest database gives the version, because a joining member's own database has none.
+    # The version decides whether etcd finds the log's start by the .snap files. The newest database gives the version,
+    # because a joining member's own database has none.
     snap_files = newest.cluster_minor < STARTS_FROM_DATABASE
     log = wal.read(data_dir, cache, snap_files=snap_files)
 
-    # etcd starts on its own database, unless that ends before the log's start.
+    # etcd starts on its own database, unless that ends before the log's start. Then it installs the received one.
     at_start = own if own.index >= log.start.index else _received(own, log.start)
+
+    # Without a database, the log must have every write. But the keys that a restore brought are in no entry.
     if not at_start.index and log.is_restored:
         raise Damage("database: it is missing, and the log begins with a restored one")
 
-    # A rescue prefers a newer received database, but only if that names its term. Without a term, only the log's
-    # record could show that it belongs to this log.
+    # A rescue prefers a newer received database that the log does not record yet, but only if that database names its
+    # term. Without a term, nothing shows whether the log continues it.
     prefers_received = newest is not own and newest.term > 0 and newest.index > at_start.index
 
+    # A log that was read without .snap files has no members yet. etcd 3.7 takes them from the database.
     if not snap_files:
         log = log.on_database(at_start.contents)
     return Rescuable(database=newest if prefers_received else at_start, log=log, at_start=at_start)
@@ -140,9 +151,11 @@ def _database(path: Path) -> Database:
 
 def _newest(own: Database) -> Database:
     """Return the member's database, or a newer one from the leader."""
+    # The names have a fixed width, so they sort by raft index.
     received = max(own.path.parent.glob("*.snap.db"), default=None)
     if received is not None and received.name > RECEIVED_NAME.format(own.index):
-        with suppress(Damage):  # `_received` reports it if the log needs this file
+        # A damaged file is ignored here. If etcd needs it for its start, `_received` reads it again and raises.
+        with suppress(Damage):
             return _database(received)
     return own
 
