@@ -28,7 +28,13 @@ _PAUSE = '<a href="?paused">Pause the refresh</a>'
 
 
 def page(alive: tuple[bool, str], ready: tuple[bool, str], status: Mapping[str, Any], *, paused: bool) -> str:
-    """Return the page. Unless it is `paused` it reloads itself, which interrupts a screen reader."""
+    """Return the whole page as HTML.
+
+    `status` is the JSON of `/status`. `alive` and `ready` are the results of `/livez` and `/readyz`, each with its
+    reason. The page reloads itself unless it is `paused`. The pause exists because a reload interrupts a screen reader.
+    """
+    # The summary is the part of the status about the whole cluster. If the status has none, the banner says why, and
+    # the only section is the one about this agent.
     summary = shown_summary(status)
     cluster = escape(str(status.get("cluster", "")))
     label = "Unknown" if summary is None else wording.label(summary)
@@ -36,6 +42,7 @@ def page(alive: tuple[bool, str], ready: tuple[bool, str], status: Mapping[str, 
     as_of = "" if summary is None else f"As of {timestamp(summary.at)}. "
     control = 'Paused. <a href="./">Resume the refresh</a>' if paused else _PAUSE
     raw = escape(json.dumps(status, indent=2))
+
     parts = (
         '<!doctype html><html lang="en"><head><meta charset="utf-8">',
         f'<meta name="viewport" content="width=device-width, initial-scale=1">{refresh}',
@@ -54,6 +61,8 @@ def page(alive: tuple[bool, str], ready: tuple[bool, str], status: Mapping[str, 
 
 def _cluster(summary: Summary, status: Mapping[str, Any]) -> Iterator[str]:
     """Yield the parts about the cluster: the banner with the verdict and the advice, the members, and the backups."""
+    # There is always a first briefing, for the verdict. Each other one is for a further problem.
+    # `reader_in` supplies the region for the AWS commands in the advice. An `entry` is the name of a runbook's entry.
     first, *further = briefings(summary, reader_in(status))
     body = (
         f'{_verdict(first.headline)}<div id="todo">{_instructions(first.steps)}</div>'
@@ -71,11 +80,13 @@ def _cluster(summary: Summary, status: Mapping[str, Any]) -> Iterator[str]:
 
 
 def _further_problem(briefing: Briefing) -> str:
+    """Return a list item with the problem's headline, its link to the runbook, and its advice."""
     advice = _instructions((*briefing.steps, *briefing.alternatives))
     return f"<li>{_prose(briefing.headline)} {_runbook(briefing.entry)}{advice}</li>"
 
 
 def _instructions(instructions: Iterable[Instruction]) -> str:
+    """Return each instruction as a paragraph, followed by its commands to paste."""
     return "".join(
         f"<p>{_prose(instruction.sentence)}</p>{_script(instruction.script)}" for instruction in instructions
     )
@@ -87,6 +98,7 @@ def _script(lines: Iterable[str]) -> str:
 
 
 def _banner(tone: Tone, body: str) -> str:
+    """Return the box at the top of the page. `tone` is a class in page.css, and `body` is HTML."""
     return f'<section class="banner {tone}" aria-labelledby="verdict">{body}</section>'
 
 
@@ -95,6 +107,7 @@ def _verdict(text: str) -> str:
 
 
 def _section(title: str, body: str) -> str:
+    """Return a section. Neither argument is escaped here: `title` must be a constant, and `body` is HTML."""
     return f"<section><h2>{title}</h2>{body}</section>"
 
 
@@ -119,6 +132,7 @@ def _member(row: Row, summary: Summary) -> str:
         title += " <small>this instance</small>"
     elif row.page is not None:
         title = f'<a href="{escape(row.page)}">{title}</a>'
+    # `data-label` gives page.css the column's name, for the cards on a phone.
     cells = "".join(f'<td role="cell" data-label="{label}">{_text(text)}</td>' for label, text in others)
     return f'<tr role="row"><th role="rowheader" scope="row">{title}</th>{cells}</tr>'
 
@@ -127,6 +141,7 @@ def _agent_facts(
     status: Mapping[str, Any], alive: tuple[bool, str], ready: tuple[bool, str]
 ) -> Iterator[tuple[str, str]]:
     """Yield the labels and the HTML of the lines about this agent."""
+    # A label may have several lines. Each is yielded with that label, and `_definitions` puts them together again.
     for label, lines in agent_facts(status):
         # The line `runbook` is "docs/operate.md#ENTRY", and becomes a link to that entry.
         yield from ((label, _link(line.partition("#")[2]) if label == "runbook" else _prose(line)) for line in lines)
@@ -135,6 +150,7 @@ def _agent_facts(
 
 
 def _changes(summary: Summary) -> str:
+    """Return the list of the summary's changes, newest first."""
     items = "".join(
         f'<li><time datetime="{change.at.isoformat()}">{timestamp(change.at, summary.at)}</time> '
         f"<span>{_prose(change.text)}</span></li>"
@@ -144,13 +160,14 @@ def _changes(summary: Summary) -> str:
 
 
 def _definitions(facts: Iterable[tuple[str, str]]) -> str:
-    """Return a definition list of labels and HTML."""
+    """Return a definition list of (label, HTML) pairs. Consecutive pairs with the same label share one term."""
     groups = groupby(facts, key=lambda fact: fact[0])
     terms = (f"<dt>{escape(label)}</dt>" + "".join(f"<dd>{html}</dd>" for _, html in lines) for label, lines in groups)
     return f"<dl>{''.join(terms)}</dl>"
 
 
 def _text(text: Text) -> str:
+    """Return the escaped text, emphasised in its tone unless that is plain."""
     return escape(text.text) if text.tone is Tone.PLAIN else f'<strong class="{text.tone}">{escape(text.text)}</strong>'
 
 
@@ -161,8 +178,10 @@ def _prose(text: str) -> str:
 
 
 def _runbook(entry: str | None) -> str:
+    """Return the link "Runbook: ENTRY", or "" for a problem that has no entry in the runbook."""
     return "" if entry is None else _link(entry, "Runbook: ")
 
 
 def _link(entry: str, prefix: str = "") -> str:
+    """Return a link to this entry of the runbook. The anchor of an entry is its name in lower case."""
     return f'<a href="runbook#{escape(entry.lower())}">{prefix}{escape(entry)}</a>'

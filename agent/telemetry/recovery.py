@@ -1,4 +1,9 @@
-"""Describes the proof of loss for the operator: what each instance reported, and what blocks the proof."""
+"""Describes the proof of loss for the operator: what each instance reported, and what blocks the proof.
+
+The log, the metrics, `/status` and the commands show these results. No rule uses them: the rule `recover` evaluates
+the proof itself. The proof rests on the agents' reports, in which each says what its disk has and whether it sees a
+leader (`sight`).
+"""
 
 from __future__ import annotations
 
@@ -18,13 +23,18 @@ LEADER_VIEWS = {
     LeaderView.LONG_LEADERLESS: "no leader",
     LeaderView.UNKNOWN: "leader unknown",
 }
+"""The words for a report's `sight`. `_leader_view` adds what tells the two states without a leader apart."""
 
 
 def judge(round_: Round, policy: Policy) -> Lost | NotProven | None:
-    """Evaluate the proof of loss. Return None if a quorum answers, no generation exists or a fact was not read."""
+    """Return the result of the proof of loss for this round, or None if the round gives nothing to judge."""
     observed = round_.observation
+    # A known member list means that a quorum answers. And if the bucket has no record, no generation can be lost.
     if not isinstance(observed.membership, Unknown) or observed.head is None:
         return None
+
+    # A round reads only the facts that are due. One that was not asked for must not be shown as a blocker. A read that
+    # was tried and has failed is left to `judge_loss`.
     if NOT_ASKED in (observed.head, observed.fleet, observed.reports, observed.exclusions, observed.formed):
         return None
     return judge_loss(observed, round_.memory, policy)
@@ -49,16 +59,19 @@ def report_line(filed: FiledReport, policy: Policy) -> str:
     report = filed.report
     when = f"{report.instance}, {duration(timedelta(seconds=filed.age_seconds))} ago"
 
-    # No agent reports while its cluster works. So a disk that was empty at an old report may have the newest data.
+    # No agent reports while its cluster works, so an old report may precede a long time of service. A disk that was
+    # empty then may have the newest data now. So an outdated "no data" is not shown at all.
     if is_outdated(filed, policy):
         then = "" if report.data is ReportedData.NONE else f" (then: {_data(report)})"
         return f"{when}; too old to say what its disk has now{then}"
 
+    # A report's `sight` stays UNKNOWN until the agent has judged it. Without data, there is no member to describe.
     if report.data is ReportedData.NONE and report.sight is LeaderView.UNKNOWN:
         parts = [when, "had not started as a member yet"]
     else:
         parts = [when, _data(report), _leader_view(report)]
 
+    # `volume` is set only for a kept volume. Its data is `parked` if it has moved here or was cloned.
     if report.volume:
         parts.append(f"on {report.volume}{', and starts only once a quorum answers' if report.parked else ''}")
     if report.trouble:

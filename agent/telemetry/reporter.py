@@ -1,7 +1,16 @@
 """Publishes each round to the log, the metrics and the status pages. Never influences a decision.
 
-The loop's thread calls `report_round`. Other threads report the summary and the checks of AWS. They also ask for the
-last round: the HTTP server for `/status`, the readiness watch for `/readyz`, and the checks of AWS for the groups.
+The loop's thread calls `report_round` after each round. Most conditions last for many rounds, so the reporter keeps
+what it has logged, and logs only changes.
+
+Other threads hand in what no round reads:
+
+- `report_summary`: the summary of the whole cluster.
+- `looked`: the hazards, which are settings in AWS that endanger the quorum.
+- `report_prerequisites`: whether a new instance would find what it needs.
+
+Other threads also ask about the last round: the HTTP server calls `status`, the readiness watch `why_to_avoid` and
+`ready`, and the checks of AWS `groups`.
 """
 
 from __future__ import annotations
@@ -57,19 +66,20 @@ class Reporter:
     """The publisher of rounds. It keeps the last one for `/status`, and what it has logged, to log only changes."""
 
     def __init__(self, policy: Policy, metrics: Metrics, on_exception: OnException = reraise) -> None:
+        """`on_exception` gets each exception that a step of `report_round` raises."""
         self._on_exception = on_exception
         self._policy = policy
         self._cluster = policy.cluster
         self._metrics = metrics
 
         # The present state.
-        self.waits_for = ""  # what keeps the agent from its first round
+        self.waits_for = ""  # what keeps the agent from its first round; the daemon sets it during its startup
         self._last: Round | None = None
         self._round_error = ""  # why the last round left no observation
         self._proof: Lost | NotProven | None = None  # the last proof of loss; None while a quorum answers
         self._head: GenerationRecord | None = None  # the generation that the proof is about
         self._aws_settings: AwsSettings | Unknown = NOT_ASKED  # the last check for hazards
-        self._prerequisites = Prerequisites()
+        self._prerequisites = Prerequisites()  # the last check of what a new instance needs
         self._summary: Summary | None = None
 
         # What has been logged.
@@ -79,10 +89,10 @@ class Reporter:
         self._tls = TlsWarnings(log)
         self._differences = DifferenceLog()
         self._blockers_logged: set[str] | None = None  # the instances that block the proof; None: no line yet
-        self._ended: TaskEnded | None = None
-        self._advice: Advice | None = None  # on the installed etcd's version
-        self._hold: Hold | Unknown | None = NOT_ASKED
-        self._whole_at: datetime | None = None  # of the vanished backups
+        self._ended: TaskEnded | None = None  # the last end of a task
+        self._advice: Advice | None = None  # the advice against the installed etcd's version
+        self._hold: Hold | Unknown | None = NOT_ASKED  # None: there is no hold
+        self._whole_at: datetime | None = None  # when the bucket still had the vanished backups; None: none vanished
 
     @property
     def proof(self) -> Lost | NotProven | None:
@@ -121,17 +131,27 @@ class Reporter:
             self._report_vanished(summary.backups.vanished)
 
     def record_failed_round(self, error: Exception) -> None:
-        """Record a round that left no observation. The previous one is stale, and no longer shows that etcd serves."""
+        """Record a round that left no observation.
+
+        The previous round stays in `/status`, but is stale. So `ready` fails, and the cluster's gauges are reset.
+        """
         self._round_error = f"the last round ended with {describe_exception(error)}"
         self._metrics.reset_cluster_gauges()
 
     def why_to_avoid(self) -> str | None:
-        """Return the last observation's reason to keep clients from this member, however old it is."""
+        """Return a lasting reason to keep clients from this member, such as a fence, or None if none is known.
+
+        `/readyz` fails on such a reason, and otherwise asks etcd itself. Unlike `ready`, this ignores a failed round:
+        an error in the agent is no evidence against its etcd. So the last observation counts, however old it is.
+        """
         last = self._last
         return None if last is None else why_to_avoid(last.observation, last.memory)
 
     def ready(self) -> tuple[bool, str]:
-        """Return whether this member served a linearizable read in the last round, and why."""
+        """Return whether this member served a linearizable read in the last round, and why.
+
+        This serves `/readyz?agent`, and `/readyz` while the readiness watch has no answer from etcd.
+        """
         if self._round_error:
             return False, self._round_error
         if self._last is None:
@@ -148,6 +168,7 @@ class Reporter:
         hazards = descriptions.hazards(self._aws_settings, self._prerequisites)
         return {
             "cluster": self._cluster,
+            # `beside_hazards` keeps the summary from saying "Nothing to do" while a hazard needs its fix.
             "summary": beside_hazards(self._summary, hazards),
             **descriptions.round_status(self._last, self._proof),
             "hazards": hazards,
@@ -173,6 +194,7 @@ class Reporter:
             if finding not in known:
                 log.warning("a setting in AWS endangers the quorum", extra=_facts_of_hazard(finding))
 
+        # Log one line for each reason why settings could not be read, and again only if it affects other settings.
         unread_before = by_reason(descriptions.unread_settings(before).items())
         for why, what in by_reason(descriptions.unread_settings(seen).items()).items():
             if unread_before.get(why) != what:
@@ -203,7 +225,11 @@ class Reporter:
         self._hold = hold
 
     def _report_vanished(self, gone: Vanished | None) -> None:
-        """Log vanished backups once, and again if another agent's earlier finding changes the time before the loss."""
+        """Log that backups have vanished: once, and again whenever `whole_at` changes.
+
+        `whole_at` is a time at which the bucket still had the backups, which the operator passes to `--as-of`. It
+        changes if another agent turns out to have noticed the loss earlier.
+        """
         if gone is not None and gone.whole_at != self._whole_at:
             fields = facts(example=gone.example, whole_at=gone.whole_at, runbook=VANISHED_RUNBOOK)
             log.error("backups have vanished", extra=fields)
@@ -227,9 +253,14 @@ class Reporter:
         self._decisions.task_ended(work)
 
     def _report_failed_commit(self, trouble: Unknown | None, now: datetime) -> None:
-        """Log once that the agent keeps failing to commit the raft entry for a waiting member (`idle_log.py`)."""
-        # Single failures are normal in an election. So wait as long as for a start of etcd. The two texts are only keys
-        # of `Repeats`: one series times the failures, and the other limits the log lines.
+        """Log once that the agent keeps failing to commit a raft entry. `trouble` is this round's failure, if any.
+
+        In an idle cluster, a member that has received the leader's snapshot serves only after one more entry. So the
+        round commits one for that member (`agent.decide.membership.idle_log`).
+        """
+        # Single failures are normal in an election. So log only once they have lasted as long as a start of etcd may
+        # take (`STARTUP`). The two texts are never shown. They name two series of `Repeats`: the first times the
+        # failures, and the second limits the log lines.
         if trouble is None or self._repeats.lasted("entry fails", now, SHORT_GAP) < STARTUP:
             return
         if self._repeats.is_first("entry is logged", now, LONG_GAP):
@@ -249,6 +280,7 @@ class Reporter:
         if proof is not None:
             self._log_recovery(proof, before, round_)
 
+        # Without a quorum and without a proof, the state is not known. The gauges then get None instead of a zero.
         known = answered or self._proof is not None
         blockers = self._proof.blockers if isinstance(self._proof, NotProven) else ()
         fresh = (
@@ -267,17 +299,18 @@ class Reporter:
         generation = None if self._head is None else self._head.generation
         now = round_.observation.now
 
-        # The proof may succeed in one round, and fail in the next. Log only its first two successes, until it has had
-        # no new one for `LONG_GAP`.
+        # The proof may keep changing between success and failure, and each change to success would be a line. So log
+        # only the first two such changes. The count starts again after `LONG_GAP` without one.
         if isinstance(proof, Lost):
             if not isinstance(before, Lost) and self._repeats.is_first((Lost, generation), now, LONG_GAP, times=2):
                 log.warning("the generation is proven lost", extra=facts(blockers=[]))
             return
 
+        # A short time without a quorum, as in an election, is not worth a line.
         since = round_.memory.cluster.no_quorum_since or now
         if now - since < self._policy.leaderless_grace:
             return
-        # Each outage, which `since` identifies, logs its blockers anew.
+        # Each outage logs its blockers anew. `since`, the time at which the quorum was lost, tells outages apart.
         if self._repeats.is_first((NotProven, generation, since), now, LONG_GAP):
             self._blockers_logged = None
 
@@ -289,10 +322,12 @@ class Reporter:
     # -- metrics
 
     def _count_unknown(self, observed: Observation) -> None:
+        """Count each read that has failed in this round, by its service and its reason."""
         for name, why in observed.failed_reads().items():
             self._metrics.unknown_read(FACTS[name], why.why)
 
     def _count_decision(self, round_: Round) -> None:
+        """Count the round's rule, rejection and action, and set the gauges that show a wait or an alert."""
         action = round_.decision.action
         blocked = action.blocker.value if isinstance(action, Wait) else None
 
@@ -314,6 +349,7 @@ class Reporter:
             self._metrics.count_action(external_name(action), round_.result.outcome.value)
 
     def _count_round(self, round_: Round) -> None:
+        """Record the round's duration and end, unless a rule, a safety check or the action raised an exception."""
         if not round_.failed:
             ended_at = round_.observation.wall + round_.took
             self._metrics.record_round(max(0.0, round_.took.total_seconds()), ended_at.timestamp())
@@ -322,6 +358,7 @@ class Reporter:
         self._metrics.set_gauge(row, row.value(round_.observation, round_.memory))
 
     def _set_identity(self, observed: Observation) -> None:
+        """Publish which instance and member this is. An ID is "" if no identity file gives it."""
         identity = observed.disk.identity if isinstance(observed.disk, Disk) else None
         self._metrics.set_identity(
             cluster=self._cluster,

@@ -1,5 +1,8 @@
 """Renders the runbook and the other pages of docs/ as HTML, for the routes `/runbook` and `/docs/NAME`.
 
+So an operator can read the manual of the installed release at the agent's own port. `runbook_source` finds the files,
+and parses them into markdown-it's tokens. This module adapts the links in those tokens to the routes, and renders them.
+
 A page needs no script, image or style sheet. A route only selects one of the installed files; it never becomes a path.
 """
 
@@ -50,6 +53,8 @@ def served_page(route: str) -> str | None:
 
     NAME may omit `.md`, and may begin with the page's folder.
     """
+    # `files` is keyed by the name alone. So `/docs/status` and `/docs/tasks/status.md` give the same page, but a
+    # route with any other folder gives none.
     folder, _, name = ("/docs/" + RUNBOOK if route == "/runbook" else route).rpartition("/")
     path = files().get(name)
     return _page(path) if path and folder in ("/docs", f"/docs/{path.parent.name}") else None
@@ -59,8 +64,11 @@ def served_page(route: str) -> str | None:
 def _page(path: Path) -> str:
     """Return a Markdown file as a complete HTML page, with navigation and a table of contents."""
     tokens = parse(path)
+    # The token after a `heading_open` has the heading's text. The first heading is the page's title, and the others
+    # make up the table of contents.
     headings = [(token, words(inline)) for token, inline in pairwise(tokens) if token.type == "heading_open"]
 
+    # The links and images of a paragraph, a heading or a cell are among its token's `children`.
     for token in tokens:
         token.children = list(_servable(token.children or ()))
         if token.type == "table_open":
@@ -90,15 +98,17 @@ def _contents(headings: list[tuple[Token, str]]) -> str:
 
 def _servable(inline: Sequence[Token]) -> Iterator[Token]:
     """Yield the tokens with links that lead to routes. Images and links to other files become text."""
-    # A link is three or more tokens: `link_open`, its text, and `link_close`. Without a target, only the text stays.
-    target = None  # that of the link that was opened last
+    # A link is three or more tokens: `link_open`, its text, and `link_close`. If no route serves the link, its opening
+    # and closing tokens are dropped, so that only the text stays.
+    target = None  # the address of the link that was opened last; None if no route serves it
     for token in inline:
         if token.type == "link_open" and (target := _target(str(token.attrs["href"]))):
             token.attrs["href"] = target
         if token.type == "image":
             yield token.copy(type="text", content=f"[Picture: {words(token)}]")
         elif token.type == "anchor":
-            # The anchor of a renamed heading becomes an empty `span` with its ID.
+            # `runbook_source` makes this token for `<a id="…"></a>`, which keeps links to a renamed heading working.
+            # It becomes an empty `span` with that ID: `nesting` 1 is the opening tag, and -1 the closing one.
             yield from (token.copy(tag="span", nesting=1), token.copy(tag="span", nesting=-1, attrs={}))
         elif target or token.type not in ("link_open", "link_close"):
             yield token
@@ -108,6 +118,7 @@ def _target(link: str) -> str | None:
     """Return the address that a page's link gets here, or None if no route serves it."""
     if link.startswith(("#", "https://", "http://")):
         return link
+    # `short_link` drops the link's folders. It gives None, and so an empty `name`, unless the file is installed.
     name, mark, anchor = (short_link(link) or "").partition("#")
     route = "/runbook" if name == RUNBOOK else f"/docs/{name.removesuffix('.md')}"
     return route + mark + anchor if name else None

@@ -19,11 +19,13 @@ if TYPE_CHECKING:
 
 RUNBOOK = "operate.md"
 FOLDERS = (Path(__file__).parents[1] / "docs", Path(__file__).parents[2] / "docs")
+"""Where the manual may be: `agent/docs` in an installation, or else `docs/` in a clone."""
 SUFFIXES = (".md", ".yaml", ".json")
 
 ANCHOR = re.compile(r'<a (?:id|name)="([\w-]+)"></a>')
 """Keeps the anchor of a renamed heading. The only HTML that the parser accepts."""
 COMMENT = re.compile(r"^<!--.*-->$", re.MULTILINE)
+"""An HTML comment on a line of its own. `parse` removes it, because the parser would show it as text."""
 
 
 @cache
@@ -32,9 +34,11 @@ def files() -> dict[str, Path]:
 
     A name has no folder, so that routes and printed links outlive a page's move into a folder.
     """
+    # Only the first of `FOLDERS` that has the runbook is used. If none has it, the result is empty.
     roots = [root for root in FOLDERS if (root / RUNBOOK).is_file()]
 
-    # A page that has moved may have left a stub of the same name in docs/. The folders come last, so the page wins.
+    # A page that has moved into a subfolder may have left a stub of the same name at the top. The files in subfolders
+    # are listed last, so the page replaces its stub in the result.
     paths = [path for root in roots[:1] for depth in ("*", "*/*") for path in sorted(root.glob(depth))]
     texts = [path for path in paths if path.suffix in SUFFIXES]
     return {name: path for path in texts for name in (path.name, path.name.removesuffix(".md"))}
@@ -59,10 +63,12 @@ def markdown() -> MarkdownIt:
 def parse(path: Path) -> list[Token]:
     """Return the tokens of a page. Each heading has an `id`. A file that is not Markdown becomes one code block."""
     text = path.read_text(encoding="utf-8")
+    # Any other file gets its name as a heading. The tildes are Markdown's fence around a code block.
     text = COMMENT.sub("", text) if path.suffix == ".md" else f"# {path.name}\n~~~~~~\n{text.rstrip()}\n~~~~~~"
     tokens = markdown().parse(text)
 
     # GitHub's anchors: the heading in lower case with hyphens, and "-1", "-2" for its repetitions.
+    # The token after a `heading_open` has the heading's text.
     seen: Counter[str] = Counter()
     for token, inline in pairwise(tokens):
         if token.type == "heading_open":
@@ -78,7 +84,11 @@ def words(inline: Token) -> str:
 
 
 def _anchor(state: StateInline, silent: bool) -> bool:
-    """The parser's rule for `ANCHOR`. Return whether it matches here. If `silent`, the parser wants no token."""
+    """Consume an `ANCHOR` at the parser's position, and return whether there was one.
+
+    This is an inline rule of markdown-it. It adds a token of the type "anchor", unless the parser only skips ahead
+    (`silent`).
+    """
     anchor = ANCHOR.match(state.src, state.pos)
     if anchor:
         if not silent:

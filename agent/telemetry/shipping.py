@@ -1,4 +1,8 @@
-"""Logs what the shipper of the log archive does: a line for each new state, and two for a whole outage."""
+"""Logs what the shipper of the log archive does: a line for each new state, and two for a whole outage.
+
+The shipper makes a step about every second, so a line for each step would flood the log. `Repeats` groups equal states
+into a series, which ends once the state has not occurred for a given time. The states OFF and WAITING are not logged.
+"""
 
 from __future__ import annotations
 
@@ -16,14 +20,15 @@ FAILS_FOR = timedelta(seconds=30)
 STEADY_AFTER = timedelta(minutes=1)
 """An outage ends after this long without a failure."""
 AGAIN_AFTER = timedelta(minutes=15)
-"""A state is logged again after this long without it. Longer than the pause of a shipper that is denied."""
+"""A state is logged again if it returns after this long. A shipper that is denied pauses for less than this between
+its attempts, so a lasting denial is logged only once."""
 
 INFO_MESSAGES = {
     ShippingState.SHIPPING: "this agent ships the log archive",
     ShippingState.STANDBY: "another agent ships the log archive",
     ShippingState.UNSUPPORTED: "the log archive is off while a member runs etcd 3.4",
 }
-"""The states that are no fault, each with its line."""
+"""The states that are logged although they are no fault, each with its line."""
 
 
 def log_unshipped(because: str) -> None:
@@ -39,7 +44,7 @@ class ShippingLog:
 
     def __init__(self) -> None:
         self._repeats = Repeats()
-        self._failed_at: datetime | None = None  # the last failure of a logged outage
+        self._failed_at: datetime | None = None  # the last failure of a logged outage; None: no such outage is open
 
     def note(self, shipping: Shipping, now: datetime) -> None:
         """Log what is new in the shipper's state. Call it after each of the shipper's steps."""
@@ -48,6 +53,7 @@ class ShippingLog:
         fields = facts() if trouble is None else facts(why=trouble.why, detail=trouble.detail)
 
         if state is ShippingState.FAILING:
+            # Failures less than `STEADY_AFTER` apart are one outage, even if steps between them succeed.
             has_lasted = self._repeats.lasted(state, now, STEADY_AFTER) >= FAILS_FOR
             if self._failed_at is not None:
                 self._failed_at = now  # the logged outage goes on
@@ -60,6 +66,7 @@ class ShippingLog:
         elif state in INFO_MESSAGES:
             if self._repeats.is_first(state, now, AGAIN_AFTER):
                 log.info(INFO_MESSAGES[state])
+            # One good step does not end an outage, or a flapping shipper would log a pair of lines each time.
             if self._failed_at is not None and now - self._failed_at >= STEADY_AFTER:
                 self._failed_at = None
                 log.info("can ship the log archive again")

@@ -1,4 +1,9 @@
-"""Logs another member's silence: one line when it begins, and one when the member answers again or is removed."""
+"""Logs another member's silence: one line when it begins, and one when the member answers again or is removed.
+
+The round's memory says since when each member has not answered (`silent_since`). A silence is *open* between its two
+lines. A member that keeps changing between silence and answers *flaps*. Its second silence stays open until it answers
+steadily, so that it does not get two lines for each change.
+"""
 
 from __future__ import annotations
 
@@ -22,28 +27,32 @@ this instance."""
 
 @dataclass
 class _Silence:
+    """One open silence."""
+
     member: Member
     since: datetime
-    last_at: datetime  # the last round that found it silent
-    flaps: bool  # it began within `STEADY` of the one before
+    last_at: datetime  # the last round that found the member silent
+    flaps: bool  # this silence began within `STEADY` of the member's previous one
 
 
 class Silences:
     """The silences whose beginning was logged, and whose end was not."""
 
     def __init__(self, outages: Outages) -> None:
+        """`outages` is the log of failed reads. It shows whether the local etcd answers steadily."""
         self._outages = outages
         self._open: dict[MemberId, _Silence] = {}
         self._repeats = Repeats()
 
     def ongoing(self, round_: Round) -> bool:
-        """Return whether a member is silent or flapping."""
+        """Return whether a member is silent or flapping. While one is, the log must not say that all is well."""
         return bool(self._open or round_.memory.cluster.silent_since)
 
     def log_changes(self, round_: Round) -> None:
-        """Log the silences that begin or end in this round. Without a member list, the members were not asked."""
+        """Log the silences that begin or end in this round."""
         observed = round_.observation
         silent_since = round_.memory.cluster.silent_since
+        # Without a member list, the members were not asked. So no silence begins or ends.
         if not isinstance(observed.membership, Membership):
             return
 
@@ -61,13 +70,16 @@ class Silences:
     def _note(self, member: Member, since: datetime, round_: Round) -> None:
         """Note that the member is silent in this round, and log that if its silence is new and has lasted."""
         now = round_.observation.now
+        # A joining member's etcd needs time to start, whereas a started voter usually gets no grace.
+        # "local" is the name of the fact that holds the local etcd's status.
         is_joining = member.is_learner or not member.started
         usual_grace = STARTUP if is_joining else timedelta(0)
         grace = DURING_OUTAGE if self._outages.is_unsteady("local") else usual_grace
         if member.id not in self._open and now - since < grace:
             return
 
-        # `is_first` is called in every round of a silence, so that the series ends `STEADY` after its last round.
+        # `is_first` is false if this member was last noted as silent less than `STEADY` ago. It is called in every
+        # round of a silence, so that this time counts from the silence's last round, and not from its first.
         flaps = not self._repeats.is_first(member.id, now, STEADY)
         if member.id not in self._open:
             self._open[member.id] = _Silence(member, since, now, flaps)

@@ -1,8 +1,11 @@
 """The agent's HTTP server: metrics, health checks, the status and the manual. `ROUTES` describes each route.
 
 It answers only GET, HEAD and OPTIONS. A request needs no login, so it changes nothing: at most it makes the agent read
-something sooner. Responses come from the callables in `Sources`. If one raises, only that request gets a 500. Sockets
-and threads are in `connections`.
+something sooner. Responses come from the callables in `Sources`. If one raises, only that request gets a 500.
+
+`connections` has the sockets and two threads. Its socket thread passes each request's bytes to `_respond`, which
+answers a health check at once. Any other response is left to the rendering thread, so that health checks never queue
+behind a slow page. On either thread, `_Handler` parses the request, and `_answer` chooses the response by its route.
 """
 
 import errno
@@ -53,7 +56,7 @@ ROUTES = {
     "/runbook": "The runbook. `/runbook#ENTRY` opens one entry (docs/operate.md).",
     "/docs/NAME": "A page of the manual by its file name, such as `/docs/index` or `/docs/alerts.yaml`.",
 }
-"""What each route answers, for the reference."""
+"""What each route answers. This text only goes into the manual's reference: `_answer` does the routing."""
 
 Verdict = tuple[bool, str]
 """The result of a health check, and its reason in one line."""
@@ -93,7 +96,7 @@ class Sources:
     auth: Callable[[], object] = lambda: None
     """The users as which this agent reaches etcd, or None before its first round has ended."""
     files: Callable[[], object] = lambda: None
-    """A recent check of etcd's files, or None while one is under way."""
+    """A recent check of etcd's files for v2 data, for `/files`, or None while that check is under way."""
     ready_by_round: Callable[[], Verdict] = lambda: (False, "no round has ended yet")
     """For `/readyz?agent`: whether the member served the agent's last round, and that round is recent."""
     expect_restart: Callable[[], None] = lambda: None
@@ -119,6 +122,7 @@ class ServerFiles:
         """Wrap the connection in TLS, without the handshake. Raise OSError if the files cannot be read or used."""
         files = [bounded_reads.checked(path, PEM_FILE) for path in (self._cert, self._key)]
         stamp = [(seen.st_mtime_ns, seen.st_ino) for seen in files]
+        # A file that was rewritten has another time, and one that was replaced has another inode.
         if self._context is None or stamp != self._stamp:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
             tls_contexts.present(context, self._cert, self._key)
@@ -127,7 +131,7 @@ class ServerFiles:
 
 
 class Pulse:
-    """A liveness check for the loop. `elapsed` is a monotonic clock in seconds."""
+    """A liveness check for the loop, which calls `beat`. `elapsed` is a monotonic clock in seconds."""
 
     def __init__(self, elapsed: Callable[[], float], within_seconds: float) -> None:
         self._elapsed = elapsed
@@ -155,7 +159,10 @@ class StatusServer:
         tls: ServerFiles | None = None,
         elapsed: Callable[[], float] = perf_counter,
     ) -> None:
-        """Bind the socket or raise CannotListen. Port 0 picks a free port: see `port`."""
+        """Bind the socket or raise CannotListen. Port 0 picks a free port, which the attribute `port` then has.
+
+        Without `tls`, the server speaks plain HTTP. `elapsed` is the clock for the connections' time limits.
+        """
         try:
             listener = _listen(host, port)
         except OSError as error:
@@ -202,7 +209,10 @@ def _listen(host: str, port: int) -> socket.socket:
 
 
 def _respond(sources: Sources, request: bytes) -> bytes | Pending:
-    """Answer a health check immediately. Leave any other request to the rendering thread."""
+    """Return the response to a health check. For any other request, return a job for the rendering thread.
+
+    This runs on the socket thread, so it must not wait.
+    """
     # The request line is "GET /target HTTP/1.1". The padding covers an invalid one, which `_Handler` refuses.
     _, target, *_ = (*request.partition(b"\n")[0].decode("latin-1").split(), "", "")
     render = _Handler(sources, request).render
@@ -210,7 +220,8 @@ def _respond(sources: Sources, request: bytes) -> bytes | Pending:
     if route in _HEALTH_CHECKS:
         return render()
 
-    # Pass the news of a record on now, because this request may first wait for a new summary.
+    # With `?record`, a command says that it has written a new record. Tell the loop now and not in `_answer`, because
+    # this request may first wait for a new summary.
     if route == "/status" and _has_flag(target, "record"):
         sources.expect_record()
 
@@ -218,6 +229,7 @@ def _respond(sources: Sources, request: bytes) -> bytes | Pending:
     # checks, so there it must come from a browser.
     asks_for_fresh = route == "/status" and _has_flag(target, "fresh")
     by_operator = asks_for_fresh or (route == "/" and _FROM_A_BROWSER.search(request))
+    # `refresh` does not wait. It returns a future, and the response is rendered once that is done.
     return Pending(render, sources.refresh() if by_operator else None)
 
 
@@ -237,10 +249,12 @@ class _Handler(BaseHTTPRequestHandler):
     sys_version = ""
 
     def __init__(self, sources: Sources, request: bytes) -> None:
+        # The base class's constructor is not called: it needs a socket, and would handle the request at once.
         self._sources = sources
         self.rfile = BytesIO(request)
 
     def render(self) -> bytes:
+        """Return the bytes of the whole response. The base class parses the request, and calls `do_GET` for a GET."""
         self.wfile = answer = BytesIO()
         self.handle_one_request()
         return answer.getvalue()
@@ -263,6 +277,7 @@ class _Handler(BaseHTTPRequestHandler):
         self.send_header("Allow", "GET, HEAD, OPTIONS")
         self.send_header("Cache-Control", "no-store")
         self.send_header("X-Content-Type-Options", "nosniff")
+        # The pages show texts from other agents. This policy lets them run no script and load nothing.
         self.send_header(
             "Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'"
         )
@@ -300,11 +315,13 @@ def _answer(sources: Sources, target: str) -> _Answer:
 
 
 def _metrics(sources: Sources) -> _Answer:
+    """Return the metrics. They are told whether the loop makes progress, without the reason."""
     body, kind = sources.metrics(sources.alive()[0])
     return HTTPStatus.OK, body, kind
 
 
 def _verdict(verdict: Verdict) -> _Answer:
+    """Return 200 for a check that passes and else 503, each with the reason as text."""
     yes, why = verdict
     return (
         HTTPStatus.OK if yes else HTTPStatus.SERVICE_UNAVAILABLE,
@@ -314,7 +331,10 @@ def _verdict(verdict: Verdict) -> _Answer:
 
 
 def _plain_status(sources: Sources) -> dict[str, Any]:
-    """Return the status as JSON types. Its values are one level deep already, which counts for `plain`'s limit."""
+    """Return the status as JSON types.
+
+    `plain` limits the depth of nesting. Each value is already inside the status, so it starts at depth 1.
+    """
     return {name: plain(value, 1) for name, value in sources.status().items()}
 
 
@@ -324,6 +344,10 @@ def _status(sources: Sources) -> _Answer:
 
 
 def _view(sources: Sources) -> _Answer:
+    """Return this agent's view, or a 503 before its first round has ended.
+
+    The 503 says what the agent waits for, if anything. `ask_for_view` finds that in the text after `WAITS_FOR`.
+    """
     awaited = sources.waits_for()
     return _shared(sources.view(), f"{NO_VIEW_YET}{WAITS_FOR}{awaited}" if awaited else NO_VIEW_YET)
 

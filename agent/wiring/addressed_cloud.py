@@ -40,13 +40,15 @@ class AddressedCloud(Ec2Cloud):
         super().__init__(aws, me, tags, hooks)
         self._family = family
         self.others: Mapping[str, str] = {}
-        """Each instance's address of the other family, keyed by the address at which it is reached."""
+        """Each instance's second address, keyed by the address at which it is reached. `fleet` updates it."""
 
     def fleet(self, also: frozenset[InstanceId], desired_capacity_too: bool) -> Fleet:
+        """Return `Ec2Cloud`'s listing with each instance's address in `private_ip`, and update `others`."""
         try:
             listing = super().fleet(also, desired_capacity_too)
         except NoListing as error:
-            # While a zone is impaired, EC2 describes only some instances. So keep the addresses of the rest.
+            # While a zone is impaired, EC2 gives no listing, and the error carries the few instances that it has
+            # `described`. Their addresses are adapted too. `others` keeps its entries for all the remaining instances.
             incomplete = error.unknown
             self.others = {**self.others, **self._other_addresses(incomplete.described)}
             raise NoListing(incomplete.why, incomplete.detail, addressed(incomplete.described, self._family)) from error
@@ -56,11 +58,13 @@ class AddressedCloud(Ec2Cloud):
 
     def ipv4_of(self, address: str) -> str:
         """Return the IPv4 address of the instance that is reached at `address`, or else `address` itself."""
+        # Only an IPv6 address has a colon.
         return self.others.get(address, address) if ":" in address else address
 
     def _other_addresses(self, listing: FleetDescription) -> dict[str, str]:
         """Return `others` for the instances in this listing that have an address in both families."""
         other_family = Family.IPV4 if self._family is Family.IPV6 else Family.IPV6
+        # `addressed` falls back to an instance's only address. Such an instance gets it twice, and is left out.
         both = zip(addressed(listing, self._family).instances, addressed(listing, other_family).instances, strict=True)
         return {
             reached.private_ip: other.private_ip
@@ -82,6 +86,7 @@ class EtcdAtAnyAddress(EtcdClient):
             for endpoint in endpoints
             if (url := url_at_other_address(endpoint, self.others())) is not None
         }
+        # An answer at a second address counts for the endpoint that the caller has asked about.
         accepting = super().listening([*endpoints, *endpoint_by_other_url])
         return frozenset(endpoint_by_other_url.get(url, url) for url in accepting)
 
@@ -95,7 +100,10 @@ def url_at_other_address(url: ClientUrl, others: Mapping[str, str]) -> ClientUrl
 
 
 def addressed(listing: Listing, family: Family) -> Listing:
-    """Return the listing with each `private_ip` set to the address that an agent in `family` uses."""
+    """Return the listing with each `private_ip` set to the address that an agent in `family` uses.
+
+    That is the instance's address of this family, or else its other one.
+    """
     pairs = (
         (instance, preferred_address(instance.private_ip, instance.ipv6, family)) for instance in listing.instances
     )

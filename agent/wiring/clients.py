@@ -5,6 +5,9 @@ the bucket works without IMDS, if the environment names the region.
 
 `settings.named` is set if the command has found its cluster by `--cluster`. This machine then counts as no instance of
 that cluster. `InstanceWiring` adds what only an agent has.
+
+Two tests of the machine occur, and neither sends a request. `may_be_ec2` says that IMDS may answer here.
+`may_be_an_instance` also requires that no cluster was named, so that this machine may be one of the cluster's.
 """
 
 from __future__ import annotations
@@ -60,7 +63,8 @@ if TYPE_CHECKING:
 class Wiring:
     """The clients of one process. The first use of one may raise a CallError that says what to configure.
 
-    `region` is for a caller that has already found it, and `aws` for one that reads many clusters in one session.
+    `counter` counts the calls to AWS and etcd, for the metrics. `region` is for a caller that has already found the
+    region, and `aws` for a caller that has its own session, for example to read many clusters in one.
     """
 
     _retries: type[Retries] = CommandRetries  # a command has no next round, so it also repeats a read that timed out
@@ -75,12 +79,13 @@ class Wiring:
         self._given_region = region
         self._view: Objects | None = None  # the objects that `reading` has put in place of the bucket, such as a copy
         if aws is not None:
-            self.aws = aws
+            self.aws = aws  # an assignment takes the place of the cached property
 
     # ---- this machine ------------------------------------------------------------------------------------------------
 
     @cached_property
     def imds(self) -> Imds:
+        """The client of the metadata service. It is given what it needs to derive this instance's peer URL."""
         settings = self.settings
         return Imds(
             endpoint_from(os.environ),
@@ -92,7 +97,7 @@ class Wiring:
 
     @cached_property
     def me(self) -> Me:
-        """This instance, or `OPERATOR` on another machine or if IMDS does not answer."""
+        """This instance, or the stand-in `OPERATOR` on another machine or if IMDS does not answer."""
         if not may_be_an_instance(self.settings):
             return OPERATOR
         try:
@@ -117,10 +122,11 @@ class Wiring:
 
     @cached_property
     def aws(self) -> Aws:
-        """The session with AWS."""
+        """The session with AWS. On EC2, the machine's own region wins over that of a profile that no option names."""
         of_this_machine = (lambda: self.imds.region()) if may_be_ec2() else None  # noqa: PLW0108 - `imds` is lazy
         region = self._given_region or find_region(self.settings.aws, of_this_machine, machine_first=True)
-        # This machine's own address is not known. `Family.IPV6` only allows IPv6, if the routing table needs it.
+        # This machine's own address is not known. `Family.IPV6` does not force IPv6: it lets the session use IPv6 if
+        # the routing table needs that.
         return self._new_session(region, Family.IPV6)
 
     def _new_session(self, region: str, family: Family) -> Aws:
@@ -148,6 +154,8 @@ class Wiring:
 
     def account(self) -> str:
         """Return the account in which this process acts. Raise CallError if it cannot be read."""
+        # Ask STS only as a last resort. A named cluster's account was found with this operator's credentials, and the
+        # instance role acts in the account that IMDS names.
         named = self.settings.named
         if named is not None and named.tagged.account:
             return named.tagged.account
@@ -237,6 +245,7 @@ class Wiring:
             return records
         from agent.tls.shut_out_clients import marked  # late, because the signing library costs memory
 
+        # Credentials that may not read the CAs in Parameter Store fall back to the CAs that the agents have published.
         return marked(records, self.authorities, self.publications.newest)
 
     @property
@@ -247,6 +256,7 @@ class Wiring:
 
     def archive_tasks(self, scratch: Path) -> ArchiveTasks:
         """Return a command's work on the log archive, even if the archive is off. Its folders are below `scratch`."""
+        # After `reading`, the work must use the clients of the view. New ones, as below, would read the live bucket.
         if self._view is not None:
             return self._archive_tasks(self.bucket, self.store, self.chunks, scratch)
 
@@ -274,12 +284,13 @@ class Wiring:
     @cached_property
     def cloud(self) -> AddressedCloud:
         """The client for EC2 and Auto Scaling. With `discovery.tags`, the tags alone say what belongs to the fleet."""
-        _ = self.aws  # a missing region is reported first
+        _ = self.aws  # build the session first, so that a missing region is reported before any refusal below
         me = self.me
         tags = self._fleet_tags
 
-        # If no group has the named cluster's tags, `discovery.tags` could select the instances of another cluster. So
-        # refuse in another account or region than the cluster's, and beside a cluster of the same name.
+        # A cluster that was named by its URL may have no tagged group. Only `discovery.tags` then finds its instances,
+        # and another cluster may have the same tags. So `require_at_home` refuses in another account or region than
+        # the cluster's, and if groups here are tagged for another cluster of the same name.
         named = self.settings.named
         if named is not None and not named.groups:
             named.require_at_home(Location(self.account(), self.aws.region))
@@ -288,14 +299,15 @@ class Wiring:
             hint = "set discovery.tags, or run this on an instance of the cluster"
             raise Refused(f"cannot tell which instances belong to the cluster: {hint}", UnknownReason.OURS)
 
-        # With tags, do not name this instance, or a listing without it would be rejected. A command may run on an
-        # instance of an unrelated group.
+        # A client that is given an instance rejects each listing that lacks it. But a command may run on an instance
+        # of an unrelated group. So if tags select the fleet, the client is given no instance.
         return self.new_cloud(OPERATOR if tags else me)
 
     def new_cloud(self, me: Me) -> AddressedCloud:
         """Return a separate client that lists the fleet of `me`, with addresses in the family that its etcd uses."""
         settings = self.settings
         instance = None if me is OPERATOR else me.instance
+        # An instance's own address shows the family. Off an instance, the setting decides, and IPv4 is the default.
         family = family_of(me.private_ip) if me.private_ip else wanted(settings.etcd.address_family, None).family
         return AddressedCloud(self.aws, instance, family or Family.IPV4, self._fleet_tags, settings.autoscaling.hooks)
 
@@ -304,13 +316,17 @@ class Wiring:
         """The tags that select the fleet. If there are none, the fleet is the group of this instance."""
         tags = self.settings.discovery.tags
         named = self.settings.named
-        # Without `discovery.tags`, the agents' fleet is their own group. If a named cluster has one group, it is that.
+        # Without `discovery.tags`, an agent's fleet is its own group. So if a named cluster has exactly one group,
+        # select that group's instances, by the tag that Auto Scaling puts on each of them.
         return ((GROUP_TAG, named.groups[0]),) if not tags and named and len(named.groups) == 1 else tags
 
     @cached_property
     def etcd(self) -> EtcdAtAnyAddress:
+        """The shared client of etcd. Its `listening` also tries the second addresses of the last listing."""
         etcd = self.new_etcd(self._counter)
-        etcd.others = lambda: self.cloud.others
+        etcd.others = lambda: (
+            self.cloud.others
+        )  # a function, because `cloud` is lazy and each listing replaces `others`
         return etcd
 
     def new_etcd(self, counter: CallCounter) -> EtcdAtAnyAddress:
@@ -322,7 +338,11 @@ class Wiring:
 
     @cached_property
     def client_tls(self) -> TlsFiles | None:
-        """The files with which this process connects to etcd's client port: the agent's, or else an operator's."""
+        """The files with which this process connects to etcd's client port, or None without TLS.
+
+        They are the agent's files, as a rule. For a named cluster, or on a machine that the mode `ca` issues no files
+        for, they are an operator's (`operator_tls`).
+        """
         settings = self.settings
         if settings.tls.mode == "off":
             return None

@@ -1,4 +1,8 @@
-"""Reads the credentials that the settings name, for etcd's clients, for `/auth` and for the command `auth`."""
+"""Reads the credentials that the settings name, for etcd's clients, for `/auth` and for the command `auth`.
+
+etcd can know a client as a user in two ways: by the common name of its certificate, or by a login with a password.
+An agent may have either, both or neither. This module only finds the users' names. It does not try them on etcd.
+"""
 
 from __future__ import annotations
 
@@ -18,6 +22,7 @@ def credentials_of(settings: Settings, files: TlsFiles | None = None) -> Credent
     """Return as which users this process reaches etcd, by its certificate and by its password, as their files are now.
 
     `files` defaults to the agent's. A file that cannot be read gives no user, and becomes the result's `problem`.
+    If both files fail, only the password's problem is kept.
     """
     certificate_user = None
     login_user = None
@@ -30,8 +35,8 @@ def credentials_of(settings: Settings, files: TlsFiles | None = None) -> Credent
 
         try:
             if files.prepare is not None:
-                files.prepare()
-            bounded_reads.checked(files.cert, PEM_FILE)
+                files.prepare()  # an operator's certificate is written only on demand
+            bounded_reads.checked(files.cert, PEM_FILE)  # raises for a missing or oversized file
             certificate_user = common_name_of(files.cert.read_bytes())
         except (OSError, ValueError, Unavailable) as error:
             problem = f"its certificate {files.cert} cannot be read: {error}"
@@ -47,9 +52,10 @@ def credentials_of(settings: Settings, files: TlsFiles | None = None) -> Credent
 
 
 def agent_auth(settings: Settings, view: AgentView | None) -> AgentAuth | None:
-    """Return the answer to `/auth`, or None before the first round has ended."""
+    """Return the answer to `/auth`. `view` is this agent's own, and like the result is None before its first round."""
     if view is None:
         return None
+    # A recent round in which a quorum answered shows that the credentials work. A stuck agent's last round is stale.
     quorum_at = view.at if view.quorum and not view.stuck else None
     return AgentAuth(view.instance, credentials_of(settings), SystemClock().wall(), quorum_at)
 

@@ -1,6 +1,7 @@
 """Reads this instance's `Installation`: its etcd, its disk space and its memory, for the summary and for `recover`.
 
-A round calls it, so the restore tool is run only once for each change of its file.
+They show ahead of time whether this instance could restore a snapshot. Only running the restore tool shows whether it
+can bump revisions. Rounds call `read`, so that answer is cached until the tool's file changes.
 """
 
 from __future__ import annotations
@@ -28,6 +29,11 @@ class LocalInstallation:
     settings: Settings
 
     def read(self, etcd_version: str | Unknown) -> Installation:
+        """Return the installation. A part that cannot be read stays unknown, and does not fail the rest.
+
+        `etcd_version` is the round's answer from the installed binary. The result's `problem` says why this instance
+        could start from no backup at all.
+        """
         settings = self.settings
         root = settings.etcd.data_root
         disk_bytes = None
@@ -36,7 +42,7 @@ class LocalInstallation:
         with suppress(OSError):
             disk_bytes, _, free_bytes = shutil.disk_usage(next(path for path in (root, *root.parents) if path.exists()))
 
-        bumps = None
+        bumps = None  # whether the restore tool can bump revisions; None: unknown
         problem = ""
         # A missing restore tool is a problem. If the tool only cannot be read or run, `bumps` stays unknown.
         try:
@@ -47,6 +53,7 @@ class LocalInstallation:
             problem = str(missing)
 
         # An etcd that cannot be run is a problem. One that was only too slow to print its version may well work.
+        # The result has room for one problem, so this one replaces that of the restore tool.
         if isinstance(etcd_version, Unknown) and etcd_version.why is not UnknownReason.TIMEOUT:
             problem = etcd_version.detail
 

@@ -1,6 +1,10 @@
 """Builds the clients that exist only on an instance, for the daemon and for commands that see what it sees.
 
-The loop and the rules get only `Clients` and `Policy`.
+`InstanceWiring` extends the `Wiring` of the commands. The loop and the rules get only its `Clients` and `Policy`.
+
+The loop and the tasks use the main session with AWS. The shipper, replays' reads of the log archive and several other
+threads use *background sessions* instead. Each has its own budget of retries for S3, so that a failing thread cannot
+use up the loop's. That is why some of `Wiring`'s clients of the bucket are overridden here.
 """
 
 from __future__ import annotations
@@ -77,6 +81,7 @@ class InstanceWiring(Wiring):
 
     @cached_property
     def me(self) -> Me:
+        """This instance. Unlike `Wiring.me`, this raises if IMDS does not answer, and never gives `OPERATOR`."""
         return self.imds.me()
 
     @cached_property
@@ -87,6 +92,7 @@ class InstanceWiring(Wiring):
         return self._new_session(named_region or self._own_region(), family)
 
     def _by_a_person(self) -> bool:
+        """Return False: an agent's credentials count as the instance role's, whatever the environment has."""
         return False
 
     def _own_region(self) -> str:
@@ -95,16 +101,21 @@ class InstanceWiring(Wiring):
 
     @cached_property
     def cloud(self) -> AddressedCloud:
+        """The client for EC2 and Auto Scaling. Unlike a command's, it always knows this instance."""
         return self.new_cloud(self.me)
 
     @cached_property
     def clients(self) -> Clients:
-        """The clients of a round. Building them also builds `tasks` and `shipper`."""
+        """The clients of a round. Building them also builds `tasks` and `shipper`.
+
+        A client is None if the settings turn its feature off.
+        """
         settings = self.settings
         aws = self.aws
         target_groups = settings.load_balancer.target_groups
         tls = client_tls_files(settings)
         return Clients(
+            # Only the loop's sleep ends on `stop`. The other clients get `self.clock`, so that started work can finish.
             clock=SystemClock(self._stop),
             metadata=self.imds,
             cloud=self.cloud,
@@ -135,7 +146,7 @@ class InstanceWiring(Wiring):
         context = TaskContext(
             settings.cluster.name, me.instance, __version__, endpoint, etcd.binary, self.policy.quota_bytes, etcd.flags
         )
-        replays = None
+        replays = None  # stays None if the log archive is off, which an `archive_interval` of 0 means
         if self.policy.archive_interval:
             replays = self._archive_tasks(self.bucket, self.store, self._background_chunks, disk.scratch)
         return Tasks(context, self.clock, self.bucket, self.store, self.etcd, disk, replays)
@@ -164,6 +175,7 @@ class InstanceWiring(Wiring):
         return Notices(self.background_objects())
 
     def send_alarm_metric(self) -> None:
+        """Tell CloudWatch that this cluster needs an operator."""
         put_metric(self._background_session(), self.settings.cluster.name, needs_operator=True)
 
     @cached_property
@@ -171,16 +183,20 @@ class InstanceWiring(Wiring):
         return RecordedChanges(self.background_objects(), self.clock)
 
     def background_objects(self) -> Objects:
+        """Return the cluster's objects in the bucket, on a new background session."""
         return Objects(self._background_session(), *self._place)
 
     def background_clients(self) -> Wiring:
         """Return a whole `Wiring` on a background session, for the checks that need several clients."""
         clients = Wiring(self.settings, aws=self._background_session())
-        clients.me = self.me
+        clients.me = self.me  # so that IMDS is not asked again
         return clients
 
     def _background_session(self) -> Aws:
-        """Return a session whose denials raise no alert, and with which a thread cannot use up the loop's retries."""
+        """Return a copy of the session with a new budget of retries, whose denied calls raise no alert.
+
+        The alert EtcdAgentDenied must not fire for a role that only lacks the rights that a later release has added.
+        """
         return self.aws.with_on_call(count_refusals_separately(self._counter.aws_call), new_retries())
 
     # ---- The published settings
@@ -188,7 +204,8 @@ class InstanceWiring(Wiring):
     def publication(self, needs_authorities: bool) -> Publication:
         """Return what this agent publishes: its settings, and the certificates of the CAs.
 
-        If the CAs' file cannot be read, raise Refused if it `needs_authorities`, and else publish without them.
+        If the CAs' file cannot be read, raise Refused if `needs_authorities` is set, and else leave the CAs out. The
+        leader's agent sets it, because its publication replaces the newest one, by whose CAs commands verify etcd.
         """
         # A new group on hold has no CA yet. Its settings are published without one, because `tls init --cluster` needs
         # them to create it.
@@ -221,7 +238,10 @@ class InstanceWiring(Wiring):
         return InstanceHost(self._disk, supervisor, settings.etcd.binary, local, settings.timing.etcd_stop_timeout)
 
     def _hazards(self) -> AwsHazards:
-        """Return the client for the AWS settings that can terminate several members at once."""
+        """Return the client that reads the AWS settings which can terminate several members at once.
+
+        As with a background session, its denied calls raise no alert.
+        """
         aws = self.aws.with_on_call(count_refusals_separately(self._counter.aws_call))
         return AwsHazards(aws, self.settings.http.listen.port, self.settings.http.tls)
 

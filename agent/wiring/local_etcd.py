@@ -23,12 +23,18 @@ from agent.wiring.tls_files import server_tls_files
 
 
 def required_family(settings: Settings) -> RequiredFamily:
-    """Return the address family that the local etcd must use, by the settings and by its data."""
+    """Return the address family that the local etcd must use, by the settings and by its data.
+
+    Existing data keeps its family, unless `etcd.address_family` names the other one and etcd is stopped.
+    """
     return wanted(settings.etcd.address_family, _peer_url_on_disk(settings), lambda: _etcd_may_be_running(settings))
 
 
 def _etcd_may_be_running(settings: Settings) -> bool:
-    """Return whether the local etcd is running or its state is unknown."""
+    """Return whether the local etcd is running or its state is unknown.
+
+    The agent must keep the family of a running etcd to reach it. So in doubt, etcd counts as running.
+    """
     try:
         return isinstance(supervisor(settings, SystemClock()).state(), EtcdRunning)
     except CallError:
@@ -36,7 +42,10 @@ def _etcd_may_be_running(settings: Settings) -> bool:
 
 
 def running_etcd_address(settings: Settings) -> str | None:
-    """Return the address on which the local etcd listens, without IMDS. None if it is stopped or that is unknown."""
+    """Return the address on which the local etcd listens, or None if it is stopped or the address is unknown.
+
+    The readiness watch uses this, because it needs no IMDS: the address comes from the environment of etcd's process.
+    """
     try:
         state = supervisor(settings, SystemClock()).state()
     except CallError:
@@ -46,7 +55,10 @@ def running_etcd_address(settings: Settings) -> str | None:
 
 
 def _peer_url_on_disk(settings: Settings) -> PeerUrl | None:
-    """Return the peer URL of the local data. An unreadable disk gives None: the agent must start to report it."""
+    """Return the peer URL in the identity file, or None unless the disk also has etcd's data.
+
+    An unreadable disk gives None too, instead of an error. The agent must be able to start, so that it can report that.
+    """
     try:
         disk = DataRoot(settings.etcd.data_root, SystemClock(), boot_id="").read()
     except CallError:
@@ -55,7 +67,10 @@ def _peer_url_on_disk(settings: Settings) -> PeerUrl | None:
 
 
 def replay_etcd(settings: Settings) -> ReplayEtcd:
-    """Return the binary and the flags of the temporary etcd that a replay runs."""
+    """Return the binary and the flags of the temporary etcd that a replay runs.
+
+    It needs the members' timing flags, because etcd derives a lease's shortest TTL from them.
+    """
     etcd = settings.etcd
     flags = (("heartbeat-interval", str(etcd.heartbeat_ms)), ("election-timeout", str(etcd.election_ms)))
     return ReplayEtcd(etcd.binary, flags)
@@ -83,6 +98,6 @@ def etcd_settings(settings: Settings, private_ip: str, data_dir: Path) -> EtcdSe
         heartbeat_ms=etcd.heartbeat_ms,
         election_ms=etcd.election_ms,
         tls=server_tls_files(settings),
-        also_plain=settings.tls.also == "off",
+        also_plain=settings.tls.also == "off",  # set during a change of the mode from or to plain HTTP
         extra=etcd.extra,
     )

@@ -49,8 +49,9 @@ def operators_session(options: AwsOptions) -> Aws:
 
 
 def choose(given: str, tagged: Sequence[TaggedCluster], region: str) -> TaggedCluster:
-    """Return the cluster with this name or URL, among those that groups are `tagged` for.
+    """Return the cluster that `given`, the value of `--cluster`, names by its name or its URL.
 
+    `tagged` has the clusters that the tags of the Auto Scaling groups in `region` name.
     A URL also names a cluster that has no tagged group. Raise Refused unless exactly one cluster is meant.
     """
     if given.startswith("s3://"):
@@ -59,8 +60,8 @@ def choose(given: str, tagged: Sequence[TaggedCluster], region: str) -> TaggedCl
             raise Refused(f"{given} names no cluster: write s3://BUCKET/PREFIX/NAME", UnknownReason.OURS)
         owner = Owner(name, bucket_and_prefix)
 
-        # If no group has this URL, note any other cluster of that name. Its instances may have the same
-        # `discovery.tags`, and must not be taken for this cluster's.
+        # If no group has this URL, the result has no groups, and only `discovery.tags` can find its instances. Another
+        # cluster of the same name may have the same tags. So note it as the `namesake`: `Wiring.cloud` then refuses.
         namesake = next((cluster.url for cluster in tagged if cluster.name == name), "")
         return next((cluster for cluster in tagged if cluster.owner == owner), TaggedCluster(owner, namesake=namesake))
 
@@ -83,8 +84,9 @@ def choose(given: str, tagged: Sequence[TaggedCluster], region: str) -> TaggedCl
 def with_bucket_owner(aws: Aws, tagged: TaggedCluster, own: str | None) -> TaggedCluster:
     """Return the cluster with the account that must own its bucket.
 
-    That is `own`, the operator's setting `storage.owner`, unless it is None. Otherwise it is the account that `tagged`
-    has from its groups or, without a group, the account of the caller's credentials.
+    The settings in that bucket are trusted, so the expected account must not come from the bucket itself. It is `own`,
+    the operator's setting `storage.owner`, if that is set; "" accepts any account. Otherwise it is the account of the
+    groups, which `tagged` already has. Without a group, it is the account of the caller's credentials.
     """
     if own is not None:
         return replace(tagged, bucket_owner=own)
@@ -95,7 +97,12 @@ def with_bucket_owner(aws: Aws, tagged: TaggedCluster, own: str | None) -> Tagge
 
 
 def read_named(aws: Aws, tagged: TaggedCluster, as_of: datetime | None = None) -> NamedCluster:
-    """Return the cluster with its newest publication, for `loading.load`. Raise Refused if it has none."""
+    """Return the cluster with its newest published settings, for `loading.load`. Raise NothingPublished without any.
+
+    With `as_of`, read the bucket as it was at that time.
+    """
+    # The "place" is settings that have only the cluster's name, bucket, prefix and the bucket's owner. After
+    # `expect_owner`, each request to the bucket fails unless that account owns it.
     place = loading.load_place(tagged)
     aws.expect_owner(place.storage.bucket, place.storage.owner)
     objects = Objects(aws, place.storage.bucket, place.storage.prefix, place.cluster.name)
@@ -113,7 +120,7 @@ def read_named(aws: Aws, tagged: TaggedCluster, as_of: datetime | None = None) -
 
 def without_settings(tagged: TaggedCluster, options: AwsOptions) -> Settings:
     """Return stand-in settings for a cluster that has published none. They only serve to list its first group."""
-    nothing = Publication({}, "", "", "", datetime.min.replace(tzinfo=UTC))
+    nothing = Publication({}, "", "", "", datetime.min.replace(tzinfo=UTC))  # no settings, CAs, writer or version
     # Without `discovery.tags`, `Wiring` can list the fleet of a named cluster only if that has exactly one group.
     named = NamedCluster(replace(tagged, groups=tagged.groups[:1]), nothing)
     return replace(loading.load_place(tagged), named=named, aws=options)

@@ -42,13 +42,20 @@ NOT_AN_OPERATOR = (
 def operator_tls_files(
     settings: Settings, store: Callable[[], AuthorityStore], now: Callable[[], datetime]
 ) -> TlsFiles:
-    """Return files that are written only when a connection needs them. If that fails, it raises Unavailable."""
+    """Return files that are written only when a connection needs them. If writing fails, that use raises Unavailable.
+
+    A certificate and a key that the settings name are used in place. `store` returns the store of the cluster's CAs. It
+    is a function so that the store is built only if a certificate must be signed.
+    """
     files = _Files(settings, store, now)
     return TlsFiles(files.ca, settings.tls.cert or files.cert, settings.tls.key or files.key, prepare=files.prepare)
 
 
 class _Files:
-    """The transient files of a CA bundle, a certificate and its key. `prepare` fills them."""
+    """The files of a CA bundle, a certificate and its key. They are empty until `prepare` fills them.
+
+    They are transient: only this user can read them, and they end with the process. So no key stays on this machine.
+    """
 
     def __init__(self, settings: Settings, store: Callable[[], AuthorityStore], now: Callable[[], datetime]) -> None:
         self._settings = settings
@@ -60,7 +67,10 @@ class _Files:
             self.ca, self.cert, self.key = transient_file(), transient_file(), transient_file()
 
     def prepare(self) -> None:
-        """Write the files, unless they are recent. A failure is this machine's, and says nothing about a member."""
+        """Write the files, unless they are recent. It is called before each use of them, possibly by several threads.
+
+        Each failure gets the reason OURS, because it is this machine's, and says nothing about a member.
+        """
         with self._lock:
             now = self._now()
             if self._written_at is not None and now - self._written_at < LIFE / 2:
@@ -80,7 +90,8 @@ class _Files:
         trusted = read_pem(tls.ca) if tls.ca is not None else "" if named is None else named.authorities
 
         if tls.cert is None or tls.key is None:
-            # Half of a pair is a mistake. And only the cluster's own CA can sign here.
+            # Refuse a certificate without its key, or the reverse. Also refuse if the cluster has no CA of its own,
+            # because only that CA can sign here.
             if tls.cert or tls.key or not tls.uses("ca"):
                 raise Refused(NAME_A_CERTIFICATE)
             trusted += self._sign(now)
@@ -91,6 +102,8 @@ class _Files:
     def _sign(self, now: datetime) -> str:
         """Write a new certificate and its key, and return the certificates of the trusted CAs."""
         store = self._store()
+        # `authorities` has the numbers of the trusted CAs, which are several during a rotation, and of the `issuer`
+        # among them. `keys` has the certificates and keys of each, by its number.
         try:
             authorities = store.authorities()
             keys = {} if authorities is None else store.keys(authorities.trusted)
@@ -102,6 +115,7 @@ class _Files:
         if authorities is None:
             raise Refused(f"there is no CA at {self._settings.authority_path} to sign a client certificate")
 
+        # A CA's `clients` is its pair for etcd's client port. `AGENT` is the common name "root".
         pair = issue(CertificateSpec(AGENT), keys[authorities.issuer].clients, now, LIFE)
         self.cert.write_text(pair.certificate)
         self.key.write_text(pair.key)

@@ -4,6 +4,8 @@ That is whether they answer, their shared settings, which members differ, and wh
 
 It needs only fields that released agents also serve. The response is not authenticated, because an instance with the
 wrong `tls.mode` cannot verify it. No secret is sent, and a response can only cause an alert, or decide on a wait.
+
+`status_client` reads the same routes for the commands and the summary, and with `http.tls` verifies the CA.
 """
 
 from __future__ import annotations
@@ -32,6 +34,7 @@ from agent.model.settings.shared_settings import ServingMember, SharedSettings
 MAX_INSTANCES = 8
 """How many agents are asked at once. `serving` asks only this many of the oldest instances."""
 DEADLINE = timedelta(seconds=1)
+"""How long one attempt waits for the connection, and then for the whole response."""
 
 
 class HttpAgents:
@@ -48,11 +51,13 @@ class HttpAgents:
         self._last: tuple[datetime, tuple[ServingMember, ...]] | None = None  # when `serving` last asked; its answer
 
     def listening(self, instances: Sequence[Instance]) -> frozenset[InstanceId]:
+        """Return the instances that accept a TCP connection on the agent's port. No request is sent."""
         addresses = {instance.private_ip: instance.id for instance in instances if instance.private_ip}
         urls = {ClientUrl(url_of("http", ip, self._port)): name for ip, name in addresses.items()}
         return frozenset(urls[url] for url in accepting(list(urls), self._deadline))
 
     def silent(self, instances: Sequence[Instance]) -> frozenset[InstanceId]:
+        """Return the instances whose agent gives no status now. An instance without an address is not among them."""
         return frozenset(
             instance.id for instance in instances if instance.private_ip and not self._answers(instance.private_ip)
         )
@@ -65,6 +70,10 @@ class HttpAgents:
         return True
 
     def serving(self, instances: Sequence[Instance]) -> tuple[ServingMember, ...]:
+        """Return the settings of those agents that have a serving member, among the `MAX_INSTANCES` oldest instances.
+
+        The answer may be `interval` old, and is then repeated whatever `instances` has. So others may serve, too.
+        """
         if self._last is None or self._clock.now() - self._last[0] >= self._interval:
             oldest = sorted(instances, key=lambda instance: instance.launched_at)[:MAX_INSTANCES]
             with ThreadPoolExecutor(MAX_INSTANCES) as pool:
@@ -80,6 +89,7 @@ class HttpAgents:
         return None
 
     def differing(self, addresses: Sequence[str]) -> frozenset[MemberId]:
+        """Return the members whose data any agent at these addresses has found to differ from the majority's."""
         with ThreadPoolExecutor(MAX_INSTANCES) as pool:
             return frozenset(member for named in pool.map(self._named_by, addresses) for member in named)
 
@@ -92,12 +102,16 @@ class HttpAgents:
             return []  # an agent that is down or older must not keep the cluster from healing
 
     def reload_due(self, address: str) -> bool:
+        """Return whether that agent will restart its etcd for changed CAs. Raise Unavailable without its status."""
         # If the status lacks the field, the agent has not ended a round yet, or is older and does not watch the CAs.
         tls = self._read(address).value.get("tls")
         return isinstance(tls, dict) and tls.get("reload_due") is True
 
     def _read(self, address: str, route: str = "/status") -> Document:
-        """Read one agent's document. Try HTTP and then HTTPS, because `http.tls` may differ with `tls.mode`."""
+        """Return one agent's JSON at this route, or raise Unavailable.
+
+        Try HTTP and then HTTPS, because that agent may have other TLS settings than this one.
+        """
         for tls in (False, True):
             try:
                 return Document(_get(address, self._port, route, self._deadline, tls=tls))
@@ -114,7 +128,8 @@ def _settings(status: Document) -> SharedSettings:
     url = urlsplit(observation.within("membership").text("via"))  # the client URL at which that agent reached etcd
     identity = observation.within("disk").within("identity")
 
-    # An older agent does not state its TLS mode. Only the mode `ca` reads `issued`, and the URL shows the other two.
+    # An older agent does not state its TLS mode, so infer it. Only in the mode `ca` does the observation have the
+    # fact `issued`. Otherwise the URL's scheme tells `files` from `off`. A stated mode replaces this guess.
     mode = "ca" if "issued" in observation.value else "files" if url.scheme == "https" else "off"
     also = ""
     if status.has("tls"):

@@ -1,4 +1,11 @@
-"""Reads what a new instance would need, for the hazard watch, `doctor` and `replace`. No round makes these reads."""
+"""Reads what a new instance would need, for the hazard watch, `doctor` and `replace`. No round makes these reads.
+
+A running cluster does not notice if its launch settings, its newest record or its CA have become unusable. That would
+show only when an instance must be replaced. This module only reads; `agent.model.aws.healing` judges the result.
+
+A *fault* is a sentence that says what a new instance would fail on, or "" if nothing was found. If a read shows
+neither, its function raises, and `read_prerequisites` makes that part Unknown.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +33,7 @@ def read_prerequisites(clients: Wiring, groups: Collection[str]) -> Prerequisite
         groups=launches,
         # `launches_of` leaves out the groups whose desired capacity is 0.
         has_idle_groups=not isinstance(launches, Unknown) and len(launches) < len(groups),
-        rules=try_read(clients.bucket.rules),
+        rules=try_read(clients.bucket.rules),  # the bucket's lifecycle rules that would harm the cluster's objects
         record_fault=try_read(lambda: record_fault(clients.bucket)),
         authority_fault=try_read(lambda: _fault_of_own_authority(clients)),
         discovery_tags=frozenset(settings.discovery.tags),
@@ -38,7 +45,7 @@ def read_prerequisites(clients: Wiring, groups: Collection[str]) -> Prerequisite
 def record_fault(bucket: Bucket) -> str:
     """Return why S3 refuses the newest record, or "". A running agent has it in memory, and would not notice."""
     try:
-        bucket.head(None)
+        bucket.head(None)  # None: start from no known record, as a new agent does
     except Refused as refusal:
         # OURS is a fault of the object or the settings, such as a disabled KMS key, which a new agent would meet too.
         # Any other refusal only makes the answer unknown.
@@ -67,13 +74,14 @@ def authority_fault(store: AuthorityStore, in_use: Authorities, *, by_a_person: 
 
     try:
         stored = store.authorities()
+        # A rotation only raises the number of the issuing CA. So a higher number than `in_use` has is no fault.
         if stored is None or stored.issuer < in_use.issuer:
             return f"CA {in_use.issuer} is gone from Parameter Store"
         store.keys(stored.trusted)  # only to find out whether they can be read
     except InvalidAuthority as error:
         return f"Parameter Store has no usable CA ({error})"
     except KeyRefused as refusal:
-        if by_a_person:  # that says nothing about the instance role
+        if by_a_person:  # KMS may refuse an operator's credentials, and still accept the instance role's
             raise
         return f"the CA cannot be decrypted ({refusal})"
 

@@ -23,7 +23,7 @@ def find_region(options: AwsOptions, of_this_machine: Callable[[], str] | None, 
     """Return the region as the AWS CLI finds it: by the options, the environment, the profile, and last IMDS.
 
     `of_this_machine` asks IMDS, and is None off EC2. With `machine_first`, an instance's own region wins over the
-    profile's, unless the options name that profile.
+    profile's, unless the options name that profile. Raise Refused if nothing gives a region.
     """
     named = options.region or os.environ.get("AWS_REGION") or os.environ.get("AWS_DEFAULT_REGION")
     if named:
@@ -32,6 +32,7 @@ def find_region(options: AwsOptions, of_this_machine: Callable[[], str] | None, 
     with _explaining_configuration():
         configured = region_of_profile(options.profile)
 
+    # If IMDS fails, the profile's region still serves. Without one, the refusal says why IMDS gave none.
     why = ""
     if of_this_machine and (not configured or (machine_first and not options.profile)):
         try:
@@ -57,8 +58,12 @@ def open_session(
 ) -> Aws:
     """Return a session. It also sets botocore's variables in this process's environment, for IPv6 and for proxies.
 
-    `family` is that of the instance's own address. With IPV4 the session never uses IPv6. With IPV6 it does so only
-    if the routing table has only such routes. `storage` names the bucket whose owner each request checks.
+    `family` is that of the instance's own address. With IPV4 the session never uses IPv6. IPV6, the default, only
+    permits it: the session then uses IPv6 if the routing table has only such routes.
+
+    `on_call` is told of each call, for the metrics. `storage` gives the encryption of uploads, and the account that
+    must own the bucket. `by_a_person` says that the credentials are an operator's, and not the instance role's.
+    `retries` is a command's kind by default, which also repeats a read that timed out.
     """
     os.environ.update(botocore_environment(os.environ, routes(), family) | imds_without_proxy(os.environ))
     with _explaining_configuration():

@@ -1,6 +1,10 @@
 """The client of the agents' HTTP port: reads `/status`, `/view` and the other documents of an agent.
 
 The commands use it, and so does the summary, to ask the other agents. `agent.telemetry.status` is the server.
+
+The other agent may be of another release. It answers 404 if it is too old to have a route, and 503 if it has no
+document yet. Its address may also have passed to another instance, so several functions check who has answered.
+Scheme and port come from this process's own `[http]` settings.
 """
 
 from __future__ import annotations
@@ -49,6 +53,7 @@ _WITHOUT_VIEW = {HTTPStatus.NOT_FOUND: AgentState.OLDER, HTTPStatus.SERVICE_UNAV
 """What it says about an agent if `/view` or `/auth` answers with these codes."""
 _LOOPBACK = ("127.0.0.1", "::1", "localhost")
 _FAILURES = (urllib3.exceptions.HTTPError, OSError, ValueError)
+"""What a failed request raises. ValueError also covers an invalid response."""
 
 
 class _Decision(TypedDict):
@@ -59,7 +64,7 @@ class _Decision(TypedDict):
 
 
 class _Round(TypedDict):
-    """What `/status` has in every release, once a round has ended."""
+    """What `/status` has in every release, once a round has ended. It serves only to validate a response."""
 
     hold: dict[str, Any] | None
     decision: _Decision
@@ -70,6 +75,7 @@ class _Round(TypedDict):
 
 def read_agent_status(settings: Settings, *, fresh: bool = False) -> dict[str, Any]:
     """Return the local agent's `/status`, with a new summary if `fresh`. Raise Unavailable without a valid response."""
+    # An agent that listens on all addresses is asked on loopback.
     host = settings.http.listen.host
     url = _url(settings, {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host)) + "/status"
     try:
@@ -112,6 +118,7 @@ def ask_for_status(settings: Settings, instance: str | None, address: str, *, fr
     if "instance" not in status:
         raise Unavailable(UnknownReason.FAILED, f"it is starting, and waits {status.get('waiting')}")
 
+    # Only validate. The caller gets the whole status, with the fields that `_Round` does not name.
     try:
         msgspec.convert(status, _Round)
     except msgspec.ValidationError as error:
@@ -123,7 +130,8 @@ def ask_for_status(settings: Settings, instance: str | None, address: str, *, fr
 def announce_record(settings: Settings, addresses: Sequence[str], own_address: str | None) -> None:
     """Ask these agents to look in the bucket for a newer record. An agent that is not reached finds the record later.
 
-    The request has two flags, because release 0.3.0 ignores `record`, but looks for the next record on `fresh`.
+    `own_address` is that of this instance, if any. The request has the flags `fresh` and `record`, because release
+    0.3.0 ignores `record`, but looks for the next record on `fresh`.
     """
 
     def tell(address: str) -> None:
@@ -147,6 +155,7 @@ def ask_for_history(settings: Settings, address: str) -> tuple[Change, ...] | No
 
 
 def _status_at(settings: Settings, url: str, *, fresh: bool) -> dict[str, Any]:
+    """Return the JSON object at this URL of `/status`. The status code is ignored: an error page is no valid JSON."""
     query, seconds = ("?fresh", FRESH_TIMEOUT_SECONDS) if fresh else ("", TIMEOUT_SECONDS)
     parsed = load(_get(settings, url + query, AGENT_STATUS, seconds)[1], AGENT_STATUS)
     # `Document` is used only to check that this is a JSON object. Its ValueError then names `/status`.
@@ -167,7 +176,7 @@ def _without_answer(url: str, error: Exception) -> Unavailable:
 
 
 def agent_states(settings: Settings, fleet: Fleet) -> dict[InstanceId, AgentState]:
-    """Return the state of the agent on each instance that is up and stays."""
+    """Return the state of the agent on each instance that is up and is not terminating, by asking for its view."""
 
     def state(instance: Instance) -> AgentState:
         return ask_for_view(settings, instance.private_ip).state if instance.private_ip else AgentState.UNKNOWN
@@ -187,7 +196,8 @@ def ask_for_view(
 ) -> AgentAnswer:
     """Ask the agent at this IP address for its view. It is assumed to have the same `[http]` settings as this one.
 
-    A failure raises nothing, and shows in the answer's `state`. `own_address` is that of this instance.
+    A failure raises nothing, and shows in the answer's `state`. `own_address` is that of this instance. `query` is
+    appended to the route, as in "?restart". The caller must check that the view is of the instance that it expects.
     """
     host = settings.http.listen.host
     is_local_only = host in _LOOPBACK
@@ -198,11 +208,13 @@ def ask_for_view(
         url = _url(settings, host if is_local_only else str(ip_address(address)))
         code, body = _get(settings, f"{url}/view{query}", DOCUMENT, seconds)
         if code in _WITHOUT_VIEW:
+            # The text of a 503 may end with what the starting agent waits for.
             waits_for = body[:_LONGEST_REASON].decode(errors="replace").partition(WAITS_FOR)[2].strip()
             return AgentAnswer(_WITHOUT_VIEW[HTTPStatus(code)], page=f"{url}/", waits_for=waits_for)
         view = msgspec.convert(load(body), AgentView)
     except _FAILURES as error:
         return AgentAnswer(state_after(error))
+    # A view could be forged. A time without a zone, or in an absurd year, could not be compared or printed.
     if not has_valid_times(view):
         return AgentAnswer(AgentState.UNKNOWN)
 
@@ -210,7 +222,7 @@ def ask_for_view(
 
 
 def ask_for_auth(settings: Settings, instance: str, address: str) -> AgentAuth:
-    """Ask the agent of this instance for its credentials. Raise Unavailable, with the fix."""
+    """Return the users as which the agent of this instance reaches etcd. Else raise Unavailable, with the remedy."""
     url = f"{_url(settings, address)}/auth"
     try:
         code, body = _get(settings, url, DOCUMENT, TIMEOUT_SECONDS)
@@ -228,7 +240,10 @@ def ask_for_auth(settings: Settings, instance: str, address: str) -> AgentAuth:
 
 
 def ask_for_files(settings: Settings, instance: str, address: str, within: float = FILES_SECONDS) -> FilesCheck:
-    """Have the agent of this instance check its etcd's files, and wait for the result. A failure is its `trouble`."""
+    """Have the agent of this instance check its etcd's files for v2 data, and wait `within` seconds for the result.
+
+    A failure raises nothing, and shows in the result's `trouble`.
+    """
     url = f"{_url(settings, address)}/files"
     clock = SystemClock()
     deadline = clock.elapsed() + within
@@ -246,6 +261,7 @@ def ask_for_files(settings: Settings, instance: str, address: str, within: float
     if check.instance != instance:
         return FilesCheck(instance, trouble=f"another agent answers at {url}")
 
+    # The text is another agent's, and is going to be printed.
     return replace(check, trouble=one_line(check.trouble))
 
 
@@ -253,6 +269,7 @@ def state_after(error: BaseException) -> AgentState:
     """Return the state of an agent that did not answer. Only a refused connection shows that it is down."""
     if isinstance(error, ConnectionRefusedError):
         return AgentState.DOWN
+    # urllib3 wraps the socket's error, so follow the chain of causes.
     return AgentState.UNKNOWN if error.__cause__ is None else state_after(error.__cause__)
 
 
@@ -275,7 +292,7 @@ def _authority(settings: Settings) -> Path | str | None:
 def _get(settings: Settings, url: str, limit: Limit, seconds: float) -> tuple[int, bytes]:
     """Return the status code and the body of a GET."""
     ca = _authority(settings)
-    # PEM is ASCII, so any other published text is no CA.
+    # A `str` is a named cluster's published PEM. It is empty if no CA is published, and valid PEM is always ASCII.
     if isinstance(ca, str) and not (ca and ca.isascii()):
         message = "http.tls is on, but no valid CA is published"
         raise ValueError(message)
@@ -287,7 +304,10 @@ def _get(settings: Settings, url: str, limit: Limit, seconds: float) -> tuple[in
 
 
 def refuse_if_agent_is_busy(settings: Settings) -> None:
-    """Raise Refused if the local agent is running a task, because tasks share one scratch directory."""
+    """Raise Refused if the local agent is running a task.
+
+    A command calls this before it runs a task of its own, because all tasks share one scratch directory.
+    """
     with suppress(Unavailable):  # no agent is running
         refuse_if_busy(read_agent_status(settings))
 

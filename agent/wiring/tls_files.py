@@ -23,13 +23,17 @@ if TYPE_CHECKING:
 
 
 def certificate_sets(settings: Settings) -> CertificateSets:
-    """Return the place of the certificates that the agent issues."""
+    """Return the store on disk of the certificates that the agent issues.
+
+    They are in systemd's state directory if the unit has one, and else below `etcd.data_root`.
+    """
     return CertificateSets(settings.etcd.data_root, state_directory(os.environ))
 
 
 def operators_authorities(settings: Settings) -> OperatorsAuthorities | None:
-    """Return the CAs of the mode `files`, if they are trusted beside the cluster's own."""
+    """Return the operator's CAs if the modes `ca` and `files` are both in use, during a change between them."""
     tls = settings.tls
+    # Valid settings have these two paths exactly if `tls.mode` or `tls.also` is "files".
     if not tls.uses("ca") or tls.ca is None or tls.peer_ca is None:
         return None
     from agent.tls.certificates import OperatorsAuthorities
@@ -43,11 +47,13 @@ def client_tls_files(settings: Settings) -> TlsFiles | None:
     if server is None:
         return None
     if settings.tls.mode == "ca":
+        # The agent has its own client certificate. It trusts the same CAs as etcd, which may be those of both modes.
         from agent.tls.certificates import client_tls
 
         return replace(client_tls(settings.etcd.data_root), ca=server.ca)
 
-    # The bundle with both modes' CAs may not exist yet. Until it does, the operator's CA stands in (`first_ca`).
+    # In the mode `files`, the agent presents etcd's own certificate. With `tls.also = "ca"`, `server.ca` is a bundle of
+    # both modes' CAs, which may not have been written yet. Until it has, the operator's CA stands in (`first_ca`).
     return TlsFiles(server.ca, server.cert, server.key, first_ca=settings.tls.ca if settings.tls.also == "ca" else None)
 
 
@@ -58,11 +64,15 @@ def server_tls_files(settings: Settings) -> ServerTls | None:
         return files
     from agent.tls.certificates import trusting_both
 
+    # Both modes are in use. etcd keeps the certificates of `tls.mode`, but trusts bundles with the CAs of both.
     return trusting_both(files, settings.etcd.data_root)
 
 
 def key_kinds(settings: Settings) -> frozenset[KeyKind]:
-    """Return the kinds of key of etcd's certificates, without those that this machine cannot read."""
+    """Return the kinds of key in etcd's certificates, to check whether the cipher suites in `etcd.extra` fit them.
+
+    A certificate that this machine cannot read is left out.
+    """
     from agent.tls.files import key_kind_in
 
     tls = settings.tls
@@ -79,7 +89,8 @@ def _files_of_mode(settings: Settings) -> ServerTls | None:
 
         return server_tls(settings.etcd.data_root)
 
-    # The validation of the settings requires all six paths in the mode `files`.
+    # The validation of the settings requires all six paths in the mode `files`, so the count below is only a safeguard.
+    # Their order is that of the fields of `ServerTls`.
     files = (tls.ca, tls.cert, tls.key, tls.peer_ca, tls.peer_cert, tls.peer_key)
     given = [path for path in files if path is not None]
     return ServerTls(*given) if tls.mode == "files" and len(given) == len(files) else None
