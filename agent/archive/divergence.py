@@ -37,7 +37,7 @@ def diverges_before(last: ChunkHeader, store: ChunkStore, raft_log: RaftLog, app
         if not isinstance(local, CommittedEntries):
             return False  # the raft log does not have this entry, as after etcd has purged it
 
-        # The archive stores entries without their login tokens, so only that part of the two entries is compared.
+        # The archive stores a login's entry without its request, so both entries are compared in that form.
         digest = raft_log.archived_digest(local.entries[0])
         if digest != raft_log.archived_digest(archived):
             return True

@@ -11,7 +11,7 @@ sends its entries in *steps*, which take milliseconds, and gets etcd's revision 
   entries, when exact steps have taken too long.
 - A guess that reaches the revision may have applied entries after it. That is a *miss*, and the stage is made again.
 
-So a wrong guess costs only time. The result never depends on a header's revision.
+So a wrong guess costs only time.
 """
 
 from __future__ import annotations

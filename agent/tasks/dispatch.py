@@ -3,6 +3,7 @@
 A rule chooses a task, and `runner.py` calls `Tasks.run` with it on a thread. An initial member that starts from a
 source snapshot needs two tasks in turn: `FetchSource` downloads the snapshot, and `RestoreSource` makes a data
 directory of it.
+
 - Tasks make no decisions, and never write the member's data directory or identity file.
 - Their output stays below `scratch/` until an action puts it in place.
 - Working copies are deleted once they are no longer needed. No task deletes a member's data.

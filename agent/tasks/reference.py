@@ -58,7 +58,7 @@ def copy_reference(
     `via` is the endpoint that is asked for the member list, normally the local etcd. It is "" if no member may be
     compared, as in the test of a bucket copy. `differing` members are known to have wrong data.
     """
-    # A rescue or a replay is not "of a running member": its database has the raft indexes of a temporary etcd.
+    # A rescue or a replay is not "of a running member": its database may have the raft indexes of a temporary etcd.
     if not manifest.is_of_a_running_member or manifest.origin is Origin.IMPORT:
         return OTHER_HISTORY
     if not via:

@@ -200,7 +200,7 @@ def outline(facts: Facts, request: Request) -> list[str]:
     if isinstance(first, Await):
         # The first step is a wait, for example because no quorum answers. If the bucket is in a phase of this goal, an
         # operator has agreed to the goal before, so the command may wait. Otherwise it must not wait and then begin
-        # with steps that nobody has seen.
+        # with steps that the operator has not seen.
         if not request.goal.has_begun(facts.phase):
             raise Unavailable(UnknownReason.UNREACHABLE, f"nothing was changed: {first.text}")
         return [f"go on, once this has changed: {first.text}"]
@@ -231,7 +231,7 @@ def _members_to_remove(facts: Facts, request: Request) -> list[Member]:
 def concerns(facts: Facts, request: Request) -> Iterator[Concern]:
     """Yield the losses and risks that the operator accepts with the outline.
 
-    Only the removal of an unmanaged member is a concern. The fleet's members come and go with their instances, so a
+    A removal is a concern only if the member is unmanaged. The fleet's members come and go with their instances, so a
     change among them needs no new confirmation.
     """
     for member in _members_to_remove(facts, request):

@@ -137,7 +137,7 @@ class Summariser:
         self._old_site = OldSiteCheck()
         self._client_records = ClientRecordsCheck()
         self._checks_copy = True  # tells the other agents, by False, that this agent's check of the bucket copy failed
-        # The excluded instances that are known to have fenced their old data, as (newest generation, instance ID).
+        # The excluded instances that can no longer serve their old data, as (newest generation, instance ID).
         # Each refresh passes the set to the next, so that a finding stays although its instance falls silent again.
         self._fenced = frozenset[tuple[int, str]]()
         self.summary: Summary | None = None  # the last one

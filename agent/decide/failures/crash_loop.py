@@ -136,7 +136,7 @@ def alert_on_start_failure(s: Situation) -> Decision | None:
     if failure is None and broken is not None and unnamed and not isinstance(s.observed.membership, Unknown):
         return _alert_during_backoff(s, NO_MEMBER_ID_ALERT, f"{broken}; it exited before it reported its member ID")
 
-    # The second alert: a cause on the host. It waits for a crash loop, so that a single failed start alerts no one.
+    # The second alert: a cause on the host. It waits for a crash loop, so that a single failed start raises no alert.
     if failure is None or _crash_loop(s) is None:
         return None
     return _alert_during_backoff(s, ALERTS[failure.kind], str(failure))
@@ -280,7 +280,7 @@ def removable_entry(s: Situation) -> Member | None:
     """Return this disk's entry in the member list if the cluster can spare that member, and otherwise None.
 
     The member must be silent, and the working voters must be a quorum without it. The list must be that of this disk's
-    own cluster and of the newest generation. The callers check whether the member is unmanaged.
+    own cluster and of the newest generation. A caller that removes the member must check that it is not unmanaged.
     """
     identity = s.identity
     membership = s.observed.membership

@@ -144,7 +144,7 @@ def _agents(agents: Mapping[InstanceId, AgentState]) -> Iterator[Finding]:
 def _capacity(facts: GroupFacts) -> Finding:
     """Check that the group wants at least three instances, and that they are up in at least two zones.
 
-    Only the first problem is reported. `facts.agents` has one key for each instance that is up.
+    Only the first problem is reported. `facts.agents` has one key for each instance that is up and is not leaving.
     """
     check = "capacity"
     fleet = facts.fleet
