@@ -1,6 +1,6 @@
 """The input of one summary: what this agent knows, and what the members and the other agents have just answered.
 
-For each summary, `targets` says whom to ask. Each target's etcd is asked for its Status, and its agent for its view.
+For each summary, `targets` lists the instances. Each one's etcd is asked for its Status, and its agent for its view.
 The answers go into an `Evidence`, which offers the views in three degrees of freshness:
 
 - `agents` has every answer, also that of an agent that is stuck or has sent no view;

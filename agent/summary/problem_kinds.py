@@ -36,7 +36,7 @@ class Alarm(Enum):
     """When a problem counts for the CloudWatch alarm.
 
     CloudWatch notifies the operator only when the alarm goes on. If an expected problem kept the alarm on, a serious
-    problem that follows would notify nobody. So an expected problem must not raise the alarm.
+    problem that follows would go unnoticed. So an expected problem must not raise the alarm.
     """
 
     ALWAYS = auto()

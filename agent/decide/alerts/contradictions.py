@@ -35,7 +35,7 @@ INVALID_RECORD_ADVICE = (
 
 def alert_on_unsafe_bucket(s: Situation) -> Decision | None:
     """Alert when the bucket ignores conditional writes, so that two agents could both win the same record or claim."""
-    # The bucket is checked only once, so later rounds go by the remembered verdict.
+    # The bucket is not tested in every round, so the other rounds go by the remembered verdict.
     verdict = known_or(s.observed.bucket, s.memory.bucket.verdict)
     if isinstance(verdict, BucketUnsound):
         return do(AlertOperator(verdict.hint, Reason.UNSOUND_BUCKET), verdict.why)

@@ -673,7 +673,7 @@ def _has_stopped(s: Situation, archive: ArchiveEnd) -> bool:
         return bool(later - {manifest.name})
 
     # A later snapshot is no sign of a stopped archive if it has no entry beyond the archive's end. That is so for a
-    # replay, which is made from the archive, and in an idle cluster, which ships no chunks but still takes snapshots.
+    # replay, which is made from the archive, and for a snapshot of a cluster that has been idle since its last chunk.
     was_idle = archive.header is not None and archive.header.end.index == manifest.raft_index
     archive_has_it = manifest.replayed is not None or was_idle or archive.extends(manifest, listed)
     return bool(later) and not archive_has_it

@@ -42,8 +42,8 @@ def must_issue_before_replacement(observed: Observation, memory: Memory, policy:
     if observed.issued is None:
         return not isinstance(observed.process, EtcdStopped)
 
-    # The proof is a certificate that was issued after the replacement was announced, and within `RECENT`. IMDS
-    # announces a replacement as a termination. That time is on the monotonic clock, and the certificate's date is on
+    # The proof is a certificate that was issued after the replacement was announced, and within `RECENT`. The memory
+    # records a replacement as a termination. That time is on the monotonic clock, and the certificate's date is on
     # the wall clock, so the two ages are compared instead of the two times.
     announced_at = memory.lifecycle.group_terminates_since
     waited = RECENT if announced_at is None else observed.now - announced_at

@@ -2,7 +2,7 @@
 
 To retire a volume is to append to its ledger that it may never serve again. It is not deleted, but its data is fenced
 if an instance attaches it. In this module, `entry` is a volume's last entry in the ledger. It names the last instance
-that used the volume, and its age is the time since that instance took the volume.
+that used the volume, and was written when that instance took the volume, or later.
 
 A volume without a voter is retired at once. One with a voter is retired if a quorum of the others is in sync, and:
 

@@ -86,8 +86,8 @@ def record_volume(s: Situation) -> Decision | None:
             return None
         return alert_if_invalid(ledger) or wait(Blocker.UNKNOWN_FACT, f"the ledger of {volume} is {ledger}")
 
-    # The ledger's entry comes first, and the identity file follows in a later round. So a volume that an identity file
-    # names is always in the ledger.
+    # The ledger's entry comes first, and the identity file follows in a later round. So an identity file names a
+    # volume only once the ledger has it.
     last = entry_of(ledger, volume)
     if last is None or not _is_current(last, s, identity):
         entry = VolumeEntry(

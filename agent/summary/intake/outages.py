@@ -1,6 +1,6 @@
 """Finds the services of AWS that an agent keeps failing to read: the bucket and EC2.
 
-Without them the agent changes no member, so its view names each such outage, and `status` reports it. The memory has
+Most repairs need them (`NEEDED_TO`), so the agent's view names each outage, and `status` reports it. The memory has
 the unbroken series of failed reads of each service. This module decides whether such a series counts as an outage.
 """
 
@@ -42,7 +42,7 @@ def outages_in(observed: Observation, memory: Memory) -> tuple[Outage, ...]:
             continue  # the last read has succeeded, or there was none
 
         trouble = failed_reads.why  # the `Unknown` of the last read; its own `why` is the reason
-        # An agent reads a service only while it needs it. So an old failure says nothing about the present.
+        # An agent may not read a service for minutes. So an old failure says nothing about the present.
         is_current = observed.now - failed_reads.last_at <= LONGEST_GAP
         has_lasted = failed_reads.last_at - failed_reads.first_at >= SOONER.get(trouble.why, LASTING)
         # A malformed answer of the bucket means that the newest record is invalid, which has an alert of its own.

@@ -565,8 +565,8 @@ def snapshots_fact(listed: tuple[ListedSnapshot, ...], head: GenerationRecord | 
             taken_at=listed_newest.name.taken_at,
         )
 
-    # A snapshot of a later generation than `head` shows that the bucket lacks a record. `later` names one of the latest
-    # such generation: the numbers in a name are padded with zeros, so that is the greatest text.
+    # A snapshot of a later generation than `head` has lost its record, or is another cluster's. `later` names one of
+    # the latest such generation: the numbers in a name are padded with zeros, so that is the greatest text.
     later = None if head is None else max((str(snapshot.name) for snapshot in unrecorded(head, listed)), default=None)
     return Snapshots(
         read_at=now,

@@ -89,7 +89,7 @@ def of_full(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
         by_hand = (run(_DISARM, effect="it disarms the alarm, and etcd accepts writes again"),)
 
     # 2. An agent's alert has steps if the agent knows why it cannot make room. Prefer those steps, unless every
-    # database is known to have room again. From an outdated view, `unconfirmed` passes on no step that could do harm.
+    # database is known to have room again. From an outdated view, a risky step is kept only if it has a condition.
     alerts = {row.instance: row.activity for row in summary.members if row.activity and covers_alert_of(row)}
     recent = {view.instance for view in evidence.recent_views}
     for name, alert in alerts.items():

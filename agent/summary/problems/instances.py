@@ -69,7 +69,7 @@ def _low_disks(summary: Summary, evidence: Evidence) -> Iterator[tuple[str, int]
 
 
 def _installations(evidence: Evidence) -> dict[str, Installation | None]:
-    """Return each instance's disk space and memory, or None if its agent is too old to share them.
+    """Return each instance's disk space and memory, or None if its view does not have them.
 
     An instance whose agent alerts a full disk is left out, because that alert is already a problem.
     """

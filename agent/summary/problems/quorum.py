@@ -284,7 +284,7 @@ def _of_volumes(summary: Summary, evidence: Evidence, awaited: Sequence[Volume],
     launches = wait(GROUP, "launch an instance for each volume, and the agents then recover", evidence.policy)
     gives_up = exclusion_if_gone([volume.volume for volume in awaited])
 
-    # An agent releases its volume by completing the terminating hook. Without an agent, the volume stays on its
+    # A terminating instance hands its volume over at its agent's request. Without an agent, the volume stays on its
     # instance until the hook has timed out, so the wait must allow for that time.
     if names := [str(volume.last_instance) for volume in awaited if awaits_hook_timeout(volume, summary)]:
         ends = f"terminate {' and '.join(names)}, whose agent does not answer"
