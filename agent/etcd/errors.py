@@ -109,7 +109,7 @@ class Classification:
     refused: bool = False
 
 
-DENIED = Classification(UnknownReason.DENIED, refused=True)  # the server refuses this request, whoever sends it
+DENIED = Classification(UnknownReason.DENIED, refused=True)  # the server refused the request itself, not the caller
 OURS = Classification(UnknownReason.OURS)  # this agent's certificate, password, permissions or settings are at fault
 FAILED = Classification(UnknownReason.FAILED)
 TIMEOUT = Classification(UnknownReason.TIMEOUT)

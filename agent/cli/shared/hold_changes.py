@@ -127,7 +127,7 @@ def complete_stop(bucket: S3Bucket, nonce: str, record: GenerationRecord) -> boo
 
     # 1. Become the hold's writer, so that `recover` can no longer withdraw the record. Then write the record.
     before = change_hold(bucket, lambda current: replace(current, writer=nonce) if current.decided == record else None)
-    # Either test means that this call writes nothing: `recover` has withdrawn the record, or one of that number exists.
+    # This call writes no record if `recover` has withdrawn it, or if a record of that number exists.
     if before.decided != record or not bucket.create_generation(record):
         return False
 

@@ -52,7 +52,7 @@ FROM_AWS = ("fleet", "head", "formed", "reports", "snapshots", "last_drill", "ho
 class Agents:
     """What the agents on a cluster's running instances have answered. The dictionaries are by instance ID.
 
-    An instance is in none of them if it was not asked, or if `ask_agents` did not wait for its answer.
+    An instance may be in none of them, as when `ask_agents` did not wait for its answer.
     """
 
     fleet: Fleet | Unknown

@@ -4,7 +4,8 @@ On an instance the member is the local one (`local_voter`). On any other machine
 network (`remote_voter`). With `--at` no member is needed (`take_at`).
 
 A snapshot is stored under a generation, and a recovery may restore it without asking. So both `local_voter` and
-`remote_voter` first check that the member has a quorum, and that its cluster is the newest generation.
+`remote_voter` first check that the member has a quorum, and that its cluster is the newest generation. If the local
+member has another cluster ID, its snapshot is stored as an import instead.
 """
 
 from __future__ import annotations

@@ -68,7 +68,7 @@ def is_point(text: str) -> bool:
 
 def parse_point(text: str, now: datetime, local: tzinfo | None = None) -> tuple[Point, str]:
     """Return the point, and the line that says how it was read. Raise ValueError, or NotATime for an unknown form."""
-    # A bare number is always a revision. A Unix time needs an @.
+    # A bare whole number is always a revision. As a Unix time it needs an @.
     if re.fullmatch(r"[0-9]{1,19}", text.strip()):
         revision = int(text)
         if revision == 0:

@@ -128,7 +128,8 @@ def _space(args: argparse.Namespace) -> int:
             )
 
         shape = Shape(args.depth, args.top, args.separator)
-        # If an agent answers, its summary has the quota that the members really run with. Otherwise the setting counts.
+        # If an agent answers, its summary has the quota that the members really run with. Otherwise, or if the quota
+        # is given with `--set`, the setting counts.
         summary = read_any_summary(clients)
         quota = quota_in_force(summary, settings)
         report = space_report(index, earlier_index, prefix, shape, quota)

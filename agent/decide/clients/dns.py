@@ -89,10 +89,10 @@ def _publish_as_leader(s: Situation) -> Decision | None:
     """Publish exactly the serving voters, unless the records as last read already name them."""
     names = s.policy.dns
     membership = s.observed.membership
-    published = s.memory.routing.published  # None: not read yet; a follower forgets it, so a new leader reads again
+    published = s.memory.routing.published  # None: not read since this member began to lead, or since a write
     if names is None or isinstance(membership, Unknown) or published is None:
         return None
-    if not s.may_try(PublishRecords):  # a pause follows each attempt
+    if not s.may_try(PublishRecords):  # a pause follows a write that was refused
         return None
 
     endpoints = _endpoints(s, membership, _addresses(published, names))

@@ -13,7 +13,8 @@
     any                              never read   -                        none
 
 This is for target groups that are not attached to the Auto Scaling group. Auto Scaling itself keeps the attached ones.
-In this file, `group` is a target group. The rules use its last read, which is None until one has succeeded.
+In this file, `group` is a target group. The rules use its last read. That is None until a read has succeeded, and again
+after each attempt to register or deregister.
 
 - Brief outages are left to the health checks, which poll `/readyz`. A Network Load Balancer takes minutes to register a
   target, which is too long to repeat at every election.

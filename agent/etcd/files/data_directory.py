@@ -1,7 +1,7 @@
 """Determines whether a data directory holds a member's data.
 
 - PRESENT: it does, or it has something unexpected.
-- EMPTY: the agent has prepared it, and etcd has never contacted a peer from it.
+- EMPTY: the agent has prepared it, and etcd has never taken part in raft from it.
 - ABSENT: it was never prepared, or it was lost or emptied.
 
 Only EMPTY lets an initial member start for the first time, or a new member join. So no doubtful case counts as EMPTY.
@@ -31,7 +31,7 @@ PREPARED = ("", "member", "member/snap")
 """The folders of a prepared data directory, outermost first."""
 
 UNFINISHED_LOG = "member/wal.tmp"
-"""The temporary directory in which etcd builds its raft log. etcd has contacted no peer while the log is there."""
+"""The temporary directory in which etcd builds its raft log. etcd takes no part in raft while the log is there."""
 FRESH_PAGES = 16
 """The most pages of a database that counts as new. That leaves a margin above the 4 to 5 that were measured."""
 
