@@ -33,7 +33,7 @@ def harmful_rules(rules: Sequence[Mapping[str, Any]], bucket: str, root: str) ->
                     return HarmfulRule(str(rule.get("ID") or "without an ID"), bucket, effect, objects)
         return None
 
-    # Old versions matter only for the records: an operator restores a record from one after deleting it by mistake.
+    # Of the old versions, only those of the records are judged here. A deleted record can be restored from one.
     return BucketRules(
         records=worst("generations/"),
         old_records=worst("generations/", noncurrent=True),

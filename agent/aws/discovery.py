@@ -62,9 +62,7 @@ class Discovery:
         self._known_terminated = frozenset[InstanceId]()  # unknown to EC2, and terminated according to their group
 
         # Earlier answers that stand in for the listing while it fails.
-        self._seen = dict[
-            InstanceId, Instance
-        ]()  # the last descriptions, including those of outsiders; they have zones
+        self._seen = dict[InstanceId, Instance]()  # the last descriptions, with their zones; also those of outsiders
         self._listed_last = frozenset[InstanceId]()  # the instances of the last listing, so without the outsiders
 
     def fleet(self, also: frozenset[InstanceId], *, read_groups_again: bool) -> Fleet:

@@ -439,9 +439,7 @@ def _about_the_ca_key(error: aws.ClientError, request: ApiCall) -> KeyRefused:
             "its key policy must name you (`tls_operators` in the Terraform module), and your own policy needs "
             "UseAuthorityKey from `etcd-asg-agent iam-policy --for operator`"
         )
-    elif DENIED_FOR.search(
-        message
-    ):  # the message names KMS's denied action, so `_remedy` can advise a statement for it
+    elif DENIED_FOR.search(message):  # the message names KMS's denied action, so `_remedy` can advise its statement
         fix, denial = _remedy(error, request)
     else:
         fix = (

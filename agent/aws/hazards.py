@@ -3,7 +3,7 @@
 `agent.model.aws.hazards` defines the result, and judges which settings are harmful. Most settings are in Auto Scaling's
 description of a group, which is called `raw` below. Lifecycle hooks, instance refreshes, the account's settings and
 application status checks need calls of their own. If such a call fails, only that setting is unknown. If the region
-does not support a call, the setting counts as not set, because nobody can have set it there (`_items`).
+does not support a call, the setting counts as not set (`_items`).
 """
 
 from __future__ import annotations

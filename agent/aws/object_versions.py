@@ -35,13 +35,13 @@ def versions(objects: Objects, under: str, page_size: int = 1000, after: str = "
     With `after`, yield only those whose keys sort after it. `under` and `after` are relative to the cluster's root.
     """
     prefix = objects.root + under
-    markers = {"KeyMarker": objects.root + after} if after else {}  # where the next page begins; no delete markers
+    markers = {"KeyMarker": objects.root + after} if after else {}  # the parameters for the next page's start
     while True:
         request = objects.bucket_request("ListObjectVersions")
         answer = objects.aws.call(request, Bucket=objects.bucket, Prefix=prefix, MaxKeys=page_size, **markers)
 
         # An S3-compatible store may ignore parts of the request. Reject a page that is no listing of this prefix. Also
-        # reject one that promises more pages but does not say where they begin, because the loop would never end.
+        # reject one that promises more pages but names no new start for them, because the loop would never end.
         next_markers = {
             name: answer[f"Next{name}"] for name in ("KeyMarker", "VersionIdMarker") if answer.get(f"Next{name}")
         }

@@ -4,7 +4,7 @@ A decision needs a dozen successful requests in one round. If half of all reques
 gets them all. So repeating whole rounds does not help, and each request is retried by itself. That is also safe for a
 write: either it is conditional, and its caller reads the object back after a 412, or it stores the same bytes again.
 
-Three limits end the retries of a request: `RETRY_WITHIN`, `ATTEMPTS` and the budget. All requests share the budget.
+Three limits end the retries of a request: `RETRY_WITHIN`, `ATTEMPTS` and the budget of its `Retries`.
 Each retry spends from it, and each *response* refills it. A response is a result or a refusal, such as "no such key",
 but not a transient error. So in a complete outage of S3 the budget runs out, and each call then makes only one attempt.
 

@@ -190,6 +190,7 @@ class SnapshotStore:
         """Import a file as a snapshot: the output of `etcdctl snapshot save` at `s3://BUCKET/KEY`.
 
         The file may be uncompressed, zstd or gzip. As with `upload`, the caller must then `commit` a manifest.
+        This method has nothing to do with the command `adopt`.
 
         Raise `Refused` if the file does not exist, or if etcd's trailing digest is missing or wrong.
         """

@@ -140,7 +140,7 @@ def check(facts: BucketFacts) -> Iterator[Finding]:
 
 
 def _replication(facts: BucketFacts) -> Iterator[Finding]:
-    """Report the bucket's copies. A copy and the permission to read about it are optional, so may be missing."""
+    """Report the bucket's copies. Having no copy gives no warning, nor does a denied read: both are optional."""
     check = "bucket-replication"
     if not isinstance(facts.copies, Unknown):
         if facts.copies:

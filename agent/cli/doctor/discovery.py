@@ -5,7 +5,7 @@ The agent needs three steps, and the checks follow them:
 2. EC2 lists the fleet. The desired capacity of the fleet's groups sets the number of voters.
 3. The other instances can be reached on etcd's peer port.
 
-If a step fails, it gets a finding, and the checks that need its result yield nothing.
+If a step fails, it gets a finding, and most checks that need its result are left out.
 """
 
 from __future__ import annotations
@@ -215,7 +215,7 @@ def _capacity(wanted: int) -> Iterator[Finding]:
         return
 
     check = "capacity"
-    voters = voter_target(wanted)  # 1, 2, 3, 5 or 7; any further instances are standby learners
+    voters = voter_target(wanted)  # 1, 2, 3, 5 or 7; any further instances do not vote
     on_standby = f" and {wanted - voters} on standby" if wanted > voters else ""
     summary = f"{wanted} desired: {counted(voters, 'voter')}{on_standby}"
 

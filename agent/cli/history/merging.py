@@ -46,8 +46,8 @@ def once(entries: Iterable[Entry]) -> list[Entry]:
     """Return the entries, oldest first, without those that only repeat what a command has recorded.
 
     The command's entry is kept, because it names the operator. It takes `routine` from the entry that it replaces,
-    which decides whether `timeline.folded` may leave the line out. So a snapshot that a command took is still shown if
-    the bucket has since marked it as bad.
+    which decides whether `timeline.folded` may leave the line out. So a snapshot that a command has imported is not
+    folded, because the bucket's entry for it is not routine.
     """
     kept: list[Entry] = []
     last_place: dict[str, int] = {}  # by subject, the index of its last entry in `kept`

@@ -134,8 +134,8 @@ def _imported_from(record: GenerationRecord) -> str | None:
     if (site := record.old_site) is not None and site.generation == record.generation:
         return f"the copy {site.copy}"
 
-    # `provenance.source` is what the operator typed. Text that is no snapshot's name is normally a path or a URL. But
-    # with `--at` (`provenance.point`), it is a time or a revision in this bucket's log archive, and no import.
+    # `provenance.source` is the value of `--from`. Text that is no keyword and no snapshot's name is normally a path or
+    # a URL. But with `--at` (`provenance.point`), it is "log archive", which would be mistaken for a path.
     given = record.provenance.source
     is_a_point = record.provenance.point is not None
     return given if given is not None and not is_a_point and is_outside_the_bucket(given) else None

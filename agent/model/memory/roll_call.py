@@ -44,7 +44,8 @@ def called_instances(fleet: Fleet) -> list[InstanceId]:
 def roll_call(fleet: Fleet, filed: Iterable[FiledReport]) -> str:
     """Return the digest of this listing and these reports, or "" if there can be no roll call.
 
-    There is none unless the groups are known to have all their instances, and each has reported that it sees no leader.
+    There is none unless the groups are known to have all their instances, and each of the `called_instances` has
+    reported that it sees no leader.
     """
     since = {entry.report.instance: entry.report.leaderless_since for entry in filed}
     names = called_instances(fleet)

@@ -60,7 +60,7 @@ def remember(memory: Memory, observed: Observation, policy: Policy) -> Memory:
     # noted, so the next regular one is not postponed.
     ec2 = memory.ec2.after(observed, groups_read=groups_are_due(memory, observed.now, policy))
 
-    # The newest record has changed, so a new generation has begun.
+    # The newest record differs from the remembered one, as when a new generation has begun.
     if not isinstance(observed.head, Unknown) and observed.head != memory.bucket.head:
         memory = _for_new_generation(memory)
 
