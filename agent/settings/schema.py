@@ -5,6 +5,7 @@
   `agent.model.policy.Policy`.
 - To add a section, write its class, and name it in both `Settings` and `SECTIONS`. The docstring of a section's class
   is printed in the example file, so it must be one line for operators.
+- A kind (`kinds.py`) parses and checks one value. Checks that compare several settings are in `validation.py`.
 - No setting is a secret: AWS credentials come from the instance role or the SDK's usual sources.
 """
 
@@ -36,13 +37,18 @@ def _seconds(seconds: float) -> timedelta:
 
 
 # ---- the kinds of text -----------------------------------------------------------------------------------------------
+# `kinds.Text` takes what an error message says is expected, and then a pattern that the whole text must match.
+# - `refuse` is a pattern that must not occur in the text.
+# - `normal` rewrites an invalid text in another known spelling, which is then checked again.
+# - `causes` pairs the pattern of a common mistake with its explanation, in which \1 is the pattern's group.
 _CLUSTER_NAME = kinds.Text(
     "1 to 63 lower-case letters, digits and hyphens, beginning and ending with a letter or digit",
     r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?",
 )
 
-# For a bucket such as "acme/etcd/prod", the agent does not guess the prefix. A wrong guess would select an empty place
-# in the bucket, and the agents would form a second cluster there.
+# The explanation for a bucket that is given with a path, such as "acme/etcd/prod". The prefix could be "etcd/prod", or
+# "etcd" for a cluster named "prod". The agent does not guess: a wrong guess would select an empty place in the bucket,
+# and the agents would form a second cluster there.
 _PATH_AFTER_THE_BUCKET = (
     r'a path may or may not end with the name of the cluster: write "\1" here, '
     "and the path without that name as storage.prefix"
@@ -118,7 +124,9 @@ _TARGET_GROUPS = kinds.TextList(
 )
 
 
-# ---- the sections. Each field is `setting(kind, default, description)` -----------------------------------------------
+# ---- the sections ----------------------------------------------------------------------------------------------------
+# Each field is `setting(kind, default, description)`, or `required(kind, example, description)`. In a description,
+# "X: Y" gives the effect Y of the value X, and "longer: Y" or "shorter: Y" the price of changing the default that way.
 @dataclass(frozen=True, slots=True)
 class Cluster:
     """The identity of the cluster."""
@@ -526,10 +534,10 @@ class Autoscaling:
         "even those of other software unless autoscaling.hooks is set",
     )
     hung_grace: timedelta | None = setting(
-        # The new instance waits for a quorum for at most an hour, and then its launching hook times out. So the grace
-        # must end before that.
+        # While hung instances block a recovery, a replacement instance waits for a quorum. Its launching hook times
+        # out after at most an hour, so the maximum of this grace is below that.
         kinds.DurationOrAuto(_duration("0s", "45m")),
-        None,
+        None,  # "auto"
         "how long hung instances may block a recovery before their group may terminate them, "
         "which deletes disks that are not kept; "
         '"0s": for ever; "auto": 5m if their volumes are kept, else for ever',
@@ -617,21 +625,27 @@ class Settings:
     log: Log = field(default_factory=Log)
     auth: Auth = field(default_factory=Auth)
 
-    # How the settings were loaded. These fields are no sections, and do not count when settings are compared.
+    # How the settings were loaded. These fields are not sections, and do not count when settings are compared.
     origins: Mapping[str, str] = field(default_factory=lambda: MappingProxyType({}), compare=False, repr=False)
+    """For each dotted key, the source of its value as messages name it, or "default" if no source gave one."""
     doubts: tuple[Doubt, ...] = field(default=(), compare=False, repr=False)
     """What is ignored, or was probably meant otherwise. `config`, `doctor` and the agent's log warn of each."""
-    named: NamedCluster | None = field(default=None, compare=False, repr=False)  # None: loaded from a file
+    named: NamedCluster | None = field(default=None, compare=False, repr=False)
+    """The cluster that `--cluster` has named, with what it has published. None: all settings are this machine's own."""
     aws: AwsOptions = field(default_factory=AwsOptions, compare=False, repr=False)
 
     @property
     def scheme(self) -> str:
-        """The scheme with which the agent asks its etcd."""
+        """The URL scheme for the agent's requests to etcd's client port. It follows `tls.mode` alone."""
         return "http" if self.tls.mode == "off" else "https"
 
     @property
     def peer_scheme(self) -> str:
-        """The scheme of etcd's peer URL. It is "http" while `tls.also` is "off", for members without a certificate."""
+        """The scheme of etcd's peer URL.
+
+        Unlike `scheme`, it is also "http" while `tls.also` is "off". During such a change to or from TLS, some members
+        may have no certificate, and must still reach this one.
+        """
         return "http" if self.tls.uses("off") else "https"
 
     @property

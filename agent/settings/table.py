@@ -1,10 +1,11 @@
-"""The kind of value that maps names to texts: tags, and etcd's flags.
+"""Reads the settings that map names to texts: `discovery.tags`, and etcd's flags in `etcd.extra`.
 
-Some texts were probably not meant as they are read. `Key=a,Value=b` is the AWS CLI's way to write the tag a=b, but is
-read here as two tags, named Key and Value. `doubt` finds such cases. What follows depends on the form:
+A value is *doubtful* if it parses, but was probably meant otherwise. `Key=a,Value=b` is the AWS CLI's way to write the
+tag a=b, but is read here as two tags, named Key and Value. `Table.doubt` finds such values. Whether a doubtful value is
+refused depends on its form, because an upgrade of the agent must not refuse the settings of a running cluster:
 
-- Earlier releases accepted a TOML table, and `a=1,b=2` in a variable or a flag. A cluster may run with such a value, so
-  it keeps its meaning, and `doubts.py` only warns.
+- Earlier releases accepted a TOML table, and `a=1,b=2` in a variable or a flag. A doubtful value in these forms is
+  accepted here. The loader calls `Table.doubt` afterwards, and only warns.
 - They did not accept JSON, a string in the file, or a name that needs normalising. A doubtful value in one of those
   forms is refused.
 """
@@ -26,7 +27,11 @@ Entries = tuple[tuple[str, str], ...]
 
 
 class InvalidEntries(InvalidValue):
-    """All invalid entries of a table, each with what was expected, and the valid rest."""
+    """The error for a table of which some entries are invalid.
+
+    `invalid` has each such entry with its error, and is never empty. `valid` has the other entries, so that
+    `config check` can go on to test them.
+    """
 
     def __init__(self, invalid: Sequence[tuple[object, InvalidValue]], valid: Entries) -> None:
         super().__init__(str(invalid[0][1]))
@@ -38,9 +43,9 @@ class InvalidEntries(InvalidValue):
 class Table:
     """A mapping of strings to strings: a TOML table, `a=1,b=2`, a JSON object, or AWS's list of Key and Value."""
 
-    expected: str
-    key: Text
-    value: Text
+    expected: str  # what an error message says that the whole table should be
+    key: Text  # the kind of each name
+    value: Text  # the kind of each value
     why_refused: Callable[[str], str] | None = None
     """Returns why a valid name is refused, or ""."""
     max_entries: int = 50
@@ -52,7 +57,7 @@ class Table:
     """
 
     def read(self, raw: object) -> Entries:
-        """Return the entries of a value from a TOML file, or of a text that has been parsed."""
+        """Return the entries of a parsed TOML or JSON value: a string, a table or AWS's list. Raise InvalidValue."""
         if isinstance(raw, str):
             return self._refuse_if_doubtful(self.read_text(raw), raw)
         if isinstance(raw, dict):
@@ -62,9 +67,13 @@ class Table:
         raise InvalidValue(self.expected)
 
     def read_text(self, text: str) -> Entries:
-        """Return the entries of a text. Each form is parsed into a dictionary or a list, which `read` then checks."""
+        """Return the entries of a text, as a variable or a flag gives it. Raise InvalidValue.
 
-        # 1. `a=1,b=2`. If no name had to be normalised, earlier releases accepted the text, so it is not refused.
+        Each form is parsed into a dictionary or a list, which `read` then checks.
+        """
+
+        # 1. `a=1,b=2`. If no name had to be normalised, earlier releases accepted the text, so it is not refused even
+        # if it is doubtful. That includes a repeated name, of which `dict` keeps the last value.
         if pairs := _pairs(text):
             entries = self.read(dict(pairs))
             is_as_given = dict(entries) == dict(pairs)
@@ -84,7 +93,8 @@ class Table:
         return self.read(table)
 
     def doubt(self, entries: Entries, raw: object) -> str:
-        """Return why `raw`, which was read as `entries`, was probably meant otherwise, or ""."""
+        """Return why the given value `raw`, which was read as `entries`, was probably meant otherwise, or ""."""
+        # The strip removes what sticks to a name if a text such as `[{Key=a,Value=b}]` is split at its commas.
         names = {name.strip("[{\"' ").lower() for name, _ in entries}
         if names & {"key", "name"} and names & {"value", "values"}:  # Key=a,Value=b
             return "the AWS CLI's words for a name and its value are taken as two names"
@@ -101,14 +111,16 @@ class Table:
         return ""
 
     def toml(self, value: object) -> str:
+        """Return the entries as an inline TOML table."""
         assert isinstance(value, tuple)
         inside = ", ".join(f"{quoted(name)} = {quoted(text)}" for name, text in value)
         return f"{{ {inside} }}" if inside else "{}"
 
     def _json(self, text: str) -> Entries:
+        """Return the entries of a JSON text. Raise InvalidValue if it is invalid or doubtful, or repeats a name."""
         try:
             document = within_nesting_limit(lambda: json.loads(text, object_pairs_hook=self._without_repeats))
-        except InvalidValue:  # a repeated name. It is a ValueError too, but its cause must not be lost
+        except InvalidValue:  # from `_without_repeats`. The next clause would catch it too, and replace its message
             raise
         except ValueError:
             raise InvalidValue(self.expected, "that is neither TOML nor JSON") from None
@@ -134,6 +146,7 @@ class Table:
                 shown = {key: value} if isinstance(key, str) else key  # what the problem quotes
                 invalid.append((shown, error))
 
+        # Two different spellings may have become the same name when they were normalised.
         entries = tuple(sorted(self._without_repeats(valid).items()))
         if invalid:
             raise InvalidEntries(invalid, entries)
@@ -142,6 +155,7 @@ class Table:
 
     def _entry(self, key: object, value: object) -> tuple[str, str]:
         """Return one entry in its normal form. Raise InvalidValue."""
+        # TOML reads the unquoted `a.b = "c"` as the table `a = { b = "c" }`.
         if isinstance(value, dict) and value:
             raise InvalidValue(self.expected, f"{reprlib.repr(key)} is read as a table: a name with a dot needs quotes")
         try:

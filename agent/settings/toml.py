@@ -1,4 +1,8 @@
-"""Parses TOML settings within limits on size, nesting and number of keys."""
+"""Parses TOML settings within limits on size, nesting and number of keys.
+
+`read` is for a settings file, and applies all three limits. `parse` is also used for a single value or line, and limits
+only the nesting. `NESTING`, `SETTINGS_FILE` and `SETTINGS_KEYS` are those limits, and `.most` is a limit's number.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +31,7 @@ It is checked before parsing, because tomllib's cost is quadratic in the number 
 def read(path: Path) -> dict[str, Any]:
     """Return the tables of a file, which may start with a byte order mark. Raise OSError or ValueError.
 
-    The notes of a syntax error say how to correct the file.
+    A syntax error gets a note (`add_note`) for each known mistake in the file, which says how to correct it.
     """
     content = bounded_reads.file(path, SETTINGS_FILE)
     text = content.decode(encoding_of(content))
@@ -51,7 +55,7 @@ def parse(text: str) -> dict[str, Any]:
 
 
 def _fixes(text: str) -> Iterator[str]:
-    """Return each known fix for an invalid file, with the numbers of the lines that need it.
+    """Return a text such as "lines 3, 7: FIX" for each known mistake in a file that does not parse.
 
     No line is quoted, because it may hold a secret.
     """
@@ -65,4 +69,5 @@ def _fixes(text: str) -> Iterator[str]:
         except ValueError:
             lines_by_fix.setdefault(fix_for_line(line), []).append(str(number))
 
+    # `fix_for_line` returns "" for a line in which it recognises no mistake. Those lines are left out.
     return (f"line{'s' * (len(lines) > 1)} {', '.join(lines)}: {fix}" for fix, lines in lines_by_fix.items() if fix)

@@ -1,4 +1,8 @@
-"""Checks that the settings agree with each other. Each value on its own is checked by its kind."""
+"""Checks that the settings agree with each other. Each value on its own has been checked by its kind.
+
+Each conflict blames one setting, and says what that setting has and what was expected of it. The loader calls
+`conflicts` even if some values were invalid, and drops a conflict whose blamed setting has a problem already.
+"""
 
 from __future__ import annotations
 
@@ -13,11 +17,11 @@ from agent.settings.schema import Settings
 
 
 class _Conflict(NamedTuple):
-    """A `Problem` without its source, which `conflicts` looks up."""
+    """A `Problem` that does not yet say where the setting was given. `conflicts` adds that."""
 
     key: str  # the setting that is blamed
-    got: str
-    expected: str
+    got: str  # its value, as the message shows it
+    expected: str  # what it should be
 
 
 def conflicts(settings: Settings) -> Iterator[Problem]:
@@ -51,6 +55,7 @@ def _login(settings: Settings) -> Iterator[_Conflict]:
 
 
 def _ports(settings: Settings) -> Iterator[_Conflict]:
+    """Check that the four ports differ. Of two settings with the same port, the one listed later is blamed."""
     ports = {
         "etcd.client_port": settings.etcd.client_port,
         "etcd.peer_port": settings.etcd.peer_port,
@@ -76,6 +81,7 @@ def _timings(settings: Settings) -> Iterator[_Conflict]:
             etcd.election_ms >= 5 * etcd.heartbeat_ms,
             "at least 5 × etcd.heartbeat_ms (etcd's own rule)",
         ),
+        # A report must still count when the next one is late or lost.
         (
             "timing.report_max_age",
             timing.report_max_age > 2 * timing.report_interval,
@@ -92,6 +98,8 @@ def _timings(settings: Settings) -> Iterator[_Conflict]:
             timing.leaderless_grace >= 5 * election,
             "at least 5 × etcd.election_ms: an election must not look like a lost cluster",
         ),
+        # The proof of loss needs one moment without a leader that all reports cover. If a report could be older than
+        # the grace, its member could have been elected since.
         (
             "timing.report_max_age",
             timing.report_max_age <= timing.leaderless_grace,
@@ -112,18 +120,20 @@ def _tls(settings: Settings) -> Iterator[_Conflict]:
     """Check that `http.tls`, `tls.also` and the TLS files fit the TLS mode."""
     tls = settings.tls
 
-    # HTTPS needs a certificate, which the mode "off" lacks. The table of features that exclude each other has that
-    # rule, with its reason and its fix.
+    # HTTPS needs a certificate, which the mode "off" lacks. `clash` looks for HTTPS and the features of the TLS mode in
+    # the table of features that exclude each other. It returns that table's row, with a reason and a fix, or None.
     if settings.http.tls and (excluded := clash({Feature.HTTPS}, of_tls(tls.mode, tls.also))):
         yield _Conflict("http.tls", "true", f"{excluded.fix}: {excluded.why}")
 
+    # `tls.also` is the second mode during a change. A change between "off" and TLS has one spelling: "off" is `also`.
     if tls.also and tls.mode == "off":
         expected = 'nothing: to answer both, set tls.mode = "files" or "ca", and also = "off"'
         yield _Conflict("tls.also", f'"{tls.also}"', expected)
     elif tls.also == tls.mode:
         yield _Conflict("tls.also", f'"{tls.also}"', "nothing, or another value than tls.mode")
 
-    # The mode "files" needs all six files. As the other mode of a change it is only trusted, which needs the two CAs.
+    # The mode "files" needs all six files. With `also = "files"`, the agent only trusts the certificates of that mode,
+    # which needs just the two CAs. A file is refused if neither `mode` nor `also` is "files".
     for name in ("ca", "cert", "key", "peer_ca", "peer_cert", "peer_key"):
         key = f"tls.{name}"
         path = getattr(tls, name)

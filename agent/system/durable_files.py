@@ -18,6 +18,7 @@ from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
 
 # What an operator can do about an error, by its number.
+# `explained` appends the hint to the system's own text.
 HINTS = {
     errno.ENOSPC: "the disk is full",
     errno.EDQUOT: "the disk quota is used up",
@@ -26,6 +27,7 @@ HINTS = {
     errno.EROFS: "the filesystem is read-only",
     errno.EIO: "the disk failed: look at the kernel's log, and replace the instance",
     errno.EXDEV: "it is on another filesystem: data/, identity.json and quarantine/ must be on one",
+    # `links.py` makes the kernel answer ELOOP when a command of root meets a link in the data root.
     errno.ELOOP: "root's commands follow no link of etcd's user: name its target, or run this as that user",
     errno.EBUSY: "it is in use, perhaps as a mount point: mount the folder above it instead",
 }
@@ -35,7 +37,11 @@ HINTS = {
 
 
 def refused(doing: str, error: OSError) -> Refused:
-    """Return the error for an operation that had no effect."""
+    """Return the error for an operation that had no effect. `doing` names the operation, such as "writing PATH".
+
+    The error's reason is `OURS`, which puts the fault on this instance and not on another service.
+    """
+    # Name the file to which access was denied, unless `doing` names it already.
     if isinstance(error, PermissionError) and error.filename and str(error.filename) not in doing:
         doing = f"{doing}: {error.filename}"
     return Refused(f"{doing}: {explained(error)}", UnknownReason.OURS)
@@ -59,7 +65,11 @@ def refusing(doing: str) -> Iterator[None]:
 
 
 def write(path: Path, text: str, mode: int = 0o644) -> None:
-    """Replace the file atomically: write and sync a new file, rename it over the old one, and sync the directory."""
+    """Replace the file atomically: write and sync a new file, rename it over the old one, and sync the directory.
+
+    Raise `Refused` if the old file is unchanged, and `Unavailable` if the new one is in place but may not be durable.
+    The temporary file has a fixed name, so two writers must not write the same path at the same time.
+    """
     new = path.with_name(f".{path.name}.new")
     with refusing(f"writing {path}"):
         try:
@@ -73,11 +83,12 @@ def write(path: Path, text: str, mode: int = 0o644) -> None:
 
 
 def _write_new(new: Path, content: bytes, mode: int) -> None:
-    """Write and sync the temporary file. A link or a pipe that has its name is not followed, and does not block."""
+    """Write and sync the temporary file. A link at its path is not followed, and a named pipe there does not block."""
     no_link_or_pipe = os.O_NOFOLLOW | os.O_NONBLOCK
     descriptor = os.open(new, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC | no_link_or_pipe, mode)
     try:
         os.fchmod(descriptor, mode)  # also corrects the mode of a file left by a crash
+        # Closing the file flushes its buffer. It closes only a duplicate, so the descriptor stays open for the sync.
         with os.fdopen(os.dup(descriptor), "wb") as file:
             file.write(content)
         os.fsync(descriptor)
@@ -102,7 +113,10 @@ def sync(folder: Path) -> None:
 
 
 def sync_any(path: Path) -> None:
-    """Make a file's content or a directory's entries durable, without following a symlink. Raise OSError on failure."""
+    """Make a file's content or a directory's entries durable. Raise OSError on failure.
+
+    Unlike `sync`, it also accepts a file, and it fails if the path itself is a symbolic link.
+    """
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW)
     try:
         os.fsync(descriptor)
@@ -111,7 +125,10 @@ def sync_any(path: Path) -> None:
 
 
 def sync_after(folder: Path, doing: str) -> None:
-    """Sync the directory after a change that cannot be undone. Raise `Unavailable` on failure."""
+    """Sync the directory after a change that cannot be undone, such as a rename.
+
+    Raise `Unavailable` on failure: the change is visible, but a crash may still lose it.
+    """
     try:
         sync(folder)
     except OSError as error:

@@ -1,7 +1,7 @@
 """Sends structured events to journald's socket, using systemd's "Native Journal Protocol".
 
-An event is either delivered whole or reported as lost. A slow or restarting journald blocks the sender only briefly. No
-library is used, because the protocol is this small and the maintained libraries need libsystemd.
+An event is either delivered whole, or `send` returns False. A slow or restarting journald blocks the sender only
+briefly. No library is used, because the protocol is this small and the maintained libraries need libsystemd.
 """
 
 from __future__ import annotations
@@ -19,6 +19,8 @@ from agent.system.terminal import escaped
 
 SOCKET = Path("/run/systemd/journal/socket")
 TIMEOUT_SECONDS = 1.0
+
+# journald's rules for the name of a field.
 MAX_NAME_LENGTH = 64
 NOT_IN_NAMES = re.compile(r"[^A-Z0-9_]")
 
@@ -30,7 +32,10 @@ class Journal:
         self._path = str(path)
 
     def send(self, fields: Mapping[str, str]) -> bool:
-        """Send one event. Return whether journald's socket accepted it."""
+        """Send one event, and return whether journald's socket accepted it.
+
+        The names are not checked here. Pass any name that is not a constant through `field_name` first.
+        """
         event = b"".join(_field(name, value) for name, value in fields.items())
         try:
             with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC) as out:
@@ -49,6 +54,7 @@ def _send(out: socket.socket, event: bytes) -> None:
     except OSError as error:
         if error.errno not in (errno.EMSGSIZE, errno.ENOBUFS):
             raise
+        # The protocol's form for a large event: an empty datagram that carries the descriptor of a sealed file.
         memory = linux.memory_file("event")
         try:
             os.write(memory, event)
@@ -60,7 +66,8 @@ def _send(out: socket.socket, event: bytes) -> None:
 
 def _field(name: str, value: str) -> bytes:
     """Encode a field as `NAME=value`, or in the length-prefixed form if the value has several lines."""
-    encoded = escaped(value).encode()  # `journalctl -o cat` and `--all` print control characters as they are
+    # Escape control characters, because `journalctl -o cat` and `--all` would pass them to the operator's terminal.
+    encoded = escaped(value).encode()
     if b"\n" not in encoded:
         return b"%s=%s\n" % (name.encode(), encoded)
     return b"%s\n%s%s\n" % (name.encode(), struct.pack("<Q", len(encoded)), encoded)

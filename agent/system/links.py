@@ -1,7 +1,7 @@
 """Keeps a command that runs as root from following the symbolic links that etcd's user can make.
 
-That user owns the data root. A compromised etcd could put a link there, and so make root's command read or overwrite
-any file of the machine.
+etcd's user owns the data root, the folder of etcd's data. A compromised etcd could put a link there, and so make root's
+command read or overwrite any file of the machine.
 
 The process gets a mount namespace of its own, in which that user's folders are mounted with `nosymfollow`. The kernel
 then refuses every link there, for each thread and child process, so no code has to check a path. Dropping the
@@ -22,8 +22,11 @@ from agent.system.root_volume import MOUNTS, parse_mount
 def follow_none_in(root: Path, trusted: Path) -> None:
     """Make this process follow no link below the folder `root`. Call it before any thread starts. May raise OSError.
 
-    `trusted` is the one link there that must keep working, such as that to the current certificates. If it leads to a
-    folder of the same owner, that folder is mounted in the link's place.
+    Links are also forbidden on every other disk whose mount point belongs to the owner of `root`.
+
+    `trusted` is the one link below `root` that must keep working: the link to the current certificates. The folder that
+    it leads to is mounted in its place, but only if the owner of `root` owns that folder too. So the link cannot be
+    used to reach another user's folder.
     """
     # Only the superuser needs this, and only for another user's folder.
     if sys.platform != "linux" or os.geteuid() != 0:
@@ -35,8 +38,9 @@ def follow_none_in(root: Path, trusted: Path) -> None:
     linux.own_mount_namespace()
     target = _open_if_owned(trusted, owner)  # opened while the link can still be followed
     try:
-        # Links can be forbidden only on a mount point. If that fails, make the folder one by mounting it on itself. Do
-        # not do so always: a second mount on a volume's mount point would keep that volume from being unmounted.
+        # Links can be forbidden only on a mount point, so the first call also tests whether `root` is one. If it fails,
+        # make `root` a mount point by mounting it on itself. Do not do so always: a second mount on a volume's mount
+        # point would keep that volume from being unmounted.
         try:
             linux.forbid_links(root)
         except OSError:
@@ -45,14 +49,16 @@ def follow_none_in(root: Path, trusted: Path) -> None:
             linux.forbid_links(folder)
 
         if target is not None:
-            with suppress(OSError):  # the link is then refused like any other
+            with suppress(OSError):  # if this fails, the trusted link does not work either, which is the safe side
                 _mount_in_place_of_link(target, trusted)
     finally:
         if target is not None:
             os.close(target)
 
+    # The working directory may lie below a new mount, and would still refer to the old mount, which allows links.
+    # Entering it again moves it to the new mount.
     with suppress(OSError):
-        os.chdir(Path.cwd())  # enter it again: the working directory may lie below what a new mount covers
+        os.chdir(Path.cwd())
 
 
 def _owner_of(folder: Path) -> int | None:
@@ -63,13 +69,13 @@ def _owner_of(folder: Path) -> int | None:
 
 
 def _volumes_of(owner: int) -> list[Path]:
-    """Return where disks of this user are mounted, such as the volume of a lost instance."""
+    """Return the mount points of disks that belong to this user, such as the mounted volume of a lost instance."""
     mounts = map(parse_mount, MOUNTS.read_text(errors="replace").splitlines())
     return [mount.point for mount in mounts if mount.source.startswith("/dev/") and _owner_of(mount.point) == owner]
 
 
 def _open_if_owned(link: Path, owner: int) -> int | None:
-    """Return a descriptor of the folder that the link leads to, or None unless this user owns that folder."""
+    """Return a descriptor of the folder that the link leads to, or None if there is none or `owner` does not own it."""
     try:
         descriptor = os.open(link, os.O_PATH | os.O_DIRECTORY)
     except OSError:
@@ -81,9 +87,10 @@ def _open_if_owned(link: Path, owner: int) -> int | None:
 
 
 def _mount_in_place_of_link(folder: int, at: Path) -> None:
-    """Mount an open folder in the place of the link `at`, for this process only."""
+    """Mount the folder with the descriptor `folder` in the place of the link `at`, for this process only."""
     # A link cannot be mounted over. So cover its parent with an empty filesystem in memory, and mount the parent's
-    # other files and folders there again. Its other links disappear, and a new file there would not reach the disk.
+    # other files and folders there again. The covered originals are reached through the open descriptor, in /proc.
+    # Afterwards the parent's other links are gone, and a new file directly in the parent would not reach the disk.
     parent = os.open(at.parent, os.O_RDONLY | os.O_DIRECTORY)
     try:
         others = [entry for entry in os.scandir(parent) if not entry.is_symlink() and entry.name != at.name]

@@ -1,6 +1,8 @@
-"""System calls that Python lacks, or that builds for an old C library lack, such as conda-forge's.
+"""Wraps the Linux calls for processes, files in memory and mounts, and reads the size of the memory.
 
-Each function uses Python's own where there is one. They raise OSError, unless they say otherwise.
+Python lacks some of these calls. Others are missing only from a Python that was built for an old C library, such as
+conda-forge's. So each function uses Python's own call if there is one, and else goes to the C library through `_call`.
+The functions raise OSError, unless they say otherwise.
 """
 
 from __future__ import annotations
@@ -41,7 +43,10 @@ MOUNT_ATTR_NOSYMFOLLOW = 0x200000
 
 
 def open_process(pid: int) -> int:
-    """Return a pidfd. It becomes readable when the process exits, and never refers to another process."""
+    """Return a pidfd: a descriptor that becomes readable when the process exits.
+
+    Unlike a PID, which the kernel reuses, it never refers to another process.
+    """
     if hasattr(os, "pidfd_open"):
         return os.pidfd_open(pid)
     return _call("syscall", SYS_PIDFD_OPEN, pid, 0)
@@ -55,18 +60,18 @@ class WatchedProcess:
         weakref.finalize(self, os.close, self._process)
 
     def exit_code(self) -> int | None:
-        """Return the code as `subprocess` does, or None until its parent has reaped it.
+        """Return the exit code, or minus the signal that ended it. Return None until its parent has reaped it.
 
         It needs Linux 6.15. An older kernel gives None or an OSError.
         """
         # struct pidfd_info: a mask of the fields that are wanted or filled, 52 bytes of other fields, and the status.
         info = struct.Struct("Q52xi")
-        known, status = info.unpack(fcntl.ioctl(self._process, PIDFD_GET_INFO, info.pack(PIDFD_INFO_EXIT, 0)))
-        return os.waitstatus_to_exitcode(status) if known & PIDFD_INFO_EXIT else None
+        filled, status = info.unpack(fcntl.ioctl(self._process, PIDFD_GET_INFO, info.pack(PIDFD_INFO_EXIT, 0)))
+        return os.waitstatus_to_exitcode(status) if filled & PIDFD_INFO_EXIT else None
 
 
 def send_signal(process: int, number: int) -> None:
-    """Send a signal to the process of a pidfd."""
+    """Send the signal `number` to a process. `process` is a pidfd from `open_process`, not a PID."""
     if hasattr(signal, "pidfd_send_signal"):
         signal.pidfd_send_signal(process, number)
     else:
@@ -90,7 +95,7 @@ def copy_bytes(source: int, target: int, count: int) -> int:
     """Copy up to `count` bytes inside the kernel, at the files' current positions. Return how many."""
     try:
         return os.copy_file_range(source, target, count)
-    except (AttributeError, OSError):  # OSError: some filesystems refuse it
+    except (AttributeError, OSError):  # this Python lacks the call, or the filesystem refuses it
         return os.sendfile(target, source, None, count)
 
 
@@ -111,27 +116,34 @@ def available_memory_bytes() -> int | None:
 def own_mount_namespace() -> None:
     """Hide this thread's later mounts from other processes. It still sees theirs."""
     _call("unshare", CLONE_NEWNS)
+    # Without this, the new namespace could still share its mounts with the old one. A "slave" only receives mounts.
     _call("mount", 0, b"/", 0, MS_REC | MS_SLAVE, 0)
 
 
 def bind(folder: Path, at: Path) -> None:
-    """Mount a folder, with the mounts below it."""
+    """Make a folder, with the mounts below it, also appear at the path `at`. It works for a single file too."""
     _call("mount", bytes(folder), bytes(at), 0, MS_BIND | MS_REC, 0)
 
 
 def cover(folder: Path) -> None:
-    """Mount an empty filesystem in memory, which only this user can use."""
+    """Hide the folder's content by mounting an empty filesystem in memory on it, which only this user can use."""
     _call("mount", b"tmpfs", bytes(folder), b"tmpfs", 0, b"mode=0700")
 
 
 def forbid_links(mount: Path) -> None:
-    """Make each path fail with ELOOP that has a symbolic link in this mount or below it. Needs Linux 5.14."""
+    """Make the kernel refuse, with ELOOP, to follow a symbolic link in this mount or in those below it.
+
+    `mount` must be a mount point. It needs Linux 5.14.
+    """
     change = struct.pack("4Q", MOUNT_ATTR_NOSYMFOLLOW, 0, 0, 0)  # struct mount_attr, whose first field sets attributes
     _call("syscall", SYS_MOUNT_SETATTR, AT_FDCWD, bytes(mount), AT_RECURSIVE, change, len(change))
 
 
 def _call(function: str, *arguments: int | bytes) -> int:
-    """Call a function of the C library. Numbers are passed as `long`, which is what `syscall` reads."""
+    """Call a function of the C library and return its result. Raise OSError if the result is negative.
+
+    Numbers are passed as `long`, which is what `syscall` reads. So 0 also serves as a null pointer.
+    """
     import ctypes
 
     passed = (argument if isinstance(argument, bytes) else ctypes.c_long(argument) for argument in arguments)

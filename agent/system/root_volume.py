@@ -1,6 +1,7 @@
 """Determines whether a directory is on the root volume, and so is lost when that volume is replaced.
 
-It compares the disks behind the mounts, so another partition of the root disk counts as the root volume.
+It compares the disks behind the mounts, so another partition of the root disk counts as the root volume. The mount
+table gives the device of the directory and that of `/`, and sysfs gives the whole disks behind each device.
 """
 
 from __future__ import annotations
@@ -27,21 +28,25 @@ class Mount:
 
 
 def is_on_root_volume(folder: Path, mounts: Path = MOUNTS, sys: Path = SYS) -> bool | None:
-    """Return whether the directory is on the root volume, or None if that is unknown."""
+    """Return whether the directory is on the root volume, or None if that is unknown.
+
+    A directory on a logical volume counts if any of its disks is a root disk. `mounts` and `sys` are the paths of the
+    mount table and of sysfs.
+    """
     try:
         mounted = [parse_mount(line) for line in mounts.read_text().splitlines()]
         root = mount_of(Path("/"), mounted)
-        here = mount_of(folder.resolve(), mounted)
-        if root.device == here.device:
+        folder_mount = mount_of(folder.resolve(), mounted)
+        if root.device == folder_mount.device:
             return True
         root_disks = _disks(root, sys)
-        folder_disks = _disks(here, sys)
+        folder_disks = _disks(folder_mount, sys)
     except (OSError, ValueError, IndexError):
         return None
 
-    # A folder without a disk, as in memory or on the network, is not on the root volume. But a stacked filesystem may
-    # lie on any disk.
-    if not root_disks or (not folder_disks and here.kind in STACKED):
+    # If `/` has no known disk, there is nothing to compare with. A folder without a disk, as in memory or on the
+    # network, is not on the root volume. But a stacked filesystem only hides its disks, which may be any.
+    if not root_disks or (not folder_disks and folder_mount.kind in STACKED):
         return None
     return bool(root_disks & folder_disks)
 
@@ -72,7 +77,10 @@ def _disks(mount: Mount, sys: Path) -> frozenset[str]:
 
 
 def _whole_disks(entry: Path) -> frozenset[str]:
-    """Return the whole disks behind a block device: a partition's disk, or all disks of a logical volume."""
+    """Return the whole disks behind a block device: a partition's disk, or all disks of a logical volume.
+
+    `entry` is the device's link in sysfs. Raise ValueError for a loop device, which makes the answer unknown.
+    """
     device = entry.resolve(strict=True)
     if (device / "loop").exists():
         raise ValueError(f"{device.name} is a file, and may lie on any disk")

@@ -1,7 +1,8 @@
 """Reports this process's state to systemd (sd_notify(3)), one datagram per event. Does nothing without systemd.
 
 - Nothing here raises, because managing etcd must not depend on systemd receiving an event.
-- Progress is reported by the code that makes it. If a timer reported it, the watchdog would only monitor the timer.
+- systemd's watchdog kills the agent if it reports no progress for too long. Call `progress` only from the code that
+  makes that progress. A timer would go on reporting while the loop is stuck.
 """
 
 from __future__ import annotations
@@ -15,14 +16,15 @@ from datetime import timedelta
 TIMEOUT_SECONDS = 1.0
 """The send timeout. systemd normally reads at once, and the next event replaces a lost one."""
 
-LONGEST_STATUS = 300
+LONGEST_STATUS = 300  # characters; a longer status is cut off
 
 
 class Notifier:
-    """A sender to the socket in NOTIFY_SOCKET. A leading @ means the abstract namespace."""
+    """A sender to the socket that systemd names in NOTIFY_SOCKET. `status` is the line of `systemctl status`."""
 
     def __init__(self, environment: Mapping[str, str]) -> None:
         address = environment.get("NOTIFY_SOCKET", "")
+        # A leading @ stands for Linux's abstract socket namespace, whose addresses begin with a null byte.
         self._address = "\0" + address[1:] if address.startswith("@") else address
         self.watchdog = _watchdog(environment)
         """The time without progress after which systemd kills this process. None if there is no watchdog."""
@@ -32,6 +34,7 @@ class Notifier:
         self._send("READY=1", _status(status))
 
     def progress(self, status: str) -> None:
+        """Restart the watchdog's timer, and update the status line."""
         self._send("WATCHDOG=1", _status(status))
 
     def stopping(self) -> None:
@@ -52,7 +55,10 @@ def _status(text: str) -> str:
 
 
 def _watchdog(environment: Mapping[str, str]) -> timedelta | None:
-    """Return the watchdog interval if it applies to this process (sd_watchdog_enabled(3))."""
+    """Return the watchdog interval, or None if there is none or it is meant for another process.
+
+    Without WATCHDOG_PID, it is meant for this process (sd_watchdog_enabled(3)).
+    """
     microseconds = environment.get("WATCHDOG_USEC", "")
     pid = environment.get("WATCHDOG_PID", "")
     if not microseconds.isdecimal() or pid not in ("", str(os.getpid())):

@@ -1,6 +1,12 @@
 """Turns a signal into an event, or into an interrupt that can be deferred.
 
-The signals are Ctrl-C (SIGINT), SIGTERM and a closed terminal (SIGHUP). An ignored one, as under `nohup`, stays so.
+The signals are Ctrl-C (SIGINT), SIGTERM and a closed terminal (SIGHUP). Each context manager replaces only the handlers
+that it lists in `instead_of`, and restores them when its block ends:
+
+- `SIG_DFL` ends the process at once, without any cleanup. SIGTERM and SIGHUP begin with it.
+- `default_int_handler` raises KeyboardInterrupt. SIGINT begins with it.
+
+No list has `SIG_IGN`, so an ignored signal, such as SIGHUP under `nohup`, stays ignored.
 """
 
 from __future__ import annotations
@@ -22,18 +28,20 @@ def setting(event: threading.Event) -> Callable[[int, object], None]:
 
 
 def set_by_signals(event: threading.Event) -> AbstractContextManager[None]:
-    """Let Ctrl-C, SIGTERM and a closed terminal set the event. `nohup` keeps its effect."""
+    """Within the block, let the three signals only set the event. The caller must check the event, and stop."""
     return _handled_by(setting(event), instead_of=(signal.SIG_DFL, signal.default_int_handler))
 
 
 def interrupted_by_signals() -> AbstractContextManager[None]:
-    """Treat SIGTERM and a closed terminal like Ctrl-C, so that the command cleans up. `nohup` keeps its effect."""
+    """Within the block, let SIGTERM and SIGHUP raise KeyboardInterrupt as Ctrl-C does, so that a command cleans up."""
     return _handled_by(signal.default_int_handler, instead_of=(signal.SIG_DFL,))
 
 
 @contextmanager
 def interrupt_deferred(repeat_seconds: float = 1.0) -> Iterator[None]:
-    """Let the block end before Ctrl-C, or a signal that is treated like it, is raised.
+    """Let the block run to its end despite Ctrl-C, and raise KeyboardInterrupt only then.
+
+    SIGTERM and SIGHUP are deferred only within `interrupted_by_signals`. Otherwise they keep their handlers.
 
     A second signal interrupts the block at once, if it comes at least `repeat_seconds` after the first. One that comes
     sooner may be a mere duplicate, because a closed terminal can send two.
@@ -57,7 +65,8 @@ def interrupt_deferred(repeat_seconds: float = 1.0) -> Iterator[None]:
 @contextmanager
 def _handled_by(handler: Callable[..., object], *, instead_of: Collection[object]) -> Iterator[None]:
     """Handle the three signals by `handler` until the block ends, each only if its handler is one of `instead_of`."""
-    is_main = threading.current_thread() is threading.main_thread()  # no other thread is ever interrupted
+    # Only the main thread may set a handler, and a handler interrupts no other thread. So elsewhere, do nothing.
+    is_main = threading.current_thread() is threading.main_thread()
     with ExitStack() as restore:
         for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
             if is_main and (before := signal.getsignal(number)) in instead_of:

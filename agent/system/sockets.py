@@ -16,13 +16,18 @@ from pathlib import Path
 from agent.model.addresses import canonical_address
 
 TABLES = (Path("/proc/net/tcp"), Path("/proc/net/tcp6"))
-ESTABLISHED = "01"  # two of a socket's states
+
+# Values of `Socket.state`, as the tables spell them.
+ESTABLISHED = "01"
 LISTEN = "0A"
+
 ANY = ("0.0.0.0", "::")  # noqa: S104 - compared with, not bound to
+"""The local addresses of a socket that listens on every address of the machine."""
 SOCKET = re.compile(r"socket:\[(\d+)\]")
 """The target of a link in /proc/PID/fd that is a socket, with its inode."""
 
-# A table's line has the local and the remote end (ADDRESS:PORT in hex), the state, and later the user and the inode.
+# A table's line has its number, the local and the remote end (ADDRESS:PORT in hex), the state, three fields that are
+# skipped, the user's ID, one more skipped field, and the inode. An address has 8 digits for IPv4, and 32 for IPv6.
 _END = r"([0-9A-F]{8}|[0-9A-F]{32}):([0-9A-F]{4})"
 _LINE = re.compile(rf"^ *\d+: {_END} {_END} ([0-9A-F]{{2}}) \S+ \S+ \S+ +(\d{{1,10}}) +\S+ (\d+)", re.MULTILINE)
 
@@ -33,9 +38,9 @@ class Socket:
 
     local: tuple[str, int]
     remote: tuple[str, int]
-    state: str
-    user_id: int
-    inode: str
+    state: str  # such as `ESTABLISHED` or `LISTEN`
+    user_id: int  # the socket's owner
+    inode: str  # identifies the socket; the process that has it open lists it in `inodes_of`
 
 
 def read_tables() -> str:
@@ -60,7 +65,7 @@ def inodes_of(process: Path) -> Iterator[str]:
     """Yield the inodes of the sockets of a process, given its folder in /proc. Yield none if it cannot be inspected."""
     with suppress(OSError):  # the process belongs to another user, or has exited
         for descriptor in (process / "fd").iterdir():
-            with suppress(OSError):
+            with suppress(OSError):  # this descriptor was closed meanwhile
                 if match := SOCKET.fullmatch(str(descriptor.readlink())):
                     yield match[1]
 
@@ -74,7 +79,7 @@ def _address(text: str) -> str:
 
 
 def resolve(host: str) -> frozenset[str]:
-    """Return the addresses of a host, or none if it does not resolve."""
+    """Return the IP addresses of a host in their canonical spelling, or an empty set if it does not resolve."""
     try:
         return frozenset(canonical_address(str(info[4][0])) for info in socket.getaddrinfo(host, None))
     except (OSError, UnicodeError):

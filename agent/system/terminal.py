@@ -1,7 +1,8 @@
 """Escapes the characters that a terminal would interpret instead of displaying.
 
-Tags, member names, reasons and error messages are untrusted. `escaping` filters both output streams, so that no command
-can skip it. Line breaks pass the filter; use `one_line` for untrusted text within a line.
+Tags, member names, reasons and error messages are untrusted: a control sequence in one could rewrite the operator's
+screen. `escaping` filters both output streams, so that no command can forget to escape. Line breaks pass that filter.
+So use `one_line` for untrusted text within a line, or the text could add lines that look like the command's own.
 """
 
 from __future__ import annotations
@@ -14,8 +15,9 @@ from contextlib import contextmanager, redirect_stderr, redirect_stdout
 from typing import Any, TextIO, cast
 
 NOT_PLAIN = re.compile(r"[^\n\t -~]")
+"""Matches a character that may need an escape: all but a line break, a tab and printable ASCII."""
 PLAIN = bytes(code for code in range(128) if not NOT_PLAIN.match(chr(code)))
-"""The bytes that need no escape. A text is plain if nothing remains after they are deleted."""
+"""The bytes that `NOT_PLAIN` does not match."""
 
 
 def escaped(text: str) -> str:
@@ -30,8 +32,9 @@ def one_line(text: str) -> str:
 
 def _visible(character: str) -> str:
     """Return the character if it is printable or a kind of space, and otherwise its escape sequence."""
+    # `isprintable` is false for every space but the ASCII one. "Zs" is Unicode's category of spaces.
     harmless = character.isprintable() or unicodedata.category(character) == "Zs"
-    return character if harmless else ascii(character)[1:-1]
+    return character if harmless else ascii(character)[1:-1]  # without the quotes that `ascii` adds
 
 
 class _Escaping:
@@ -41,7 +44,10 @@ class _Escaping:
         self.stream = stream
 
     def write(self, text: str) -> int:
-        if text.isascii() and not text.encode().translate(None, PLAIN):  # much faster than `escaped`
+        """Write the escaped text. Return the length of the original text, all of which has been consumed."""
+        # Most text needs no escape: nothing remains if its `PLAIN` bytes are deleted. That test is much faster than
+        # `escaped`.
+        if text.isascii() and not text.encode().translate(None, PLAIN):
             self.stream.write(text)
             return len(text)
 

@@ -1,8 +1,13 @@
 """Serves one HTTP request per connection, with two threads for any number of clients.
 
-One thread does all socket work, including TLS handshakes, and never blocks on a client. The other renders slow
-responses, so that health checks do not queue behind them. At the connection limit, a new connection replaces the oldest
-one of the address that has the most.
+The *serving thread* runs `Connections.serve`. It does all socket work, including TLS handshakes, and never blocks on a
+client. The *rendering thread* produces the slow responses, so that health checks do not queue behind them.
+
+Each connection's exchange is a generator, `_exchange`. It yields whenever it must wait for its socket or for the
+rendering thread, and `_advance` resumes it when that wait is over.
+
+A slow or hostile client is bounded by three limits: the size of a request (`HTTP_REQUEST`), the seconds for a whole
+exchange (`HTTP_TIME`), and the number of connections (`HTTP_CONNECTIONS`). `.most` is a limit's number.
 
 The standard library's servers do not fit: http.server needs a thread for each client, and asyncio a buffer of 256 KiB
 for each TLS connection.
@@ -35,19 +40,23 @@ Render = Callable[[], bytes]
 
 @dataclass(frozen=True, slots=True)
 class Pending:
-    """A response for the rendering thread. It is rendered once `after` is done. Until then, others may overtake it."""
+    """A response that the rendering thread has yet to produce."""
 
-    render: Render
+    render: Render  # returns the whole HTTP response
     after: Future[None] | None = None
+    """What must be done before `render` is called, such as a new summary. Other responses are rendered meanwhile."""
 
 
 Steps = Generator[int | Pending, bytes, T]
-"""A generator that yields what it waits for: a socket event, or a Pending whose response is sent back to it."""
+"""A generator that yields what it waits for, and returns a T.
+
+It yields `selectors.EVENT_READ`, `selectors.EVENT_WRITE` or a Pending. For a Pending, it is sent the rendered bytes.
+"""
 
 END_OF_HEADERS = re.compile(rb"\n\r?\n")
 TOO_LARGE = b"HTTP/1.0 431 Request Header Fields Too Large\r\nContent-Length: 0\r\n\r\n"
 PAUSE_SECONDS = 0.05
-"""After an unexpected exception in the serving thread, so that a lasting cause does not keep the CPU busy."""
+"""The pause after an unexpected exception in the serving thread, so that a lasting cause does not keep the CPU busy."""
 
 
 @dataclass(slots=True, eq=False)
@@ -56,13 +65,16 @@ class _Client:
 
     socket: socket.socket
     address: str
-    deadline: float  # by `elapsed`; it is then dropped, however far it has got
-    steps: Steps[None]
-    awaits: Pending | None = None  # its response, while that waits for the rendering thread
+    deadline: float  # on the clock `elapsed`; the client is then dropped, even in the middle of its response
+    steps: Steps[None]  # its `_exchange`
+    awaits: Pending | None = None  # its response, until that is handed to the rendering thread
 
 
 class Connections:
-    """The clients of one listening socket. `respond` turns a request into a response, or into a Pending one."""
+    """The clients of one listening socket.
+
+    `respond` turns a request into a response, or into a Pending one. It runs on the serving thread, so it must be fast.
+    """
 
     def __init__(
         self,
@@ -76,9 +88,9 @@ class Connections:
         self._respond = respond
         self._secured = secured
         self._elapsed = elapsed
-        self._clients: list[_Client] = []  # oldest first
+        self._clients: list[_Client] = []  # oldest first, and so in the order of their deadlines
         self._renderer = ThreadPoolExecutor(1, "status-render")
-        self._rendering: tuple[_Client, Future[bytes]] | None = None
+        self._rendering: tuple[_Client, Future[bytes]] | None = None  # the rendering thread's current job
         self._stopped = threading.Event()
 
         # Other threads end the serving thread's `select` by writing to `_waker`.
@@ -114,6 +126,7 @@ class Connections:
             resource.close()
 
     def _wake(self, *_: object) -> None:
+        """Make the serving thread's `select` return. As the callback of a future, it ignores that future."""
         with suppress(OSError):  # closed already, or full of earlier wake-ups
             self._waker.send(b"!")
 
@@ -130,7 +143,7 @@ class Connections:
             key.data()
 
     def _accept(self) -> None:
-        """Accept one connection. At the limit, drop the oldest one of the address that has the most."""
+        """Accept one connection, and begin its exchange."""
         connection, (address, *_) = self._listener.accept()
         try:
             connection.settimeout(0)
@@ -141,7 +154,8 @@ class Connections:
             connection.close()
             return
 
-        # The clients are oldest first, and `max` returns the first of equals.
+        # At the limit, drop the oldest connection of the address that has the most. So one address that floods the port
+        # displaces its own connections. The clients are oldest first, and `max` returns the first of equals.
         if len(self._clients) >= HTTP_CONNECTIONS.most:
             counts = Counter(other.address for other in self._clients)
             self._drop(max(self._clients, key=lambda other: counts[other.address]))
@@ -151,7 +165,10 @@ class Connections:
         self._advance(client)
 
     def _advance(self, client: _Client, rendered: bytes | None = None) -> None:
-        """Resume a client's exchange until it ends, or has to wait for its socket or for its response."""
+        """Resume a client's exchange until it ends, or has to wait for its socket or for its response.
+
+        `rendered` is the response that the exchange has waited for. It is None at the start and after a socket event.
+        """
         self._unwatch(client)
         try:
             awaited = next(client.steps) if rendered is None else client.steps.send(rendered)
@@ -164,6 +181,7 @@ class Connections:
             if isinstance(awaited, int):
                 self._selector.register(client.socket, awaited, partial(self._advance, client))
             else:
+                # `_render_next` picks this up. Until the response is rendered, the client's socket is not watched.
                 client.awaits = awaited
                 if awaited.after is not None:
                     awaited.after.add_done_callback(self._wake)
@@ -178,9 +196,10 @@ class Connections:
             if not future.done():
                 return
             self._rendering = None
-            if client in self._clients:
+            if client in self._clients:  # it may have been dropped while its response was rendered
                 self._advance(client, future.result())
 
+        # Render for the oldest client whose response is not held up by its `after`.
         for client in self._clients:
             if client.awaits is not None and (client.awaits.after is None or client.awaits.after.done()):
                 render, client.awaits = client.awaits.render, None
@@ -190,7 +209,7 @@ class Connections:
                 return
 
     def _unwatch(self, client: _Client) -> None:
-        with suppress(KeyError):
+        with suppress(KeyError):  # the socket is registered only while the exchange waits for it
             self._selector.unregister(client.socket.fileno())
 
     def _drop(self, client: _Client) -> None:

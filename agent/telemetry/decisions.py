@@ -1,6 +1,10 @@
 """Logs decisions and task results. Repetitions go to level debug, so a long incident adds no lines.
 
 An incident reads "waiting" or "a human is needed", then the actions, and at last "all is well".
+
+`Repeats` groups equal events into a series, which ends when the event has not occurred for a given gap. `is_first` says
+whether an event begins a series, and `lasted` how old its series is. Both calls also record the event, and so keep its
+series going.
 """
 
 from __future__ import annotations
@@ -42,8 +46,9 @@ class Decisions:
         self._outages = outages
         self._repeats = Repeats()
         self._silences = Silences(outages)
-        self._waits: dict[tuple[str, str], bool] = {}  # those logged since "all is well", and whether each flaps
-        self._well = False  # whether "all is well" is the last state that was logged
+        # The waits and alerts that were logged since "all is well", by rule and cause. The value: whether it flaps.
+        self._waits: dict[tuple[str, str], bool] = {}
+        self._well = False  # whether "all is well" was logged, and no wait or alert since
         self._flaps_until: datetime | None = None  # no "all is well" before this time
         self._failing_tasks: dict[type, Task] = {}  # the last task of each kind, if it has failed
         self._last: tuple[str, object] | None = None  # the previous round's rule and action
@@ -76,7 +81,8 @@ class Decisions:
                 is_new = self._is_new_action(decision, result, now)
                 result_fields = {"outcome": result.outcome, "detail": result.detail}
 
-        # A repeated action still gets a line at level debug. A wait that merely goes on gets none at all.
+        # A new decision is logged at its level. A repetition is logged at level debug, but only if it is an action or
+        # differs from the previous round's decision. So a wait that merely goes on gets no line at all.
         has_acted = bool(result_fields)
         if is_new or has_acted or self._last != (decision.rule, action):
             log.log(level if is_new else logging.DEBUG, message, extra=_facts_of(decision, **result_fields))
@@ -84,11 +90,11 @@ class Decisions:
         self._last = (decision.rule, action)
 
     def task_ended(self, work: TaskEnded) -> None:
-        """Log every success, and the first of a series of failures."""
+        """Log a task's end. A failure that repeats an earlier one of the same kind of task goes to level debug."""
         task = type(work.task)
         outcome = descriptions.outcome(work)
         level = logging.INFO
-        if work.trouble is None:
+        if work.trouble is None:  # the task has succeeded
             self._failing_tasks.pop(task, None)
         else:
             self._failing_tasks[task] = work.task
@@ -111,14 +117,19 @@ class Decisions:
         return True
 
     def _is_new_wait(self, decision: actions.Decision, what: str, now: datetime, gap: timedelta) -> bool:
-        """Record a wait or an operator alert, and return whether it needs a log line."""
+        """Record a wait or an operator alert, and return whether it needs a log line above level debug.
+
+        `what` is its cause: the wait's blocker, or the alert's reason. It flaps if it returns within `gap`.
+        """
         # The wait for a start and the wait for a quorum alternate during one outage, so they count as one wait.
         key = (decision.rule, Blocker.QUORUM if what is Blocker.STARTUP else what)
+
+        # A wait of an ordinary start is no news while it is short. `STARTUP` is both the series' gap and the threshold.
         if decision.action in STARTUP_WAITS and self._repeats.lasted(decision.action, now, STARTUP) < STARTUP:
             return False
 
-        # A wait flaps if it is new since "all is well", but was last seen less than `gap` ago. Only its first round
-        # decides that: in the later ones, it has always just been seen.
+        # A wait flaps if it is new since "all is well", but was last seen less than `gap` ago. That is decided in its
+        # first round and then stored, because while the wait goes on, it was always seen just one round ago.
         is_new = key not in self._waits
         was_just_seen = not self._repeats.is_first(key, now, gap)
         if is_new:
@@ -133,6 +144,7 @@ class Decisions:
         """Record an action with its outcome, and return whether it needs a log line above level debug."""
         action = decision.action
         outcome = result.outcome
+        # Actions of one type, on the same member and with the same outcome, count as repetitions of each other.
         kind = (type(action), getattr(action, "member", None), outcome)
 
         # etcd often refuses these steps of a join at first. Log that once, and only if it goes on.
@@ -140,25 +152,29 @@ class Decisions:
             has_lasted = self._repeats.lasted(kind, now, SHORT_GAP) >= STARTUP
             return has_lasted and self._repeats.is_first(kind, now, SHORT_GAP)
 
-        # S3's outage is logged already, and explains a report that gets no reply.
+        # A report is written to S3. If it gets no reply (`MAYBE`) during a logged outage of S3, that is no news.
         if isinstance(action, actions.FileReport) and outcome is actions.Outcome.MAYBE and self._outages.is_out("s3"):
             return False
 
-        # Retries, heartbeats and renewed reports repeat for as long as an incident lasts. Log the first of each.
+        # Retries, heartbeats and renewed reports repeat for as long as an incident lasts. Log the first of each. A
+        # report is new again if it is for another generation, or says something else about the disk's data.
         if outcome is not actions.Outcome.DONE or isinstance(action, actions.HeartbeatHook):
             return self._repeats.is_first(kind, now, LONG_GAP)
         if isinstance(action, actions.FileReport):
             return self._repeats.is_first((kind, action.generation, action.report.data), now, LONG_GAP)
 
+        # From here on, the action has succeeded.
         if isinstance(action, actions.StampIdentity) and decision.rule == "join":
-            return False  # bookkeeping around AddLearner, which is logged itself
+            return False  # a join writes the identity file before and after AddLearner, which is logged itself
         if isinstance(action, actions.BeginTask):
-            return action.task not in self._failing_tasks.values()  # else it only retries a failed task
+            return action.task not in self._failing_tasks.values()  # the retry of a failed task is no news
 
+        # Any other action counts as a repetition only if all its fields are equal.
         return self._repeats.is_first(repr(action), now, SHORT_GAP, times=MAX_IDENTICAL_ACTIONS)
 
 
 def _facts_of(decision: actions.Decision, **more: object) -> dict[str, Any]:
+    """Return a decision's log fields: its rule, reason and action, the action's own fields, and any runbook link."""
     action = {"action": external_name(decision.action), **descriptions.decision(decision)["details"]}
     entry = descriptions.runbook(decision.action)
     if entry is not None:

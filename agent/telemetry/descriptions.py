@@ -1,4 +1,8 @@
-"""Converts a round to the plain values that `/status`, `plan --json` and the log show."""
+"""Converts a round to the plain values that `/status`, `plan --json` and the log show.
+
+Plain values are those that JSON can hold, as `plain` returns them. A fact that could not be read is shown as
+`{"unknown": …}` with its reason, so that it differs from None, which means that the object does not exist.
+"""
 
 from __future__ import annotations
 
@@ -20,11 +24,11 @@ from agent.telemetry.json_values import plain, without_secrets
 from agent.telemetry.recovery import verdict
 
 TASK_OUTCOMES = ("done", "failed", "refused")
-"""A `failed` task may succeed when it is retried. A `refused` task will not."""
+"""The outcomes of a task. A `failed` task may succeed on a retry. A `refused` one has found its data unusable."""
 
 
 def evidence(observed: Observation) -> dict[str, Any]:
-    """Return the facts that were read in this round, for `observation` in `/status`. An Unknown has its reason."""
+    """Return `observation` for `/status`: each fact that this round has read, or has tried to read."""
     # The nonce is no fact: it is a random value for the round's own write.
     values = {field.name: getattr(observed, field.name) for field in fields(observed) if field.name != "nonce"}
     asked = {
@@ -35,7 +39,8 @@ def evidence(observed: Observation) -> dict[str, Any]:
     shown = {
         name: {"unknown": plain(value)} if isinstance(value, Unknown) else plain(value) for name, value in asked.items()
     }
-    # `Observation.now` is monotonic, so the wall time is shown in its place.
+    # Replace two fields. `now` is monotonic, so the wall time is shown in its place. `work` is the task runner's state,
+    # which gets the task's external name.
     return {**shown, "now": plain(observed.wall), "work": work(observed.work)}
 
 
@@ -76,7 +81,7 @@ def decision(decided: Decision) -> dict[str, Any]:
 
 
 def runbook(action: Action) -> str | None:
-    """Return the runbook entry of a wait or an operator alert, or None for other actions."""
+    """Return the link to the runbook's entry for a wait or an operator alert, or None for other actions."""
     entry = runbook_entry(action)
     return None if entry is None else f"docs/operate.md#{entry}"
 
@@ -94,9 +99,14 @@ def hold(round_: Round) -> Any:
 
 
 def hazards(seen: AwsSettings | Unknown, prerequisites: Prerequisites) -> dict[str, Any]:
-    """Return `hazards` for `/status`: the AWS settings that endanger the quorum, and what could not be read.
+    """Return `hazards` for `/status`. `seen` are the AWS settings as last read.
 
-    What would hinder a replacement is not in it. Those findings are problems of the summary.
+    - `found`: the settings that endanger the quorum. An empty list means "none" only if `unknown` is empty too.
+    - `unknown`: what could not be read, of those settings and of the `prerequisites` for launching a new instance.
+    - `attachments`: the hooks and target groups that this agent has seen on each group, for `doctor`. AWS keeps no
+      trace of deleted ones.
+
+    A missing prerequisite is not listed here. The summary reports it as a problem.
     """
     return {
         "found": [] if isinstance(seen, Unknown) else plain(found(seen)),
@@ -106,18 +116,25 @@ def hazards(seen: AwsSettings | Unknown, prerequisites: Prerequisites) -> dict[s
 
 
 def unread_settings(seen: AwsSettings | Unknown) -> dict[str, Unknown]:
-    """Return why each AWS setting could not be read, by its name."""
+    """Return why each unread AWS setting is unknown, by its name. If none was read, the one key is "settings"."""
     return {"settings": seen} if isinstance(seen, Unknown) else {str(what): why for what, why in unread(seen).items()}
 
 
 def round_status(round_: Round, proof: Lost | NotProven | None) -> dict[str, Any]:
-    """Return a round's observation, decision, safety checks and outcome. Without a quorum, add the recovery state."""
+    """Return a round's observation, decision, safety checks and outcome.
+
+    `proof` is the state of the proof of loss, which is shown as `recovery`. It is None if there is none, as while a
+    quorum answers.
+    """
     observed = round_.observation
     since = observed.dated(round_.memory.cluster.no_quorum_since)
     recovery = {} if proof is None else {"recovery": {"since": plain(since), **verdict(proof)}}
 
-    # Commands read the spot notice from the observation, but not every round asks IMDS. So show the remembered notice.
-    # Without one, show this round's read or, if it has made none, why the last read failed (None: it did not).
+    # Commands take the spot interruption notice from `observation`, but not every round asks IMDS for it. So show the
+    # first of these that exists:
+    # 1. the remembered notice;
+    # 2. this round's read, if it has made one;
+    # 3. why the last read has failed, or None if it has succeeded.
     lifecycle = round_.memory.lifecycle
     spot = lifecycle.spot or (lifecycle.spot_unread if observed.spot == NOT_ASKED else observed.spot)
 

@@ -14,23 +14,31 @@ from agent.telemetry.log import facts
 log = logging.getLogger(__name__)
 
 AGAIN_AFTER_SECONDS = 3600.0
-ENTRY = "docs/operate.md#etcdagentexceptions"
+ENTRY = "docs/operate.md#etcdagentexceptions"  # the runbook's entry for an unexpected exception
 
 
 def log_exception(where: Where, error: BaseException | None) -> None:
-    """Log an unexpected exception. This is the daemon's `OnException`."""
+    """Log an unexpected exception. `where` names the step that caught it, and becomes the label of its count.
+
+    The daemon passes this function as `on_exception` to the code that catches such exceptions.
+    """
     log.error("unexpected exception", exc_info=error, extra=facts(where=where, runbook=ENTRY))
 
 
 class RepeatFilter(logging.Filter):
-    """A log filter that counts the agent's errors with a traceback, so other code only needs `log.exception`.
+    """A log filter that counts the agent's unexpected exceptions, and drops repetitions from the log.
 
-    It also drops repetitions. Two exceptions are equal if their type and stack are equal, because the text may differ
-    each time. Libraries and the agent's clients (the loggers `agent.world.*`) warn once per failed call. Two such
-    warnings are equal if the same line of code logged them.
+    Any error that the agent logs with a traceback is counted, so other code only needs `log.exception`.
+
+    Two kinds of log record pass only once in `AGAIN_AFTER_SECONDS`:
+
+    - Those exceptions. Two are equal if their type and stack are equal, because the text may differ each time.
+    - Warnings and errors of libraries, and of the agent's clients of external systems (the loggers `agent.world.*`).
+      These log once per failed call. Two are equal if the same line of code has logged them.
     """
 
     def __init__(self, count: Callable[[Where], None], elapsed: Callable[[], float]) -> None:
+        """`count` increments the metric of exceptions. `elapsed` is a monotonic clock, in seconds."""
         super().__init__("agent")
         self._count = count
         self._elapsed = elapsed
@@ -44,16 +52,20 @@ class RepeatFilter(logging.Filter):
         threading.excepthook = lambda ended: log_exception(Where.OTHER, ended.exc_value)
 
     def filter(self, record: logging.LogRecord) -> bool:
-        """Return whether the record is logged. `log.set_up` leaves one handler, so each record comes here once."""
+        """Return whether the record is to be logged.
+
+        This relies on the root logger having one handler, as after `log.set_up`. With a second handler, an exception
+        would be counted twice, and that handler would drop it as a repetition.
+        """
         from_agent = super().filter(record)  # the base class passes the logger "agent" and those below it
 
-        # This is no exception in the agent. It passes, unless it repeats a warning of a library or a client.
+        # Any record but an exception of the agent passes, unless it repeats a warning of a library or a client.
         if not from_agent or not record.exc_info or record.levelno < logging.ERROR:
             per_call = record.levelno >= logging.WARNING and (not from_agent or record.name.startswith("agent.world."))
             return not per_call or self._is_due((record.pathname, record.lineno))
 
         # Every exception is counted, even if it is not logged again.
-        with suppress(Exception):  # the exception may have come from the metrics
+        with suppress(Exception):  # if the logged exception came from the metrics, counting it may raise again
             self._count(getattr(record, "facts", {}).get("where", Where.OTHER))
         kind, _, stack = record.exc_info
         return self._is_due((kind, *((frame.f_code.co_filename, line) for frame, line in traceback.walk_tb(stack))))

@@ -4,8 +4,15 @@ A row's function returns one of these:
 
 - a number;
 - for a gauge with a label, a number for each value of the label. A declared value that is left out gets 0;
-- None if the value is unknown, which sets the gauge to NaN;
-- `KEEP` if this round did not read the fact, so that the last value stands.
+- None if the value is unknown, which sets the gauge to NaN. NaN crosses no alert's threshold;
+- `KEEP` if this round did not read the fact, so that the last value stands. It suits facts that most rounds do not
+  read, such as the last restore test.
+
+A boolean counts as 1 or 0. The tables are `ROUND_GAUGES` and `SUMMARY_GAUGES`. For the meaning of a function that is
+defined above them, see the help text of its row.
+
+`observed.local` is the local etcd's answer to Status. `observed.membership` is the member list, which is known only if
+a quorum has confirmed it. `observed.answers.of` has the answer of each member that this round has asked.
 """
 
 from __future__ import annotations
@@ -36,7 +43,7 @@ from agent.summary.values import AgentState, EtcdState, HandoverPhase, Health, S
 
 TASKS = tuple(sorted(external_name(task) for task in get_args(Task)))
 CAUSES = ("first", "quorum-lost", "operator", "adopted", "rewritten", "moved")
-"""Why a generation can have been created."""
+"""The causes for which a generation is created: the values of `cause.kind` in its record."""
 OTHER = "other"
 """The label for an undeclared value. Such a value is a bug in the caller, but must not create unbounded series."""
 
@@ -78,6 +85,7 @@ class SummaryGauge:
 def _kept_volumes(summary: Summary) -> Value:
     if summary.volumes is None:
         return None
+    # The summary counts the retired volumes separately, with the deleted ones. That number replaces the listed count.
     return {
         **Counter(volume.state.value for volume in summary.volumes.listed),
         VolumeState.RETIRED.value: summary.volumes.retired,
@@ -85,16 +93,17 @@ def _kept_volumes(summary: Summary) -> Value:
 
 
 def _copy_lag(summary: Summary) -> Value:
-    """Return the copy's lag, under the label that says whether needed objects will never arrive."""
+    """Return the lag of the bucket copy in seconds, under one value of the label `missing`."""
     if (copy := summary.backups.copy) is None:
         return None
 
-    # "older": S3 has never tried to copy them, as with objects from before the replication.
+    # A gap is an object that a restore needs, and that will not reach the copy without an operator. "failed": S3 has
+    # failed to copy it. "older": S3 has never tried, as with an object from before the replication was set up.
     missing = "none"
     if copy.gap is not None:
         missing = "failed" if copy.gap.has_failed else "older"
 
-    if copy.is_empty:
+    if copy.is_empty:  # no snapshot has arrived, so a restore from the copy would lack every write
         return {missing: math.inf}
     return {missing: math.nan if copy.lag_seconds is None else copy.lag_seconds}
 
@@ -106,7 +115,8 @@ def _zone_loss_tolerated(summary: Summary) -> Value:
 
 
 def _voters_answering(summary: Summary) -> Value:
-    # A member that this instance could not ask may well answer, so the count would be too low.
+    # `EtcdState.UNKNOWN` means that this instance could not ask the member. It may well answer, so the count would be
+    # too low. A row without `member` is an instance that is not in the member list.
     unasked = any(row.member and row.etcd is EtcdState.UNKNOWN for row in summary.members)
     return None if summary.voters is None or unasked else summary.voters.answering
 
@@ -116,6 +126,7 @@ def _stalled_voters(summary: Summary) -> Value:
 
 
 def _agents_down(summary: Summary) -> Value:
+    # A member whose etcd is silent too is left out: this gauge is for an agent that is down beside a running etcd.
     managed = [row for row in summary.members if row.member and not row.unmanaged]
     states = [row.agent for row in managed if row.etcd is not EtcdState.SILENT]
 
@@ -126,10 +137,11 @@ def _agents_down(summary: Summary) -> Value:
 
 
 def _has_leader(observed: Observation, memory: Memory) -> Value:
-    # An expired certificate keeps the agent from asking etcd. That must not raise the alert for a lost quorum.
+    # A TLS fault, such as an expired certificate, can keep the agent from asking its own etcd although a leader is
+    # seen. Report 1 then, so that the fault does not raise the alert for a lost quorum.
     if isinstance(observed.local, Unknown):
         return 1 if observed.has_leader_behind_tls_fault else None
-    # A learner names its last leader for ever.
+    # A learner starts no election, so it keeps naming its last leader even if that leader is gone.
     if observed.local.is_learner:
         return None
     # A voter also keeps naming a leader while most disks hang. But then no linearizable read succeeds.
@@ -158,6 +170,7 @@ def _quorum_margin(observed: Observation, _: Memory) -> Value:
 
 
 def _state(member: Member, answers: Answers) -> str:
+    """Return the member's label in the gauge `members`. A member that was not asked does not count as unreachable."""
     if not member.started:
         return "unstarted"
     if member.id in answers.of and not answers.answered(member.id):
@@ -178,7 +191,11 @@ def _version_advice(observed: Observation, _: Memory) -> Value:
 
 
 def _of_newest_snapshot(memory: Memory, value: Callable[[ListedSnapshot, datetime], float]) -> Value:
-    """Return `value(snapshot, time of the last listing)`, or 0 if the newest generation has no valid snapshot."""
+    """Return `value(snapshot, read_at)` for the newest valid snapshot of the newest generation.
+
+    `read_at` is the time of the last listing, on the monotonic clock of `Observation.now`. Return 0 if there is no such
+    snapshot or no generation is known, and KEEP until the snapshots have been listed.
+    """
     head = memory.bucket.head
     listed = memory.snapshots.listed
     read_at = memory.snapshots.read_at
@@ -200,8 +217,8 @@ def _behind_since(observed: Observation, memory: Memory) -> Value:
 
     That is not the age of the newest snapshot: under continuous writes, no snapshot ever contains everything.
     """
-    # A member that is cut off sees no writes, a learner's agent lists no snapshots, and a member that differs has a
-    # wrong revision.
+    # The value is known only on a voter with a quorum and correct data. A member that is cut off sees no writes, a
+    # learner's agent lists no snapshots, and a member that differs has a wrong revision.
     if not is_settled(observed) or memory.cluster.local_differs(observed):
         return None
     since = observed.dated(memory.snapshots.behind_since)
@@ -211,7 +228,7 @@ def _behind_since(observed: Observation, memory: Memory) -> Value:
 def _of_restore_test(
     observed: Observation, value: Callable[[RestoreTestRecord], Value], if_none: Value = None
 ) -> Value:
-    """Return `value` of the last restore test, or `if_none` if there was no test."""
+    """Return `value` of the last restore test, `if_none` if there was none, or KEEP if this round did not read it."""
     if isinstance(observed.last_drill, Unknown):
         return KEEP
     return if_none if observed.last_drill is None else value(observed.last_drill)
@@ -232,7 +249,8 @@ def _spot_interruption(observed: Observation, _: Memory) -> Value:
 def _handover_phase(summary: Summary) -> Value:
     if summary.phase:
         return {summary.phase.value: 1}
-    return None if summary.hold_read_at is None else {}  # the handover is read with the hold
+    # The handover is read together with the hold. Until that first read, "no phase" does not mean that none is open.
+    return None if summary.hold_read_at is None else {}
 
 
 # ---- The gauges of a round
@@ -356,6 +374,7 @@ ROUND_GAUGES = (
     RoundGauge(
         "snapshot_newest_timestamp_seconds",
         "Unix time when the newest valid snapshot of the newest generation was stored; 0 if there is none.",
+        # The snapshot's age is as of the listing at `at`. Adding `clock_step` turns that moment into wall time.
         lambda observed, memory: _of_newest_snapshot(
             memory, lambda snapshot, at: (at + observed.clock_step).timestamp() - snapshot.age_seconds
         ),
@@ -450,6 +469,7 @@ SUMMARY_GAUGES = (
     SummaryGauge(
         "problem",
         "1 for each problem that `status` shows, by its label in docs/reference/problems.md; no series for the others.",
+        # A problem can be shown in place of an agent's alert. `covered_labels` keeps that alert's label in the metric.
         lambda summary: (
             {problem.label or OTHER: 1 for problem in summary.problems} | dict.fromkeys(covered_labels(summary), 1)
         ),
@@ -485,7 +505,7 @@ SUMMARY_GAUGES = (
     SummaryGauge(
         "unsaved_seconds",
         "Seconds of writes that would be lost with all disks: no snapshot and no usable chunk has them; 0 for none.",
-        # Without a quorum the figure only grows, which would raise the alert EtcdLogArchiveBehind.
+        # Without a quorum the figure only grows. It is then unknown, or it would raise the alert EtcdLogArchiveBehind.
         lambda summary: summary.backups.unsaved_seconds if summary.no_quorum_since is None else None,
     ),
     SummaryGauge(
@@ -526,6 +546,7 @@ SUMMARY_GAUGES = (
         "log_archive_state",
         "1 for the state of the cluster's log archive, 0 for the others.",
         lambda summary: None if summary.backups.log_archive is None else {summary.backups.log_archive.state.value: 1},
+        # `STANDBY` means that another agent ships. It is a state of one agent, never of the cluster's archive.
         labels={"state": tuple(state for state in ShippingState if state is not ShippingState.STANDBY)},
     ),
     SummaryGauge(

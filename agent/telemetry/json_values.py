@@ -1,5 +1,8 @@
 """Converts values to JSON types for the log and the status pages, and hides secrets.
 
+Secrets are hidden in two ways: a field with a secret's name loses its whole value, and any text loses the parts that
+look like a credential.
+
 Nothing here raises: logging an error must not cause another.
 """
 
@@ -20,8 +23,10 @@ _SECRET_NAMES = re.compile(
 )
 _SECRET_TEXTS = re.compile(
     r"\b(?:AKIA|ASIA)[A-Z0-9]{16}\b"  # AWS access key IDs; botocore repeats them in some errors
+    # The signature, token and credential of a presigned URL, and the signature in an Authorization header.
     r"|(?<=X-Amz-Signature=)[^&\s]+|(?<=X-Amz-Security-Token=)[^&\s]+|(?<=X-Amz-Credential=)[^&\s]+"
     r"|(?<=Signature=)[0-9a-f]{64}"
+    # A PEM private key, up to the end of the text if that was cut off.
     r"|-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:-----END [A-Z ]*PRIVATE KEY-----|$)",
     re.DOTALL,
 )
@@ -37,8 +42,10 @@ def without_secrets(text: str) -> str:
 def plain(value: object, depth: int = 0) -> object:
     """Convert a value to dict, list, str, int, float, bool and None. Durations become seconds, times ISO 8601.
 
-    Subclasses of numbers become strings (member IDs in hex), because JSON readers lose digits above 2**53.
+    A subclass of int becomes its string. So a member ID is shown in hex, and stays exact: JSON readers lose digits
+    above 2**53. Long texts are cut off. `depth` is the nesting so far, which only the recursion passes.
     """
+    # The order matters: a bool is also an int, and a member of a StrEnum or an IntEnum is also a str or an int.
     if value is None or isinstance(value, bool):
         return value
     if isinstance(value, str):
@@ -58,6 +65,7 @@ def plain(value: object, depth: int = 0) -> object:
 
 
 def _text(value: object) -> str:
+    """Return the value's text, with secrets hidden and then cut off. Cutting first could leave half a secret."""
     return clipped(without_secrets(str(value)), LOG_TEXT.most)
 
 

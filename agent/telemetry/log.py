@@ -3,6 +3,8 @@
     log = logging.getLogger(__name__)
     log.info("member removed", extra=facts(member=member.id, because=decision.because))
 
+`set_up` chooses one of three formats: `JsonLines`, `Text` or `JournalFields`. A *record* here is a `logging.LogRecord`,
+and its *facts* are the fields that were passed to `facts`. The rules for an event:
 - A message is constant, so that operators can count it. Everything that varies is a field.
 - Log changes, not states.
 - Secrets are never logged, in fields or inside error texts.
@@ -37,10 +39,13 @@ def set_up(
     always: Mapping[str, object] | None = None,
     journal: Path = SOCKET,
 ) -> None:
-    """Send this process's logs to `stream`. `style` is auto, text or json.
+    """Send this process's logs to `stream`, in place of any earlier handlers. `level` applies to the agent's loggers.
 
-    If the stream is connected to journald, auto sends native journal events, and the other styles prefix each line with
-    its priority. Every native event gets the fields in `always`. The caller may change that mapping later.
+    `style` is text, json or auto. Auto means native events if the stream is connected to journald, text on a terminal,
+    and else JSON. Under journald, text and JSON lines begin with their priority.
+
+    Every native event also gets the fields in `always`. That mapping is read anew for each event, so the daemon can add
+    the instance's ID once it is known. `journal` is the path of journald's socket.
     """
     environment = os.environ if environment is None else environment
     is_journal = _is_journal(stream, environment)
@@ -81,13 +86,16 @@ class _Lines(logging.Formatter):
         text = self.event(record)
         if not self._journal:
             return text
+        # journald makes an entry of each line, so each line of a traceback needs the prefix. 6 is "info".
         priority = f"<{_PRIORITIES.get(record.levelno, 6)}>"
         return "\n".join(priority + line for line in text.splitlines())
 
     def event(self, record: logging.LogRecord) -> str:
+        """Return the record in the subclass's format, without the priority prefix."""
         raise NotImplementedError
 
     def facts(self, record: logging.LogRecord) -> dict[str, object]:
+        """Return the record's fields as JSON values, with secrets hidden."""
         fields = plain(getattr(record, "facts", {}))
         return fields if isinstance(fields, dict) else {"facts": fields}
 
@@ -103,7 +111,10 @@ class _Lines(logging.Formatter):
 
 
 class JsonLines(_Lines):
-    """One JSON object per line: time, level, logger, message, then the fields. A taken name gets an underscore."""
+    """One JSON object per line: time, level, logger, message, then the fields.
+
+    A field with one of those four names gets an underscore appended, so that it overwrites nothing.
+    """
 
     def event(self, record: logging.LogRecord) -> str:
         event: dict[str, object] = {
@@ -174,13 +185,15 @@ class JournalFields(logging.Handler):
 
 
 def _quoted(value: object) -> str:
-    """Return the value unchanged if it is one printable word, otherwise quoted and escaped."""
+    """Return a name or value for `name=value`: unchanged if it is one printable word, otherwise quoted and escaped."""
     text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
+    # `json.dumps` escapes all that is not ASCII, unless `ensure_ascii` is off. An unprintable text needs those escapes.
     if not text.isprintable():
         return json.dumps(text)
     return json.dumps(text, ensure_ascii=False) if not text or " " in text or '"' in text else text
 
 
 def _one_line(text: str) -> str:
+    """Return the text with its whitespace collapsed. If it still has unprintable characters, quote and escape it."""
     words = " ".join(text.split())
     return words if words.isprintable() else json.dumps(words)

@@ -1,4 +1,7 @@
-"""The registry of all metrics, and the methods that update them. `gauges` defines those that derive from a round.
+"""The registry of all metrics, and the methods that update them.
+
+The tables in `gauges.py` define the gauges that derive from a round or the summary. All other metrics are defined here:
+a `_register_…` method creates each, `_create_series` gives first values, and the methods under "Updates" set them.
 
 - Names follow Prometheus conventions: `etcd_asg_agent_`, base units, `_total` for counters, `_info` for label facts.
 - Labels come from bounded enums, never from error texts or addresses. IDs and names are only in the one series of
@@ -28,9 +31,10 @@ from agent.summary.values import Summary
 from agent.telemetry import gauges
 from agent.telemetry.descriptions import TASK_OUTCOMES
 
-REASONS = tuple(reason.value for reason in Reason)
+REASONS = tuple(reason.value for reason in Reason)  # why an agent can alert the operator
 
-# Plain gauges by name, with their help texts.
+# Gauges without labels, by name, with their help texts. `disk` sets those of `DISK`. Those of `AT_SCRAPE` are computed
+# during each scrape, by the function that `read_at_scrape` was given.
 DISK = {
     "quarantine_bytes": "Disk space that quarantine/ takes.",
     "disk_size_bytes": "Size of the filesystem of etcd.data_root.",
@@ -56,7 +60,12 @@ class Metrics:
     def __init__(
         self, *, version: str, rules: Collection[str], blockers: Collection[str], on_exception: OnException = reraise
     ) -> None:
-        """Create all metrics, with a series for each name in `rules` and `blockers`."""
+        """Create all metrics.
+
+        `rules` are the names of all rules, and `blockers` all that a rule can wait for. Each gets a series. (The gauge
+        `recovery_blockers` counts something else: what is missing for a proof of loss.) `on_exception` receives an
+        exception that occurs while a request is counted.
+        """
         # `_created` series double the size of a scrape, and no alert uses them.
         disable_created_metrics()  # type: ignore[no-untyped-call]
         self.registry = CollectorRegistry()
@@ -93,8 +102,8 @@ class Metrics:
     def _register_state(self) -> None:
         rows: tuple[gauges.RoundGauge | gauges.SummaryGauge, ...] = (*gauges.ROUND_GAUGES, *gauges.SUMMARY_GAUGES)
         self._gauges = {row.name: self._new_gauge(row.name, row.help, *row.labels) for row in rows}
-        self._with_series = set[str]()  # the names of the summary's gauges that have been set
-        self._open_labels: dict[str, set[str]] = {}  # the current values of each label that has no fixed set
+        self._with_series = set[str]()  # the summary's gauges that have been set, and so are no longer withheld
+        self._open_labels: dict[str, set[str]] = {}  # by gauge, the present values of a label that has no fixed set
         self._disk = {name: self._new_gauge(name, text) for name, text in DISK.items()}
         self._at_scrape = {name: self._new_gauge(name, text) for name, text in AT_SCRAPE.items()}
         self._hazard = self._new_gauge(
@@ -177,6 +186,7 @@ class Metrics:
         for gauge in self._at_scrape.values():
             gauge.set(math.nan)
 
+        # Calling `labels` creates the series, with the value 0.
         for where in Where:
             self._exceptions.labels(where)
 
@@ -206,7 +216,7 @@ class Metrics:
             self._shown_identity = labels
 
     def set_gauge(self, row: gauges.RoundGauge | gauges.SummaryGauge, value: gauges.Value) -> None:
-        """Set the series of one of the gauges in `gauges`."""
+        """Set the series of a row of `gauges.py` to `value`: a number, a number by label, None (NaN) or KEEP."""
         gauge = self._gauges[row.name]
         if value is gauges.KEEP:
             return
@@ -216,7 +226,7 @@ class Metrics:
             return
 
         assert value is None or isinstance(value, Mapping)
-        (fixed_values,) = row.labels.values()
+        (fixed_values,) = row.labels.values()  # a row has at most one label
         present = value or {}
 
         # A label without fixed values has only the series that are present. Remove the others one by one: after a
@@ -231,7 +241,10 @@ class Metrics:
             gauge.labels(label).set(math.nan if value is None else value.get(label, 0))
 
     def set_summary(self, summary: Summary | None) -> None:
-        """Set the gauges of the summary. None makes them unknown. An optional gauge begins with its first value."""
+        """Set the gauges of the summary. None makes them unknown.
+
+        An optional gauge gets no series until its first known value. From then on it is set like any other.
+        """
         for row in gauges.SUMMARY_GAUGES:
             value = None if summary is None else row.value(summary)
             is_withheld = row.optional and value is None and row.name not in self._with_series
@@ -240,11 +253,12 @@ class Metrics:
                 self.set_gauge(row, value)
 
     def reset_cluster_gauges(self) -> None:
+        """Make the gauges of the local member unknown, after a failed round or while the loop is stuck."""
         for row in gauges.CLUSTER_GAUGES:
             self.set_gauge(row, None)
 
     def set_hazards(self, verdicts: Mapping[Hazard, bool | None]) -> None:
-        """Set which harmful AWS settings exist. A missing hazard is unknown."""
+        """Set which harmful AWS settings exist. A hazard that `verdicts` leaves out, or maps to None, is unknown."""
         for hazard in Hazard:
             self._hazard.labels(hazard.value).set(_or_nan(verdicts.get(hazard)))
 
@@ -257,7 +271,10 @@ class Metrics:
     ) -> None:
         """Record the rule that applied in this round, what it waits for, and why it alerts the operator.
 
-        With `count_only`, the gauges keep their values, so that a pending alert does not start over.
+        `blocked` is one of `blockers`, and `needs_human` one of `REASONS`. None means no wait, or no alert.
+
+        `count_only` is for a round that only interrupts a wait or an alert, such as one that renews a report. The round
+        is counted, but the gauges keep their values. Otherwise a Prometheus alert that is pending would start over.
         """
         rule = _bounded(rule, self._rules)
         self._decisions.labels(rule).inc()
@@ -283,6 +300,7 @@ class Metrics:
         self._tasks.labels(_bounded(task, gauges.TASKS), _bounded(outcome, TASK_OUTCOMES)).inc()
 
     def set_recovery(self, *, proven_lost: bool | None, blockers: int | None, reports: int | None) -> None:
+        """Set whether the loss is proven, the number of the proof's blockers, and the number of fresh reports."""
         self._lost.set(_or_nan(proven_lost))
         self._recovery_blockers.set(_or_nan(blockers))
         self._reports.set(_or_nan(reports))
@@ -298,6 +316,7 @@ class Metrics:
         self._at_scrape[name].set_function(lambda: _or_nan(read()))
 
     def count_rejection(self) -> None:
+        """Count a decision that a safety check has rejected."""
         self._rejections.inc()
 
     def raised(self, where: Where) -> None:
@@ -327,7 +346,10 @@ class Metrics:
         self._last_loop.set(ended_at)
 
     def exposition(self, alive: bool = True) -> tuple[bytes, str]:
-        """Return a scrape's body and content type. If the loop is stuck, the stale cluster gauges become unknown."""
+        """Return a scrape's body and content type.
+
+        `alive` is False while the loop is stuck. No round then updates the cluster's gauges, so they are made unknown.
+        """
         if not alive:
             self.reset_cluster_gauges()
         return generate_latest(self.registry), CONTENT_TYPE_LATEST

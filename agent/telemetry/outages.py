@@ -1,10 +1,12 @@
 """Logs failed reads: one line when a service's outage begins and one when it ends, however many facts it affects.
 
+A *fact* is a field of `Observation`. `FACTS` maps its name to the service that it is read from, such as "s3" or "etcd".
 An outage has three stages:
 
 1. It begins with a failed read, which is logged as "cannot tell".
-2. It is over with a good read of an affected fact, which is logged as "can tell again".
-3. It is forgotten after `STEADY_READS` good reads in a row. If it returns before that, it is flapping.
+2. It is *over* with a good read of an affected fact, which is logged as "can tell again".
+3. It is *forgotten* after `STEADY_READS` good reads in a row. If it returns before that, it is *flapping*. It is then
+   logged once more, and is over only after `STEADY_READS` good reads. So a flapping service does not fill the log.
 """
 
 from __future__ import annotations
@@ -22,7 +24,10 @@ log = logging.getLogger("agent.telemetry.teller")  # the `logger` field that ope
 """The logger for what the rounds show. The logs of decisions, silences and differences use it too."""
 
 TRANSIENT = frozenset({UnknownReason.TIMEOUT, UnknownReason.UNREACHABLE, UnknownReason.THROTTLED, UnknownReason.FAILED})
-"""Transient reasons, which alternate during one outage. Other reasons concern a single permission or document."""
+"""The reasons that alternate during one outage of a service, and so count as one kind of outage.
+
+Any other reason, such as a missing permission or a damaged document, is a kind of its own.
+"""
 STEADY_READS = 15
 """An outage that returns within this many good reads is flapping. It then ends only after this many in a row."""
 OUTAGE_EXPIRY = timedelta(minutes=30)
@@ -38,16 +43,18 @@ _Key = tuple[str, UnknownReason | None]
 
 
 def outage_kind(why: UnknownReason) -> UnknownReason | None:
-    """Return the reason, or None for any transient reason."""
+    """Return the kind of outage that a failure belongs to: None for any transient reason, and else the reason."""
     return None if why in TRANSIENT else why
 
 
 @dataclass
 class _Outage:
-    failed_at: datetime
+    """An outage that has been logged, and is not forgotten yet."""
+
+    failed_at: datetime  # the last failed read
     names: list[str] = field(default_factory=list)  # the affected facts, in the order of their first failure
-    good_reads: int = 0  # since `failed_at`, which is the last failure
-    ends_after: int = 1  # so many good reads
+    good_reads: int = 0  # the rounds since `failed_at` that have read an affected fact
+    ends_after: int = 1  # the good reads after which it is over; `STEADY_READS` once it has flapped
 
     @property
     def over(self) -> bool:
@@ -65,19 +72,20 @@ class Outages:
         return (service, None) in self._outages and not self._outages[service, None].over
 
     def is_unsteady(self, fact: str) -> bool:
-        """Return whether this fact has had a logged transient outage within the last `STEADY_READS` good reads."""
+        """Return whether a transient outage has affected this fact and is not forgotten yet, even if it is over."""
         outage = self._outages.get((FACTS[fact], None))
         return outage is not None and fact in outage.names
 
     def log_changes(self, observed: Observation, etcd_running_since: datetime | None) -> None:
-        """Log the outages that begin or end with this round's reads."""
+        """Log the outages that begin or end with this round's reads. `etcd_running_since` is about the local etcd."""
         starting = etcd_running_since is not None and observed.now - etcd_running_since < STARTUP
         failed: dict[_Key, dict[str, Unknown]] = {}
         for name, unknown in observed.failed_reads().items():
             failed.setdefault((FACTS[name], outage_kind(unknown.why)), {})[name] = unknown
 
-        # 1. Count the good reads of the known outages. A round that has read none of its facts says nothing.
-        ended = []
+        # 1. Count the good reads of the known outages. A round counts if it has read one of the outage's facts, and has
+        # no failure of that outage. Many facts are not read in every round, so the mere lack of a failure says nothing.
+        ended = []  # the facts whose outage is over as of this round
         for key, outage in list(self._outages.items()):
             was_read = any(not isinstance(getattr(observed, name), Unknown) for name in outage.names)
             has_expired = observed.now - outage.failed_at > OUTAGE_EXPIRY
@@ -86,11 +94,12 @@ class Outages:
                 outage.good_reads = STEADY_READS if has_expired else outage.good_reads + 1
                 ended += outage.names if outage.over and not was_over else []
 
-            # Forget a steady outage. Forget an expired one that fails again too, so that step 2 logs a new outage.
+            # Forget an outage after enough good reads. Also forget an expired outage that has a new failure, so that
+            # step 2 logs that failure as a new outage.
             if outage.good_reads >= STEADY_READS or (has_expired and key in failed):
                 del self._outages[key]
 
-        # 2. Note this round's failures. An etcd that is starting may well not answer.
+        # 2. Note this round's failures. Skip etcd's transient ones while the local etcd starts, when they are expected.
         for key, unknowns in failed.items():
             is_transient_of_etcd = key == ("etcd", None)
             if not (is_transient_of_etcd and starting):
