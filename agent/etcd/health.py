@@ -1,6 +1,6 @@
 """Asks etcd's own `/readyz`, on its metrics port. That needs no certificate and no login, and adds no raft entry.
 
-The agent's readiness thread asks every second, and the agent's `/readyz` passes the answer on.
+The agent's readiness thread asks every second, and the agent's `/readyz` depends on the answer.
 
 etcd's page passes for a voter that serves a linearizable read and has no CORRUPT alarm. Unlike `/health`, it also
 passes under NOSPACE. Without a quorum it does not answer. The Terraform module's load balancer asks the same page.

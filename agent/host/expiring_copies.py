@@ -52,7 +52,7 @@ def describe(data: Path, identity: Identity | None, segments: wal.SegmentLoader)
     if identity is None or identity.volume is None:
         return None
 
-    # No snapshot contains data of the v2 API. If the files are damaged or unreadable, nobody knows what they hold. In
+    # No snapshot contains data of the v2 API. If the files are damaged or unreadable, their content is unknown. In
     # both cases no snapshot could be proven to replace this data.
     try:
         inspection = inspect_files(data, segments)

@@ -83,7 +83,7 @@ def used_bytes(scratch: Path) -> int:
 
 
 def remove_unless_in_use(path: Path) -> None:
-    """Delete a file, or a directory that nobody has locked. Errors are ignored: the next call tries again.
+    """Delete a file, or a directory that is not locked. Errors are ignored: the next call tries again.
 
     Only directories have locks, so a file is deleted even if it is open.
     """
@@ -109,7 +109,7 @@ def _create_and_lock(scratch: Path, task: str) -> tuple[Path, int]:
 def _lock(folder: Path) -> int | None:
     """Lock the directory, and return the descriptor whose closing releases the lock. May raise OSError.
 
-    Return None at once if somebody else has the lock, or if the directory was deleted.
+    Return None at once if it is locked already, or was deleted.
     """
     with suppress(FileNotFoundError):
         descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)

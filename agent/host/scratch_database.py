@@ -62,8 +62,8 @@ An entry needs three times its size: once in the raft log, and twice in the data
 MESSAGES_AHEAD = 2 * SECTION_BYTES // MESSAGE_BYTES
 """etcd may lag behind by so many messages, which make two sections of `replay_log`.
 
-etcd writes its applied index to the database for certain only at the marker that ends a section. With a smaller lead,
-the agent could wait for an index that the file does not show until the next marker is sent.
+etcd writes its applied index to the database for certain only at the marker that ends a section. Without a marker among
+these messages, the agent could wait for an index that the file does not show until the next marker is sent.
 """
 MESSAGES_PER_PAUSE = 256
 """After so many messages, the agent waits for a running compaction to end.

@@ -28,8 +28,8 @@ OWN_FLAGS = (
 )
 """Patterns of the flags that `etcd.extra` refuses, each with what to do instead.
 
-The agent sets these flags itself. With another identity, address or directory, a member could start in the wrong
-cluster or on the wrong disk.
+The agent sets most of these flags itself. With another identity, address or directory, a member could start in the
+wrong cluster or on the wrong disk.
 
 The first pattern that matches counts, so the general ones come last. The advice may refer to the pattern's groups. Of
 the two groups in a pattern for TLS files only one can match, and the other is empty. For example, `peer-key-file` gets

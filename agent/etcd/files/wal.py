@@ -93,7 +93,7 @@ class Log:
     start_membership: Membership  # as of that snapshot; after `on_database`, as of the index `applied`
     runs: tuple[records.Run, ...]  # they have all entries after the start, and the first may begin earlier
     state: records.HardState  # the last one
-    earlier: tuple[records.Change, ...]  # the changes up to the start that a segment still has; only for reference
+    earlier: tuple[records.Change, ...]  # changes up to the start, if still in a segment; the snapshot has their effect
     end: End  # a place in a file, unlike `ends`, which are raft positions
     torn: bool  # a partly written record lies at `end`
     is_restored: bool = False
@@ -216,7 +216,7 @@ def read(data_dir: Path, cache: SegmentLoader = uncached, *, snap_files: bool = 
 
 
 def entries(folder: Path, runs: Iterable[records.Run], after: int) -> Iterator[bytes]:
-    """Yield the content of the runs' entries whose index is above `after`. Raise Damage or OSError.
+    """Yield the runs' encoded entries whose index is above `after`. Raise Damage or OSError.
 
     `folder` has the segments. They are read again, because a run has only the place of its entries.
     """

@@ -270,7 +270,7 @@ class Fleet(FleetDescription):
         """Return whether the instance may have a member's data.
 
         Any instance may until it is terminated, even while it is shutting down. The exception is an instance that waits
-        in a warm pool and has never been in service.
+        in a warm pool that takes no instances back.
         """
         # If the pool takes instances back on scale-in, an instance in the pool may have been a member.
         returned = any(group.takes_back for group in self.groups if group.name == instance.group)

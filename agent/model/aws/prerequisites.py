@@ -78,9 +78,8 @@ class GroupLaunch:
     tags: Tags = frozenset()  # the tags that the group puts on a new instance
     hooks: tuple[Hook, ...] | Unknown = ()  # only the lifecycle hooks that the agent completes
     target_groups: tuple[str, ...] = ()  # the ARNs of those that are attached to the group
-    lost: Attachments = field(
-        default_factory=Attachments
-    )  # seen earlier, and neither back nor replaced; set by `after`
+    # What was seen earlier, and is neither back nor replaced. `after` sets it.
+    lost: Attachments = field(default_factory=Attachments)
 
     def after(self, earlier: Attachments) -> GroupLaunch:
         """Return the group with `lost` set to what `earlier` has and the group lacks."""

@@ -149,8 +149,8 @@ class Handover:
 def applying_to(record: GenerationRecord | None, last: Handover | None) -> Handover | None:
     """Return the bucket's last entry, or None if there is none or its generation has been replaced.
 
-    `record` is the newest record. Only the record of a later generation ends a handover. So without a record the entry
-    still applies, and its members stay protected from removal.
+    `record` is the newest record. Only the record of a later generation makes the entry obsolete. So without a record
+    the entry still applies, and its members stay protected from removal.
     """
     return None if last is None or (record is not None and record.generation > last.generation) else last
 

@@ -273,7 +273,7 @@ class Assignment:
     # Whether the member has all of the cluster's writes. If it is cut off, its whole raft log may still lack some, so
     # `Shipping.saved_at` then does not pass `current_at`.
     current_at: datetime | None = None  # when it last answered a linearizable read, and so had every write
-    is_current: bool = True  # it answered such a read in the round that last confirmed it as a working voter
+    is_current: bool = True  # it answered such a read in the last round
 
     @property
     def start(self) -> SnapshotStart | None:

@@ -267,7 +267,7 @@ class Manifest:
 
     @property
     def has_only_committed_entries(self) -> bool:
-        """False for a rescue or an import: it may come from a member's raft log, whose last entries can be uncommitted.
+        """False with `rescued` or `imported`: it may come from a raft log, whose last entries can be uncommitted.
 
         If it is true, a surviving member's raft log that lacks the snapshot's last entry is the worse source.
         """

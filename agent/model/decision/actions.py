@@ -82,7 +82,7 @@ class ActionTraits:
         return False
 
     def needs_fresh_groups(self) -> bool:
-        """Return whether the loop first reads the Auto Scaling groups, because the action briefly stops a member.
+        """Return whether the loop first reads the Auto Scaling groups, because a member will briefly not serve.
 
         The last lifecycle states may be minutes old, and another member may have begun to terminate since.
         """

@@ -50,9 +50,9 @@ class Member:
 
     @property
     def is_unnamed_voter(self) -> bool:
-        """Whether it votes, and has never served: it is an initial member that has not finished its first start.
+        """Whether it votes, and has never served: usually an initial member that has not finished its first start.
 
-        An initial member is a voter from the beginning, whereas any other member gets its vote only once it serves.
+        An initial member is a voter from the beginning, whereas agents give a learner its vote only once it serves.
         Without a name, only the peer URL ties the member to an instance. So it cannot move with a kept volume.
         """
         return not self.started and not self.is_learner
