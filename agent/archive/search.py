@@ -190,7 +190,7 @@ def reach_finder(
 
     def find(base: Manifest) -> ChunkHeader | None:
         nonlocal ends
-        # A rescue or a replay has the raft indexes of a temporary etcd, so no series can continue it.
+        # A rescue or a replay may have the raft indexes of a temporary etcd, so no series can continue it.
         if not base.is_of_a_running_member:
             return None
 

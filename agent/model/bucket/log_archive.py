@@ -59,7 +59,7 @@ class Series:
     def continues(self, manifest: Manifest) -> bool:
         """Return whether this series, if it reaches that far, has the entries that follow the snapshot."""
         same_history = self.rolled_back_at is None or manifest.name.taken_at >= self.rolled_back_at
-        # A rescue or a replay has the raft indexes of a temporary etcd, which say nothing about this series.
+        # A rescue or a replay may have the raft indexes of a temporary etcd, which say nothing about this series.
         same_log = manifest.is_of_a_running_member and manifest.cluster_id == self.cluster_id
         return same_history and same_log and manifest.raft_index >= self.first_index
 

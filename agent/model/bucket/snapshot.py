@@ -248,7 +248,7 @@ class Manifest:
 
     @property
     def is_of_a_running_member(self) -> bool:
-        """Whether it is neither a rescue nor a replay, whose databases have the raft indexes of a temporary etcd.
+        """Whether it is neither a rescue nor a replay, whose databases may have the raft indexes of a temporary etcd.
 
         It is also true for an import, which may be of another cluster. `is_of_a_serving_member` is the stricter test.
         """
