@@ -394,9 +394,14 @@ def _gives_up_on_promotion(s: Situation) -> bool:
     if s.time_left is None or since is None:
         return False
 
-    has_had_its_try = s.observed.now - since >= PROMOTION_TIME
-    save_is_late = s.time_left <= _save_takes(s) - PROMOTION_TIME
-    return has_had_its_try and save_is_late
+    # A promotion avoids the outage of a restore. So a learner that has not been refused yet, because it must first
+    # serve for a while, gets the longest time, however large the database is.
+    has_failed = s.memory.attempts.failed_at(actions.PromoteMember) is not None
+    save_takes = _save_takes(s) if has_failed else LAST_SAVE
+
+    has_had_its_time = s.observed.now - since >= PROMOTION_TIME
+    save_is_late = s.time_left <= save_takes - PROMOTION_TIME
+    return has_had_its_time and save_is_late
 
 
 def transfer_leadership(s: Situation, others: list[Member]) -> actions.Decision:

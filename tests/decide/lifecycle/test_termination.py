@@ -600,7 +600,11 @@ class TestTheOnlyVoterOfASpotFleet:
     def test_a_refused_promotion_delays_the_save_of_any_database_by_one_try(self, gigabytes: int, left: int) -> None:
         for seconds, action in ((left + 1, PromoteMember(MEMBERS[D])), (left, StopEtcd(StopReason.LEAVE))):
             example = self.alone(seconds, ago=120 - seconds).remembering(db_size_bytes=gigabytes * 10**9)
-            assert example.action == action
+            assert example.remembering(promotion_refused_at=NOW - PROMOTION_TIME).action == action
+
+    def test_a_learner_that_was_never_refused_is_promoted_although_the_save_is_due(self) -> None:
+        example = self.alone(40, ago=80).remembering(db_size_bytes=3 * 10**9)
+        assert example.action == PromoteMember(MEMBERS[D])
 
     def test_its_whole_log_is_saved_and_it_is_not_started_again(self) -> None:
         stopped = reclaimed(stopped_for_good(), 40).seeing(lifecycle_target="InService", fleet=fleet(instance(A)))

@@ -33,6 +33,7 @@ TIMES: dict[str, tuple[Action, Outcome]] = {
     "heartbeat_refused_at": (actions.HeartbeatHook(), Outcome.REFUSED),
     "heartbeat_tried_at": (actions.HeartbeatHook(), Outcome.MAYBE),
     "handed_over_at": (actions.MoveLeader(MemberId(1)), Outcome.DONE),
+    "promotion_refused_at": (actions.PromoteMember(MemberId(1)), Outcome.REFUSED),
     "protection_tried_at": (actions.ProtectFromScaleIn(True), Outcome.MAYBE),
     "publishing_refused_at": (actions.PublishRecords(frozenset()), Outcome.REFUSED),
     "replacement_asked_at": (actions.AskToBeReplaced(), Outcome.DONE),
