@@ -83,6 +83,7 @@ class AsOf(Site):
             handover_number=bucket.last_handover_number(),
             unread_ledger=ledger.detail if isinstance(ledger, Unknown) else "",
             hold="" if hold is None else str(hold),  # an unreadable hold counts too: `_release` overwrites it
+            is_hold_unread=isinstance(hold, Unknown),
             lacks_records=head is None or (not isinstance(head, Unknown) and head.number < report.newest_record),
         )
         return replace(report, live=live)

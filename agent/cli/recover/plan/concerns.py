@@ -36,10 +36,12 @@ def concerns_of(plan: RecoveryPlan, facts: RecoveryReport, shown: RecoveryReport
     if plan.idle and plan.left_out:
         yield "nothing is excluded", plan.warnings[0]
 
-    # Only `--as-of` sets `facts.live`, the present state of the bucket, and it releases a hold there. The key leaves
-    # out the hold's text, which varies if the hold cannot be read.
-    if facts.live is not None and facts.live.hold:
-        yield "releases a hold", f"this hold would be released: {facts.live.hold}"
+    # Only `--as-of` sets `facts.live`, the present state of the bucket, and it releases a hold there. A colleague may
+    # have replaced the shown hold, so its text is the key. The text of a failed read can vary, and is no key.
+    if facts.live is not None and facts.live.is_hold_unread:
+        yield "unread hold", f"the hold is {facts.live.hold}"
+    elif facts.live is not None and facts.live.hold:
+        yield facts.live.hold, f"this hold would be released: {facts.live.hold}"
 
     # Data that the plan gives up. The key is its name, so that each further disk or backup is a new concern.
     for name in sorted(plan.left_out | _excluded_with_data(plan, facts)):

@@ -69,6 +69,7 @@ class LiveBucket:
     handover_number: int = 0  # the number in the key of the live bucket's last entry about a handover
     unread_ledger: str = ""  # why the ledger of kept volumes cannot be read; "": it can
     hold: str = ""  # the live bucket's hold in words, or why it cannot be read; "": there is none
+    is_hold_unread: bool = False
     lacks_records: bool = False  # the live bucket has no record that is as new as the backups' newest
 
     def last_used(self, in_backups: int) -> int:

@@ -147,7 +147,10 @@ def test_a_hold_that_was_set_during_the_prompt_is_a_new_concern():
         report = replace(LOST, live=replace(LIVE, **live))
         return {key for key, _ in concerns_of(planned(**live), report, LOST)}
 
-    assert concerns(hold="held by bob") - concerns() == {"releases a hold"}
+    unread = concerns(hold="unknown: request 1 was denied", is_hold_unread=True)
+    for shown in (concerns(), concerns(hold="held by alice"), unread):
+        assert concerns(hold="held by bob") - shown == {"held by bob"}
+    assert concerns(hold="unknown: request 2 was denied", is_hold_unread=True) == unread
 
 
 def test_what_would_stop_the_agents_is_named():
