@@ -534,8 +534,8 @@ class Autoscaling:
         "even those of other software unless autoscaling.hooks is set",
     )
     hung_grace: timedelta | None = setting(
-        # While hung instances block a recovery, a replacement instance waits for a quorum. Its launching hook times
-        # out after at most an hour, so the maximum of this grace is below that.
+        # While hung instances block a recovery, a replacement instance waits for a quorum. It waits at most an
+        # hour, and then lets its launching hook time out. So the maximum of this grace is below that.
         kinds.DurationOrAuto(_duration("0s", "45m")),
         None,  # "auto"
         "how long hung instances may block a recovery before their group may terminate them, "

@@ -43,7 +43,7 @@ def plain(value: object, depth: int = 0) -> object:
     """Convert a value to dict, list, str, int, float, bool and None. Durations become seconds, times ISO 8601.
 
     A subclass of int becomes its string. So a member ID is shown in hex, and stays exact: JSON readers lose digits
-    above 2**53. Long texts are cut off. `depth` is the nesting so far, which only the recursion passes.
+    above 2**53. Long texts are cut off. `depth` is the nesting so far.
     """
     # The order matters: a bool is also an int, and a member of a StrEnum or an IntEnum is also a str or an int.
     if value is None or isinstance(value, bool):

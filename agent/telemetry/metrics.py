@@ -253,7 +253,7 @@ class Metrics:
                 self.set_gauge(row, value)
 
     def reset_cluster_gauges(self) -> None:
-        """Make the gauges of the local member unknown, after a failed round or while the loop is stuck."""
+        """Make the gauges of `CLUSTER_GAUGES` unknown, after a failed round or while the loop is stuck."""
         for row in gauges.CLUSTER_GAUGES:
             self.set_gauge(row, None)
 

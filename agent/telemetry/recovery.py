@@ -65,7 +65,7 @@ def report_line(filed: FiledReport, policy: Policy) -> str:
         then = "" if report.data is ReportedData.NONE else f" (then: {_data(report)})"
         return f"{when}; too old to say what its disk has now{then}"
 
-    # A report's `sight` stays UNKNOWN until the agent has judged it. Without data, there is no member to describe.
+    # Without data, `sight` is usually UNKNOWN because the bucket had no generation yet, or etcd was still starting.
     if report.data is ReportedData.NONE and report.sight is LeaderView.UNKNOWN:
         parts = [when, "had not started as a member yet"]
     else:

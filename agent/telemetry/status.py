@@ -3,7 +3,7 @@
 It answers only GET, HEAD and OPTIONS. A request needs no login, so it changes nothing: at most it makes the agent read
 something sooner. Responses come from the callables in `Sources`. If one raises, only that request gets a 500.
 
-`connections` has the sockets and two threads. Its socket thread passes each request's bytes to `_respond`, which
+`connections` has the sockets and two threads. Its serving thread passes each request's bytes to `_respond`, which
 answers a health check at once. Any other response is left to the rendering thread, so that health checks never queue
 behind a slow page. On either thread, `_Handler` parses the request, and `_answer` chooses the response by its route.
 """
@@ -211,7 +211,7 @@ def _listen(host: str, port: int) -> socket.socket:
 def _respond(sources: Sources, request: bytes) -> bytes | Pending:
     """Return the response to a health check. For any other request, return a job for the rendering thread.
 
-    This runs on the socket thread, so it must not wait.
+    This runs on the serving thread, so it must not wait.
     """
     # The request line is "GET /target HTTP/1.1". The padding covers an invalid one, which `_Handler` refuses.
     _, target, *_ = (*request.partition(b"\n")[0].decode("latin-1").split(), "", "")

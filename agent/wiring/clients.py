@@ -324,9 +324,8 @@ class Wiring:
     def etcd(self) -> EtcdAtAnyAddress:
         """The shared client of etcd. Its `listening` also tries the second addresses of the last listing."""
         etcd = self.new_etcd(self._counter)
-        etcd.others = lambda: (
-            self.cloud.others
-        )  # a function, because `cloud` is lazy and each listing replaces `others`
+        # A function, because `cloud` is lazy and each listing replaces `others`.
+        etcd.others = lambda: self.cloud.others
         return etcd
 
     def new_etcd(self, counter: CallCounter) -> EtcdAtAnyAddress:
