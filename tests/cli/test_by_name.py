@@ -69,6 +69,15 @@ def test_what_needs_the_members_or_an_instance_names_one(named: Named, capsys) -
     assert (found["trusted"], found["next"]["waits"]) == ([1], [f"{named.instance}: not reached from here"])
 
 
+def test_tls_status_names_the_next_step_of_a_change_of_mode(named: Named, capsys) -> None:
+    named.publish({"tls.mode": "ca", "tls.also": "off"})
+    named.clients().authorities.create(1, "test")
+    assert named.run("tls", "status") == 0
+    said = capsys.readouterr().out
+    assert "next step of the change of mode: once all clients use TLS, remove tls.also" in said
+    assert f"  waits: {named.instance}: not reached from here\n" in said
+
+
 def test_prune_names_its_settings_and_takes_no_default(named: Named, capsys) -> None:
     named.desk.generation(named.instance)
     old = named.desk.snapshot(10, minute=1)

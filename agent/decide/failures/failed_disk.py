@@ -125,10 +125,9 @@ def _is_unneeded(s: Situation) -> bool:
     if isinstance(membership, Unknown):
         return False
 
-    if not s.holds_data:
-        return True
-    if identity is None:
-        return False  # nothing says whose data this is, so it may be needed
+    # If there is data without an identity, nothing says whose data this is, so it may be needed.
+    if identity is None or not s.holds_data:
+        return not s.holds_data
 
     # Only the member list of this data's own cluster shows that its member was removed.
     return membership.cluster_id == identity.cluster_id and s.own_entry(membership) is None

@@ -14,7 +14,7 @@ from agent.cli.doctor.finding import Level
 from agent.model.aws.fleet import Fleet, Group, Instance, InstanceState
 from agent.model.aws.partial_listing import Unlisted
 from agent.model.ids import InstanceId, PeerUrl
-from agent.model.known import Unknown, UnknownReason
+from agent.model.known import Denial, Unknown, UnknownReason
 from agent.model.observation import Me
 from tests.kit.finding_levels import not_ok
 
@@ -88,6 +88,13 @@ def test_weighted_capacity_and_a_partial_listing_are_explained() -> None:
     assert "capacity" not in found
     found = {each.check: each for each in discovery.check(replace(SEEN, fleet=UNLISTED))}
     assert "dead members that EC2 describes are replaced" in found["discovery"].consequence
+
+
+@pytest.mark.parametrize(("role_can_help", "fix"), [(True, "allow the statements"), (False, "change the policy")])
+def test_a_denied_listing_is_blamed_on_the_role_only_if_the_role_can_help(role_can_help: bool, fix: str) -> None:
+    denied = replace(DENIED, denial=Denial(role_can_help))
+    found = {each.check: each for each in discovery.check(replace(SEEN, fleet=denied))}
+    assert found["discovery"].fix.startswith(fix)
 
 
 def test_a_missing_address_is_not_blamed_on_imds() -> None:

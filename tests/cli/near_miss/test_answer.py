@@ -79,6 +79,8 @@ CORRECTED = {
     "snapshot lsit": "snapshot list",
     "config show --cnofig=a.toml": "config show --config a.toml",
     "status -cluster prod": "status --cluster prod",
+    "status -clus prod": "status --cluster prod",
+    "hold off --woh=-x": "hold off --who=-x",  # a value with a dash stays joined to its option
 }
 
 

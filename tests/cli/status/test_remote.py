@@ -16,6 +16,8 @@ import pytest
 from agent.cli.main import main
 from agent.cli.shared.hold_changes import replace_hold
 from agent.cli.shared.remote_cluster import read_any_status
+from agent.model.bucket.generation import MOVED, Cause
+from agent.model.bucket.sites import Move
 from agent.model.bucket.stored_hold import StoredHold
 from agent.model.change import Change
 from agent.model.decision.actions import AlertOperator, Decision
@@ -213,6 +215,12 @@ def test_without_an_agent_it_shows_what_aws_knows(served, typed, gateway) -> Non
     ):
         assert re.search(line, out), (line, out)
     assert not gateway.requests(r"^(PUT|DELETE)|\.zst|\.db"), "a viewer reads no data, and writes nothing"
+
+
+def test_a_record_that_fences_the_site_is_not_said_to_be_forming(served, typed) -> None:
+    fence = replace(ex.record(A, generation=2), cause=Cause(MOVED, Move("s3://north/prod").to_evidence()))
+    assert served.side.bucket.create_generation(replace(fence, cluster=served.cluster))
+    assert re.search(r"generation  2, created .* ago, only fences this site\n", typed("status")[1])
 
 
 @pytest.mark.tier("night")
