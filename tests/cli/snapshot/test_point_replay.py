@@ -104,6 +104,23 @@ def test_a_slow_clock_is_named_with_the_revision_from_before_the_mistake(
     assert f"S3 had revision {good} by then" in said
 
 
+def test_a_state_that_is_opened_at_a_time_comes_with_the_replays_warning(
+    rig: ArchiveRig, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    clock = SteppedClock()
+    rig = ArchiveRig(rig.server, rig.where.root, clock=clock)
+    rig.begin()
+    included = write(rig, "included")
+    clock.step = timedelta(hours=1)
+    write(rig, "left out")
+
+    assert snapshot(rig, "save", str(tmp_path / "saved.db"), "--at", "now", "--json") == 0
+    out, err = capsys.readouterr()
+    assert json.loads(out)["revision"] == included
+    (warning,) = (line for line in err.splitlines() if f"the clock of {rig.where.instance} was fast" in line)
+    assert warning.startswith("warning: ")
+
+
 @pytest.mark.tier("night")
 def test_a_listed_period_begins_where_the_chunks_have_not_expired(
     rig: ArchiveRig, capsys: pytest.CaptureFixture[str]
