@@ -9,14 +9,15 @@ import socket
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
 
-from agent.archive.shipper import CHUNK_BYTES
+from agent.archive.shipper import CHUNK_BYTES, Shipper
 from agent.bucket.chunk_store import chunk_key
 from agent.etcd.files import wal
+from agent.etcd.files.tail import LogTail
 from agent.etcd.library import etcdrpc, grpc
 from agent.model.bucket.log_archive import AtRevision, AtTime, Chunk, Point, ShippingState
 from agent.model.bucket.snapshot import Origin, RestoreTestResult
@@ -272,6 +273,20 @@ def test_a_chunk_that_may_not_be_deleted_names_the_statement(one: ArchiveRig, ga
     gateway.spoil("POST .*delete", 200, denied)
     with pytest.raises(Refused, match="ExpireLogArchive"):
         one.chunks.delete(GENERATION, [1])
+
+
+def test_a_shipper_whose_log_lacks_the_applied_entry_begins_no_series(one: ArchiveRig, tmp_path: Path) -> None:
+    purged = shutil.copytree(one.server.data, tmp_path / "purged")
+    (segment,) = wal.segment_paths(purged)
+    segment.rename(segment.with_stem(f"{1:016x}-{1000:016x}"))  # so it begins after every entry of this test
+    one.begin()
+    end = one.end
+    for writes in (0, 1):  # level with the archive, then ahead of it
+        write(one, "after", writes)
+        one.shipper = Shipper(one.where.instance, timedelta(0), one.chunks, one.etcd, LogTail(purged), SystemClock())
+        one.assign()
+        one.shipper.step()
+        assert (one.end, one.shipper.state().trouble) == (end, None)
 
 
 def test_a_role_without_the_statement_is_told_which(one: ArchiveRig, gateway: Gateway) -> None:

@@ -10,7 +10,7 @@ import pytest
 from agent.daemon.publisher import Publisher
 from agent.model.aws.location import Location
 from agent.model.bucket.publication import Publication
-from agent.model.faults import Refused
+from agent.model.faults import Refused, Unavailable
 from agent.system.clock import SystemClock
 from tests.cli import operators_machine
 from tests.kit.aws.moto_server import REAL, client, s3_error
@@ -107,6 +107,21 @@ def test_an_agent_with_a_notice_publishes_the_first_entry_at_once_and_adds_the_a
     after(publisher, STOPPED)
     assert not desk.side.publications.publish(replace(FIRST, authorities="other"), only_first=True)
     assert (desk.side.publications.newest(), entries(desk)) == (current[0], 2)
+
+
+def test_a_taken_number_counts_as_written_only_for_the_same_entry_and_fails_only_a_leader(desk, gateway) -> None:
+    """The listing lacks the entry, as if that was written just after it."""
+    publications = desk.side.publications
+    publications.publish(FIRST)
+    fields = f"<Name>{REAL}</Name><Prefix>etcd/{desk.cluster}/generations/settings/</Prefix>"
+    empty = f"<ListBucketResult>{fields}<IsTruncated>false</IsTruncated></ListBucketResult>"
+    gateway.spoil("GET .*list-type=2.*settings", 200, empty.encode(), times=4)
+    assert publications.publish(FIRST)
+    assert not publications.publish(replace(FIRST, instance="i-0c"))
+    assert not publications.publish(OTHER, only_first=True)
+    with pytest.raises(Unavailable, match="other settings at the same time"):
+        publications.publish(OTHER)
+    assert (publications.newest(), entries(desk)) == (FIRST, 1)
 
 
 def test_a_failure_is_logged_once_and_tried_again(desk, caplog) -> None:

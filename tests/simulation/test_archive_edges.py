@@ -290,6 +290,13 @@ def test_each_revision_is_reached_exactly_and_in_few_stages(every: int) -> None:
         assert built.sim.archive.requests["stage"] <= 1
 
 
+def test_a_snapshot_with_more_than_the_wanted_revision_gives_way_to_an_older_one() -> None:
+    built = one_series()
+    built.snapshot(50, has=57)
+    replay = built.to(AtRevision(55))
+    assert (replay.database.revision, replay.base.raft_index, replay.stopped) == (55, 10, "")
+
+
 def test_a_revision_beyond_the_archive_is_not_passed_off_as_reached() -> None:
     assert one_series().to(AtRevision(112)).stopped == "the archive has no entry after revision 111"
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -11,6 +12,9 @@ from agent.etcd.files import bolt
 from agent.model.bucket.snapshot import Origin
 from agent.model.decision.tasks import PrepareRescue, TakeSnapshot
 from agent.model.faults import CallError, Unavailable, Unusable
+from agent.system.clock import SystemClock
+from agent.tasks.context import TaskContext
+from agent.tasks.dispatch import Tasks
 from tests.kit.etcd import files, versions
 from tests.kit.etcd.calls import by_leadership, enable_auth, etcdctl
 from tests.kit.etcd.cluster import Server, running, wait_until
@@ -95,6 +99,29 @@ def test_a_preparation_is_not_used_once_the_log_has_grown(rig: TaskRig) -> None:
     assert manifest is not None
     assert manifest.name.revision == 3
     assert rig.keeps_only(manifest)
+
+
+class Advanced(SystemClock):
+    """A clock that only the test moves."""
+
+    passed = timedelta(0)
+
+    def now(self) -> datetime:
+        return datetime(2026, 1, 1, tzinfo=UTC) + self.passed
+
+    def wall(self) -> datetime:
+        return self.now()
+
+
+@pytest.mark.parametrize(("minutes", "uploads"), [(60, 1), (61, 2)])
+def test_a_preparation_is_used_for_an_hour(rig: TaskRig, minutes: int, uploads: int) -> None:
+    where, clock = rig.where, Advanced()
+    context = TaskContext(where.cluster, where.instance, "0", where.endpoint, str(where.binary))
+    rig.tasks = Tasks(context, clock, rig.bucket, rig.store, rig.etcd, rig.root)
+    rig.run(preparation_of(rig))
+    clock.passed = timedelta(minutes=minutes)
+    assert rig.run(stream_of(rig)) is not None
+    assert rig.called.count("Snapshot") == uploads
 
 
 def test_a_copy_is_refused_if_etcd_has_written(rig: TaskRig) -> None:
