@@ -1,6 +1,6 @@
 """`recover --at`: the stop of a living cluster, and the plan for a point in time."""
 
-from tests.mutants.mutant import Mutant, never, replaces, returns, sets, skips
+from tests.mutants.mutant import Mutant, always, never, replaces, returns, sets, skips
 
 AGENTS, COMMAND, PLAN = (
     "tests/decide/recovery/test_write_stop.py",
@@ -66,7 +66,7 @@ MUTANTS = (
         "a-series-needs-no-snapshot",
         "The last entry is archived after a gap, so no `--at` can return to it.",
         COMMAND,
-        replaces("_Cluster.await_restorable_series", "series is None", "True"),
+        always("_Cluster.await_restorable_series", "continues"),
     ),
     Mutant(
         "the-cluster-is-not-stopped",
