@@ -143,7 +143,7 @@ def _agent_facts(
     """Yield the labels and the HTML of the lines about this agent."""
     # A label may have several lines. Each is yielded with that label, and `_definitions` puts them together again.
     for label, lines in agent_facts(status):
-        # The line `runbook` is "docs/operate.md#ENTRY", and becomes a link to that entry.
+        # The line `runbook` names an entry, such as "docs/operate.md#etcdquorumendangered", and becomes a link to it.
         yield from ((label, _link(line.partition("#")[2]) if label == "runbook" else _prose(line)) for line in lines)
     for label, (yes, why) in (("alive", alive), ("ready", ready)):
         yield label, f"{_text(Text('yes') if yes else Text('no', Tone.BAD))}: {escape(why)}"
