@@ -7,11 +7,11 @@ from dataclasses import replace
 import pytest
 
 from agent.cli.upgrade.plan import Downgrade, Running, depends_on_files, downgrade_stage, is_one_step_back, plan
-from agent.decide.upgrade.checks import Problem
+from agent.decide.upgrade.checks import Problem, unhealthy_members
 from agent.model.decision.reasons import Blocker
 from agent.model.etcd.v2_data import FilesCheck, V2Data
 from agent.model.known import NOT_ASKED
-from tests.kit.examples.cluster import TIMEOUT, A, B, C
+from tests.kit.examples.cluster import TIMEOUT, A, B, C, status
 from tests.kit.examples.etcd_versions import V5, V6, V7, on_versions
 
 
@@ -136,3 +136,9 @@ def test_unknown_handshakes_are_a_warning_of_the_first_step() -> None:
     first, second = plan(replace(on_versions(V5, V5, V5), tls_problems=TIMEOUT), "3.7")
     assert ["unknown whether a restarted member" in each.fact for each in first.warnings] == [True]
     assert first.problems == second.warnings == ()
+
+
+def test_a_member_that_is_behind_blocks_the_change() -> None:
+    hung = status(B).with_due(status(B).applied_index + 1)
+    facts = [problem.fact for problem in unhealthy_members({A: status(A), B: hung})]
+    assert facts == ["i-b does not apply what is committed"]

@@ -7,7 +7,8 @@ from typing import Any
 
 import pytest
 
-from agent.decide.alerts.bucket_faults import FENCING, RESTARTS, SKIPPED
+from agent.decide.alerts.bucket_faults import FENCING, RESTARTS, SKIPPED, past_bucket_faults
+from agent.decide.situation import Situation
 from agent.decide.table import RULES
 from agent.model.decision.actions import AlertOperator, StartEtcd
 from agent.model.hold import Hold
@@ -31,6 +32,12 @@ each_fault = pytest.mark.parametrize(
 def test_it_names_rules_up_to_the_restart() -> None:
     names = [each.name for each in RULES]
     assert {*FENCING, *RESTARTS, *SKIPPED} <= set(names[: names.index("restart-in-place") + 1])
+
+
+def test_without_a_fault_the_decisions_pass_unchanged() -> None:
+    decisions = [STOPPED.decided, cluster.a_fenced_member().decided]
+    situation = Situation(*STOPPED.values, STOPPED.observed.disk, STOPPED.observed.process)
+    assert list(past_bucket_faults(situation, iter(decisions))) == decisions
 
 
 @each_fault

@@ -67,6 +67,14 @@ def test_any_other_instance_alerts(example: Example) -> None:
     assert example.action_as(actions.AlertOperator).reason is Reason.DISK_FAILS
 
 
+def test_the_alert_fills_the_pause_after_a_request() -> None:
+    example = refused(a_member())
+    request = Attempt(actions.AskToBeReplaced(), actions.Outcome.DONE, NOW)
+    asked = replace(example, memory=replace(example.memory, attempts=example.memory.attempts.after(request)))
+    assert asked.rule == "unwritable-disk"
+    assert asked.action_as(actions.AlertOperator).reason is Reason.DISK_FAILS
+
+
 def test_only_an_instance_whose_disk_is_not_needed_is_to_be_terminated() -> None:
     example = refused(a_member()).with_policy(replace_unhealthy=False)
     assert orders(example) == [f"repair {B}", f"or terminate {B}"], "without a hook, its kept volume would move on"

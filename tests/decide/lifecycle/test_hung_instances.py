@@ -406,6 +406,10 @@ class TestWokenMembers:
         assert [each.id for each in terminating_members(self.quorum.observed)] == [A, B]
         assert terminating_members(listing(self.quorum, D, lifecycle="InService").observed) == []
 
+    @pytest.mark.parametrize("unread", ["membership", "fleet"])
+    def test_no_agent_is_asked_without_a_quorum_or_a_listing(self, unread: str) -> None:
+        assert terminating_members(self.quorum.seeing(**{unread: TIMEOUT}).observed) == []
+
     @pytest.mark.parametrize("lifecycle", ["InService", "Terminating", "Terminating:Wait"])
     def test_a_lone_survivor_is_left_to_its_hook_once_a_snapshot_is_verified(self, lifecycle: str) -> None:
         verified = listing(WOKEN, A, lifecycle=lifecycle)

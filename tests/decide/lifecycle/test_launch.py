@@ -6,7 +6,9 @@ from dataclasses import replace
 
 import pytest
 
+from agent.decide.lifecycle.launch import complete_launch
 from agent.decide.shared.hooks import COMPLETE_EVERY
+from agent.decide.situation import Situation
 from agent.model.aws.fleet import Transition
 from agent.model.decision.actions import CompleteHook, HeartbeatHook, NoAction, PromoteMember, Wait
 from agent.model.decision.reasons import Blocker
@@ -111,6 +113,12 @@ class TestCompletingTheLaunch:
         """Otherwise no instance would be terminated in exchange, and the slot would never be free."""
         assert self.behind_a_standby().action == COMPLETE_LAUNCH
         assert self.behind_a_standby().seeing(disk=a_healthy_three().observed.disk).checks_against(COMPLETE_LAUNCH)
+
+    def test_an_instance_with_data_does_not_wait_for_that_slot(self) -> None:
+        """It restarts its member, and its hook waits for that."""
+        with_data = self.behind_a_standby().seeing(disk=a_healthy_three().observed.disk)
+        situation = Situation(*with_data.values, with_data.observed.disk, with_data.observed.process)
+        assert complete_launch(situation) is None
 
     @pytest.mark.parametrize("version", ["3.4.23", "3.6.2", "3.7.5"])
     def test_it_does_not_with_an_etcd_that_could_not_join(self, version: str) -> None:

@@ -633,6 +633,10 @@ class TestStoppedByEc2:
         leads = reclaimed(a_healthy_three(), action=SpotAction.STOP).seeing(answers=answers(A, B, C))
         assert leads.seeing(disk=Disk(None, Data.ABSENT)).decided.action != MoveLeader(MEMBERS[A])
 
+    def test_leadership_is_not_transferred_without_a_member_list(self) -> None:
+        leads = reclaimed(a_healthy_three(), action=SpotAction.STOP).seeing(answers=answers(A, B, C))
+        assert not isinstance(leads.seeing(membership=TIMEOUT).decided.action, MoveLeader)
+
     def test_the_only_voter_keeps_leadership(self) -> None:
         alone = reclaimed(a_healthy_three(), action=SpotAction.STOP)
         assert alone.seeing(membership=membership(voter(A)), answers=answers(A)).action == NoAction()

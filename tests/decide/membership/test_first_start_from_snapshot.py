@@ -96,6 +96,10 @@ def test_a_source_that_names_its_writers_version_is_judged_by_its_file() -> None
     assert ready_to_restore().seeing(source_manifest=labelled, disk=disk).action == BeginTask(RESTORE)
 
 
+def test_the_restore_is_tried_if_the_sources_version_is_unknown() -> None:
+    assert with_the_source(source_manifest=TIMEOUT).action == BeginTask(RESTORE)
+
+
 class TestFailures:
     def test_the_wait_shows_the_progress(self) -> None:
         fetching = ready_to_restore().seeing(work=TaskRunning(FetchSource(manifest()), NOW, 7_000_000))

@@ -12,6 +12,7 @@ import pytest
 from agent.decide.polling import waiting_interval
 from agent.decide.shared.large_fleet import REPORTS_SKIPPED, min_fleet_interval, queue_position
 from agent.loop.facts import Reads, facts_to_read
+from agent.model.aws.fleet import InstanceState
 from agent.model.decision.actions import FileReport
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED
@@ -68,6 +69,11 @@ def test_an_instance_that_has_or_starts_a_member_does_not_queue() -> None:
 def test_each_group_and_lifecycle_state_has_its_own_queue(changes: dict[str, str]) -> None:
     example = behind(cluster.a_new_instance(), 100, **changes)
     assert queue_position(example.observed, example.memory) == 0
+
+
+def test_stopped_instances_do_not_make_a_fleet_large() -> None:
+    example = behind(cluster.a_new_instance(), 100, state=InstanceState.STOPPED)
+    assert queue_position(example.observed, example.memory) is None
 
 
 def test_an_agent_at_the_end_of_the_queue_only_reports() -> None:

@@ -364,3 +364,11 @@ class TestReleasing:
         )
         assert "healthy voter" in text_of(Refusal, scene.but(silent=OWN[:1]).next(TAKE_OVER))
         assert "healthy voter" in text_of(Refusal, sharing(Phase.SHARED, *new, own=OWN[:2]).next(TAKE_OVER))
+
+
+@pytest.mark.parametrize(
+    ("phase", "has_begun"),
+    [(None, False), (Phase.SHARED, False), (Phase.TAKING_OVER, True), (Phase.TAKEN_OVER, True)],
+)
+def test_a_goal_has_begun_only_in_its_own_phases(phase: Phase | None, has_begun: bool) -> None:
+    assert Goal.TAKE_OVER.has_begun(phase) is has_begun
