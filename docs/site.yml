@@ -46,7 +46,9 @@ nav:
           - Your own machine: tasks/own-machine.md
           - Status: tasks/status.md
           - Everyday work: tasks/everyday.md
+          - Change a cluster: tasks/change.md
           - Upgrades: tasks/upgrade.md
+          - Remove a cluster: tasks/remove.md
       - Recover:
           - Backups: tasks/backups.md
           - Restore from a backup: tasks/restore.md

@@ -191,7 +191,7 @@ def test_the_removal_of_production_deletes_only_the_ca_of_the_destroyed_cluster(
     (tmp_path / "terraform.tfvars").write_text(f'{variable}    = "staging"\nregion  = "eu-north-1"\n')
     (tmp_path / "image.auto.tfvars").write_text('image_id = "ami-1"\n')
     aws = 'case $2 in get-*) echo "$4/ca";; *) echo "$AWS_REGION $4";; esac'
-    said = pasted("production.md#remove-it-all", tmp_path, aws=aws, terraform=f"[ $1 != {failing} ]")
+    said = pasted("remove.md#remove-it-all", tmp_path, aws=aws, terraform=f"[ $1 != {failing} ]")
     assert said == ("eu-north-1 /etcd-asg-agent/staging/ca\neu-north-1 ami-1\n" if deletes else "")
 
 
@@ -217,7 +217,7 @@ def test_the_example_does_not_overwrite_a_main_tf(tmp_path: Path) -> None:
 
 def test_the_update_is_watched_in_the_clusters_region(tmp_path: Path) -> None:
     prints = "echo $AWS_REGION $AWS_DEFAULT_REGION"
-    said = pasted("production.md#update", tmp_path, block=2, **{"aws": prints, "etcd-asg-agent": prints})
+    said = pasted("change.md#update", tmp_path, block=2, **{"aws": prints, "etcd-asg-agent": prints})
     assert said == "eu-west-1 eu-west-1\n" * 2
 
 
@@ -237,7 +237,7 @@ def test_the_update_can_be_repeated_and_reverted_and_takes_only_the_clones_commi
         touch image.auto.tfvars image-options.json; git add .; git commit -qm cluster
         cd ~/clone; git init -q; git commit -qm new --allow-empty; git rev-parse HEAD
     """).strip()
-    _, applies, _, goes_back = blocks_to_run("production.md#update", "production.md#go-back")
+    _, applies, _, goes_back = blocks_to_run("change.md#update", "change.md#go-back")
     main_tf = tmp_path / "infra/etcd/main.tf"
 
     assert typed(f"cd clone\n{applies.script * 2}").count("terraform apply") == 2

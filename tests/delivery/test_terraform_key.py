@@ -32,7 +32,7 @@ OPERATOR = f"arn:aws:iam::{ACCOUNT}:role/ops"
 AUTHORITY = "/etcd-asg-agent/prod/000001/authority"
 
 
-@runs("terraform.md#destroy")
+@runs("remove.md#destroy")
 @pytest.mark.parametrize("toolchain", [OLDEST, NEWEST], ids=str)
 def test_backups_stay_readable_and_private_until_a_forced_destroy(
     blocks: Blocks, toolchain: Toolchain, tmp_path: Path

@@ -21,12 +21,12 @@ GROUP = 'module.etcd.aws_autoscaling_group.this["prod"]'
 
 @runs(
     "terraform.md#if-instances-do-not-launch",
-    "terraform.md#change-a-live-cluster",
+    "change.md#change-a-live-cluster",
     "terraform.md#protect-the-group-from-deletion",
     "terraform.md#retain-an-instance-whose-hook-times-out",
 )
 def test_a_live_cluster_is_changed_and_protected(blocks: Blocks, tmp_path: Path) -> None:
-    shows_reasons, changes_hook, untaints, protects, retains = blocks
+    shows_reasons, untaints, changes_hook, protects, retains = blocks
     aws, terraform = aws_cli(), example_in(tmp_path)
     with running_lab(strict_account(), tmp_path / "lab") as lab:
         environment = {

@@ -50,7 +50,7 @@ FILLS = "for n in $(seq 400); do head -c 75000 /dev/urandom | base64 | etcdctl p
     "production.md#3-create-the-cluster",
     "production.md#4-test-the-alarms",
     "production.md#5-add-a-client",
-    "production.md#remove-it-all",
+    "remove.md#remove-it-all",
     "terraform.md#protect-the-group-from-deletion",
     prometheus.CA_SECTION,
     "operate.md#the-database-is-full",

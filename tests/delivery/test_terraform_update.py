@@ -38,9 +38,7 @@ touch "$6/etcd-asg-agent_0.4.0-1~debian12_amd64.deb"' >packer/package/build
 """
 
 
-@runs(
-    "production.md#2-build-the-image", "production.md#5-add-a-client", "production.md#update", "production.md#go-back"
-)
+@runs("production.md#2-build-the-image", "production.md#5-add-a-client", "change.md#update", "change.md#go-back")
 @pytest.mark.tier("release")
 def test_an_update_from_0_4_0_and_back_keeps_the_login_and_the_data(blocks: Blocks, user: User) -> None:
     step_2, adds_client, builds, applies, watches, goes_back = blocks

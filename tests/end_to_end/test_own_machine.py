@@ -36,7 +36,7 @@ from tests.kit.manual.pages import tokens
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 PAGES = (
-    *("operate.md", "troubles.md", "recovery.md", "everyday.md"),
+    *("operate.md", "troubles.md", "recovery.md", "everyday.md", "status.md#see-what-changed"),
     *(f"restore.md#{begins}" for begins in ("from-a", "to-a-point", "over-a", "if-recover", "locks", "checks")),
     *(f"rare-cases.md#{begins}" for begins in ("volumes", "all-disks", "data-restored")),
 )

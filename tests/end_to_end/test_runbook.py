@@ -87,7 +87,7 @@ PRINTS = {
     "operate.md#prometheus-reaches-no-agent": r"(is healthy.*){3}",
     "operate.md#etcd-reports-corruption": r"HASH.*IS LEADER",
     "operate.md#a-disk-is-full": r"Mounted on.*/disk/data\n",
-    "everyday.md#see-what-changed": r"generation 1",
+    "status.md#see-what-changed": r"generation 1",
     "security.md#the-instance-role": r"arn:aws:s3:::acme-etcd/etcd/prod/",
 }
 """The sections whose blocks change nothing, with a pattern for what each prints on a healthy cluster."""
