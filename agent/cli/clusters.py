@@ -159,7 +159,7 @@ def _print_table(overviews: Iterator[Overview], name_width: int) -> None:
 
     console.say(line(overview.COLUMNS))
     for cluster in overviews:
-        print_text(Text(line(overview.cells(cluster)), overview.tone(cluster)))
+        print_text(Text(line(overview.cells(cluster)), overview.tone(cluster), wraps=False))
 
 
 def _print_json(region: str, overviews: Iterator[Overview]) -> None:

@@ -30,7 +30,8 @@ from agent.model.policy import Policy
 from agent.model.round import Round
 from agent.model.units import duration, timestamp_in
 from agent.summary.assembly import summarise
-from agent.summary.display.document import reasons, summary_in, unknown_facts
+from agent.summary.display.agent_facts import reasons, unknown_facts
+from agent.summary.display.document import summary_in
 from agent.summary.evidence import Evidence
 from agent.summary.intake.rounds import Roster, facts_of, view_of
 from agent.summary.values import AgentState, Volumes

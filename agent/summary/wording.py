@@ -47,7 +47,9 @@ class Text(NamedTuple):
 
     text: str
     tone: Tone = Tone.PLAIN
-    is_script: bool = False  # it is to be pasted, so nothing may reword it
+    is_script: bool = False  # it is to be pasted, so nothing may reword or wrap it
+    wraps: bool = True  # False: it stays in one piece however narrow the terminal is, as a row of a table must
+    indent: int = 0  # the column in which it goes on after a wrap, if that is not below its first word
 
 
 UNKNOWN = Text("?")

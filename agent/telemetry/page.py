@@ -16,8 +16,9 @@ from typing import Any
 
 from agent.model.units import timestamp
 from agent.summary import wording
+from agent.summary.display.agent_facts import agent_facts
 from agent.summary.display.briefing import Briefing, Instruction, briefings
-from agent.summary.display.document import agent_facts, reader_in, shown_summary, without_summary
+from agent.summary.display.document import reader_in, shown_summary, without_summary
 from agent.summary.values import Row, Summary
 from agent.summary.wording import Text, Tone
 from agent.system.terminal import one_line
@@ -141,10 +142,9 @@ def _agent_facts(
     status: Mapping[str, Any], alive: tuple[bool, str], ready: tuple[bool, str]
 ) -> Iterator[tuple[str, str]]:
     """Yield the labels and the HTML of the lines about this agent."""
-    # A label may have several lines. Each is yielded with that label, and `_definitions` puts them together again.
-    for label, lines in agent_facts(status):
+    for label, line in agent_facts(status):
         # The line `runbook` names an entry, such as "docs/operate.md#etcdquorumendangered", and becomes a link to it.
-        yield from ((label, _link(line.partition("#")[2]) if label == "runbook" else _prose(line)) for line in lines)
+        yield label, _link(line.text.partition("#")[2]) if label == "runbook" else _prose(line.text)
     for label, (yes, why) in (("alive", alive), ("ready", ready)):
         yield label, f"{_text(Text('yes') if yes else Text('no', Tone.BAD))}: {escape(why)}"
 

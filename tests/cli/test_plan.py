@@ -9,7 +9,6 @@ import pytest
 
 from agent.cli.plan import plan_lines
 from agent.cli.shared.planned_round import with_reported_leader_loss
-from agent.cli.status.screen import status_lines
 from agent.model.bucket.generation import LeaderView, Report
 from agent.model.decision.actions import Outcome, Result, Wait
 from agent.model.decision.tasks import RestoreTest, TaskEnded, TaskRunning
@@ -25,6 +24,7 @@ from agent.wiring.status_client import refuse_if_busy
 from tests.kit.examples import cluster
 from tests.kit.examples.cluster import NOW, A, B, C, D, E, Example
 from tests.kit.examples.memories import memory_with
+from tests.kit.screens import agent_lines
 
 HOURS_AGO = NOW - timedelta(hours=2)
 
@@ -131,7 +131,7 @@ def test_a_safety_checks_rejection_is_shown() -> None:
 
 def test_status_shows_the_blockers_and_the_time_of_the_loss() -> None:
     played = planned(OURS)
-    found = list(status_lines(descriptions.round_status(played, judge(played, cluster.a_lost_three(A).policy))))
+    found = agent_lines(descriptions.round_status(played, judge(played, cluster.a_lost_three(A).policy)))
     assert f"    recovery waits  {D}: EC2 says running, and it has not reported" in found
     assert "   no quorum since  2026-01-01 10:00:00 UTC" in found
 
@@ -141,14 +141,14 @@ def test_status_shows_the_hint_the_work_and_what_is_unknown() -> None:
     example = cluster.a_healthy_three().seeing(work=running, fleet=Unknown(UnknownReason.TIMEOUT))
     status = descriptions.round_status(seen(example), None)
     status["decision"]["details"] = {"hint": "look"}
-    found = list(status_lines(status))
+    found = agent_lines(status)
     assert "        what to do  look" in found
     assert "              work  testing a restore, 4.8 MiB so far" in found
     assert "           unknown  EC2's instance listing: timed out" in found
 
 
 def test_status_before_the_first_round() -> None:
-    assert list(status_lines({"cluster": "prod", "decision": None, "waiting": "for the first round to end"})) == [
+    assert list(agent_lines({"cluster": "prod", "decision": None, "waiting": "for the first round to end"})) == [
         "          instance  unknown",
         "          decision  none yet",
         "           because  waiting for the first round to end",
@@ -172,9 +172,9 @@ def test_a_hold_is_shown_above_the_decision() -> None:
     held = seen(cluster.a_healthy_three().remembering(hold=Hold("anna", "we move the volumes", NOW)))
     assert "              HELD  held by anna since 2026-01-01 12:00:00 UTC: we move the volumes" in lines(held)
     told = descriptions.round_status(held, None)
-    assert "              HELD  by anna: we move the volumes" in list(status_lines(told))
+    assert "              HELD  by anna: we move the volumes" in agent_lines(told)
     assert not any(
-        "HELD" in each for each in status_lines(descriptions.round_status(seen(cluster.a_healthy_three()), None))
+        "HELD" in each for each in agent_lines(descriptions.round_status(seen(cluster.a_healthy_three()), None))
     )
     unread = seen(cluster.a_healthy_three().remembering(hold=Unknown(UnknownReason.TIMEOUT, "no answer")))
     assert descriptions.round_status(unread, None)["hold"]["unknown"]["why"] == "timeout"

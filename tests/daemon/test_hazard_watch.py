@@ -9,7 +9,6 @@ from datetime import timedelta
 
 import pytest
 
-from agent.cli.status.screen import status_lines
 from agent.daemon.hazard_watch import HazardWatch
 from agent.model.aws.fleet import Fleet, Group
 from agent.model.aws.hazards import AwsSettings, GroupSettings, Hazard, HealthyRange
@@ -22,6 +21,7 @@ from agent.telemetry.reporter import Reporter
 from agent.wiring.call_counter import count_refusals_separately
 from tests.kit.examples.memories import memory_with
 from tests.kit.examples.rounds import HEALTHY, POLICY, metric_value, round_of
+from tests.kit.screens import agent_lines
 from tests.summary.scene import Scene
 
 ETCD = Group("etcd", 3)
@@ -126,7 +126,7 @@ def reporter(metrics: Metrics) -> Reporter:
 def shown(reporter: Reporter) -> list[str]:
     status = plain(reporter.status())
     assert isinstance(status, dict)
-    return [line.strip() for line in status_lines(status)]
+    return [line.strip() for line in agent_lines(status)]
 
 
 def test_a_hazard_is_logged_once_each_time_it_appears(reporter: Reporter, caplog: pytest.LogCaptureFixture) -> None:

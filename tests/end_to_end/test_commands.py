@@ -169,7 +169,7 @@ def test_plan_shows_a_removal_without_doing_it(calm: Lab) -> None:
 @pytest.mark.tier("release")
 def test_status_asks_the_agent_on_this_instance(calm: Lab) -> None:
     instance = calm.instances()[0]
-    done = on(instance, "status")
+    done = on(instance, "status", "-v")
     assert done.returncode == 0
     assert instance.id in done.stdout
     assert re.search(r"^ +decision  no action is needed", done.stdout, re.MULTILINE), done.stdout

@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from agent.cli.status.screen import status_lines
 from agent.telemetry.versions import version_notes
 from tests.kit.examples import cluster as told
 from tests.kit.examples.memories import memory_with
 from tests.kit.examples.rounds import HEALTHY, POLICY, round_of
+from tests.kit.screens import agent_lines
 
 
 def notes(version: str, snapshot_by: str, extra: tuple[tuple[str, str], ...] = (), **status: Any) -> str:
@@ -17,7 +17,7 @@ def notes(version: str, snapshot_by: str, extra: tuple[tuple[str, str], ...] = (
     played = round_of(replace(HEALTHY, etcd_version=version, local=local))
     played = replace(played, memory=memory_with(manifest=told.manifest(etcd_version=snapshot_by)))
     found = version_notes(played, replace(POLICY, etcd_extra=extra))
-    return "\n".join(status_lines({"version_notes": found})).partition("etcd version")[2]
+    return "\n".join(agent_lines({"version_notes": found})).partition("etcd version")[2]
 
 
 def test_a_good_version_has_no_notes() -> None:

@@ -18,6 +18,7 @@ from __future__ import annotations
 import argparse
 import json
 import os
+import shutil
 import sys
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, redirect_stderr, suppress
@@ -186,6 +187,14 @@ def print_in(colour: Colour | None, line: str) -> None:
     unfiltered(sys.stdout).write(f"\x1b[{colour}m" if coloured else "")
     sys.stdout.write(one_line(line))
     _write(["\x1b[0m\n" if coloured else "\n"], unfiltered(sys.stdout))
+
+
+def terminal_width() -> int | None:
+    """Return how many columns standard output has now, or None if it is no terminal or does not know its size."""
+    if not sys.stdout.isatty():
+        return None
+    # `COLUMNS` overrides the terminal's own size. A serial console reports 0 columns.
+    return shutil.get_terminal_size(fallback=(0, 0)).columns or None
 
 
 def clear_screen() -> None:

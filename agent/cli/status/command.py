@@ -16,7 +16,7 @@ from agent.cli.shared import console
 from agent.cli.shared.colours import print_text
 from agent.cli.shared.exit_codes import EXIT_FAILED
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
-from agent.cli.status.screen import Shown, screen
+from agent.cli.status.screen import Layout, Shown, screen
 from agent.model.faults import Unavailable
 from agent.settings.schema import Settings
 from agent.summary.display.document import summary_in
@@ -37,6 +37,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.description = DESCRIPTION
     add_settings_arguments(parser)
     parser.add_argument("--json", action="store_true", help="print JSON; with --watch, one line each time")
+    more = "also show an idle agent's decision, and every hazard during an incident"
+    parser.add_argument("-v", "--verbose", action="store_true", help=more)
     mode = parser.add_mutually_exclusive_group()
     codes = "exit with 0 if healthy, 3 if degraded, 4 without a quorum, 1 if unknown or the agent is down"
     mode.add_argument("--check", action="store_true", help=codes)
@@ -80,6 +82,8 @@ def _statuses(settings: Settings, args: argparse.Namespace) -> Iterator[Shown]:
     """Yield a fresh status each time: the local agent's if it answers, and otherwise that of `Fallback`."""
     fallback = None  # made when it is first needed, and kept, so that `--watch` reuses its session of AWS
     while True:
+        layout = Layout(args.verbose, console.terminal_width())  # anew, because a watched window may be resized
+
         # `local` is one of three things:
         # - a dictionary: the local agent's status;
         # - Unavailable: why that agent did not answer;
@@ -90,13 +94,13 @@ def _statuses(settings: Settings, args: argparse.Namespace) -> Iterator[Shown]:
             ours = settings.cluster.name
             theirs = local.get("cluster", settings.cluster.name)
             mismatch = f"the agent at http.listen is of cluster {theirs}, but the settings name {ours}"
-            yield Shown(local, screen(local), warning="" if theirs == ours else mismatch)
+            yield Shown(local, screen(local, layout=layout), warning="" if theirs == ours else mismatch)
             continue
 
         from agent.cli.status.fallback import Fallback  # late, because it imports the rules and the clients
 
         fallback = fallback or Fallback(settings, args)
-        yield fallback.status(local)
+        yield fallback.status(local, layout)
 
 
 def _ask_local_agent(settings: Settings) -> dict[str, Any] | Unavailable:

@@ -14,7 +14,7 @@ import argparse
 from agent.cli.shared.planned_round import plan_round, unlisted
 from agent.cli.shared.remote_cluster import is_outside, reader_of
 from agent.cli.status.remote import remote_status
-from agent.cli.status.screen import Shown, screen
+from agent.cli.status.screen import Layout, Shown, screen
 from agent.daemon.summary.clients import summary_clients
 from agent.daemon.summary.summariser import Summariser
 from agent.host import history_file
@@ -38,7 +38,7 @@ class Fallback:
         self._wiring = Wiring(settings)
         self._reader = reader_of(args, settings)  # rewords an agent's advice for a machine that is no instance
 
-    def status(self, local_error: Unavailable | None) -> Shown:
+    def status(self, local_error: Unavailable | None, layout: Layout) -> Shown:
         """Return the status, with `trouble` set if the command is to fail.
 
         `local_error` is why no agent answers at `http.listen`. It is None if the cluster was named (`--cluster`),
@@ -46,7 +46,7 @@ class Fallback:
         """
         # Off an instance. For a named cluster, or if another agent has answered, the remote status is the result.
         if local_error is None or is_outside(self._wiring):
-            shown = remote_status(self._wiring, self._reader)
+            shown = remote_status(self._wiring, self._reader, layout)
             if local_error is None:
                 return shown
             if (shown.document or {}).get("instance"):  # only an agent's status names an instance
@@ -60,12 +60,12 @@ class Fallback:
 
         # On an instance. If the direct read fails too, the only message is that the agent does not answer.
         try:
-            return _read_directly(self._wiring.settings, local_error)
+            return _read_directly(self._wiring.settings, local_error, layout)
         except CallError:
             return Shown(None, (), str(local_error))
 
 
-def _read_directly(settings: Settings, local_error: Unavailable) -> Shown:
+def _read_directly(settings: Settings, local_error: Unavailable, layout: Layout) -> Shown:
     """Return the status that this instance's agent would give, with `local_error` as the reason why the command fails.
 
     This changes nothing. Raise Unavailable if IMDS does not answer.
@@ -96,4 +96,4 @@ def _read_directly(settings: Settings, local_error: Unavailable) -> Shown:
     )
     trouble = CANNOT_SERVE_HTTPS if settings.http.tls and lacks_certificate else str(local_error)
     # The warning from `unlisted` says that members may be missing, if EC2 did not list the instances.
-    return Shown(status, screen(status), trouble, unlisted(planned.observation))
+    return Shown(status, screen(status, layout=layout), trouble, unlisted(planned.observation))

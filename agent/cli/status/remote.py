@@ -13,7 +13,7 @@ from typing import Any
 
 from agent.cli.shared.on_an_instance import session_line
 from agent.cli.shared.remote_cluster import Agents, as_observation, look, read_fleet
-from agent.cli.status.screen import Shown, fact_lines, screen, verdict_lines
+from agent.cli.status.screen import Layout, Shown, fact_lines, screen, table_lines, verdict_lines
 from agent.model.aws.fleet import UP, Fleet
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.log_archive import ListedChunk
@@ -24,14 +24,13 @@ from agent.model.policy import Policy
 from agent.model.units import counted, duration, timestamp
 from agent.settings.schema import Settings
 from agent.summary import wording
+from agent.summary.display.agent_facts import unknown_facts
 from agent.summary.display.deciding_agent import Status, reaches_quorum
-from agent.summary.display.document import unknown_facts
 from agent.summary.display.remote_wording import Reader
 from agent.summary.intake.rounds import MAX_INSTANCES
 from agent.summary.values import Summary
 from agent.summary.without_agents import AwsState
 from agent.summary.wording import Text, Tone
-from agent.system.layout import table
 from agent.telemetry.json_values import plain
 from agent.telemetry.recovery import report_line
 from agent.wiring.clients import Wiring
@@ -39,7 +38,7 @@ from agent.wiring.clients import Wiring
 ONLY_AGENTS_KNOW = "the members, their leader and versions, and what would be lost: only the agents know them"
 
 
-def remote_status(wiring: Wiring, reader: Reader) -> Shown:
+def remote_status(wiring: Wiring, reader: Reader, layout: Layout) -> Shown:
     """Return the status for a machine that is no instance. It has `trouble` only if nothing at all could be read."""
     sight = look(wiring, read_fleet(wiring))
     agents = sight.agents
@@ -52,13 +51,13 @@ def remote_status(wiring: Wiring, reader: Reader) -> Shown:
         # With a quorum, the summary already shows the state of the agents that did not answer this command.
         unanswered = {} if reaches_quorum(status) else agents.unanswered
         document = {**status, "unanswered": plain(unanswered)}
-        lines = [*screen(status, reader), *_unanswered(unanswered)]
+        lines = [*screen(status, reader, layout), *_unanswered(unanswered)]
     else:
         assert summary is not None and state is not None  # noqa: PT018 - without an agent, `look` makes both from AWS
         document = _document(wiring.policy, summary, state, agents)
         lines = [
             *verdict_lines(summary, reader),
-            *_instances(state),
+            *_instances(state, layout.width),
             *fact_lines(_facts(summary, state, document, wiring.policy)),
         ]
         lines += _unanswered(agents.unanswered)
@@ -70,7 +69,7 @@ def remote_status(wiring: Wiring, reader: Reader) -> Shown:
     if "summary" in document:
         document["summary"] = reader.summary(document["summary"])
     hold_reasons = [hold.why for hold in summary.holds or ()] if summary else []
-    lines = [line if line.is_script else Text(reader.text(line.text, hold_reasons), line.tone) for line in lines]
+    lines = [line if line.is_script else line._replace(text=reader.text(line.text, hold_reasons)) for line in lines]
     return Shown(document, [*lines, *_log_in(summary, wiring.settings)], trouble)
 
 
@@ -85,7 +84,7 @@ def _log_in(summary: Summary | None, settings: Settings) -> Iterator[Text]:
     advice = summary.advice if summary else ()
     steps = (step for step in advice if step.do is Do.RUN or "`etcd-asg-agent " in step.what)
     names = dict.fromkeys(name for step in steps for name in step.instances if is_instance_id(name))
-    return fact_lines(("log in", Text(session_line(settings, name))) for name in names)
+    return fact_lines(("log in", Text(session_line(settings, name), wraps=False)) for name in names)
 
 
 def _document(policy: Policy, summary: Summary, state: AwsState, agents: Agents) -> dict[str, Any]:
@@ -98,7 +97,7 @@ def _document(policy: Policy, summary: Summary, state: AwsState, agents: Agents)
     return document | {"unanswered": plain(agents.unanswered)}
 
 
-def _instances(state: AwsState) -> Iterator[Text]:
+def _instances(state: AwsState, width: int | None) -> Iterator[Text]:
     """Yield the table of the fleet's instances, which takes the place of the table of members."""
     fleet = state.observed.fleet
     now = state.observed.wall
@@ -110,20 +109,17 @@ def _instances(state: AwsState) -> Iterator[Text]:
     shown = sorted(listed[:MAX_INSTANCES], key=lambda instance: instance.id)
     rows = [
         (
-            instance.id,
-            instance.zone,
-            instance.state.value,
-            instance.lifecycle,
-            instance.private_ip or instance.ipv6,
-            f"{duration(now - instance.launched_at)} ago",
+            Text(instance.id),
+            Text(instance.zone),
+            Text(instance.state.value, Tone.PLAIN if instance.state in UP else Tone.WARNING),
+            Text(instance.lifecycle or "-"),
+            Text(instance.private_ip or instance.ipv6 or "-"),
+            Text(f"{duration(now - instance.launched_at)} ago"),
         )
         for instance in shown
     ]
 
-    heading, *lines = table([("instance", "zone", "EC2", "in its group", "address", "launched"), *rows])
-    yield Text(heading)
-    for line, instance in zip(lines, shown, strict=True):
-        yield Text(line, Tone.PLAIN if instance.state in UP else Tone.WARNING)
+    yield from table_lines(("instance", "zone", "EC2", "in its group", "address", "launched"), rows, width)
     if len(listed) > len(shown):
         yield Text(f"{counted(len(listed) - len(shown), 'more is', 'more are')} left out.")
 

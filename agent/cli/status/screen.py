@@ -2,25 +2,38 @@
 
 From top to bottom, the screen has the verdict with its advice, the further problems, the table of members, labelled
 facts about the cluster, the agent's own work, and the last changes. `agent.summary` chooses the words. Each line is a
-`Text`, whose tone says how bad its news is.
+`Text`, whose tone says how bad its news is. Lines are wrapped only when they are printed (`print_text`), because
+`remote.py` may still reword them.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 from typing import Any, NamedTuple
 
+from agent.model.change import Change
 from agent.model.units import timestamp
 from agent.summary import wording
+from agent.summary.display.agent_facts import agent_facts
 from agent.summary.display.briefing import Instruction, briefings
-from agent.summary.display.document import agent_facts, reader_in, shown_summary, without_summary
+from agent.summary.display.document import reader_in, shown_summary, without_summary
 from agent.summary.display.remote_wording import Reader
 from agent.summary.values import Summary
 from agent.summary.wording import Text, Tone
-from agent.system.layout import labelled, table
+from agent.system.layout import BESIDE_A_LABEL, columns_that_fit, labelled, table
 
 CHANGES_SHOWN = 3
+
+
+class Layout(NamedTuple):
+    """How much the screen shows, and in how much room."""
+
+    verbose: bool = False  # also what `agent_facts` leaves out as beside the point
+    width: int | None = None  # of the terminal; None: there is no limit, as in a pipe
+
+
+PIPED = Layout()
 
 
 class Shown(NamedTuple):
@@ -32,7 +45,7 @@ class Shown(NamedTuple):
     warning: str = ""  # printed after the status too, but does not make the command fail
 
 
-def screen(status: Mapping[str, Any], reader: Reader | None = None) -> Iterator[Text]:
+def screen(status: Mapping[str, Any], reader: Reader | None = None, layout: Layout = PIPED) -> Iterator[Text]:
     """Yield the lines for an agent's `/status`: the cluster's summary, that agent's own work, and the last changes.
 
     The first line is the verdict, and the second the first step of the advice. `reader` says for which machine the
@@ -42,33 +55,47 @@ def screen(status: Mapping[str, Any], reader: Reader | None = None) -> Iterator[
     if summary is None:
         yield from (Text(without_summary(status), Tone.WARNING), Text(""))
     else:
-        yield from _cluster(summary, reader or reader_in(status))
+        yield from _cluster(summary, reader or reader_in(status), layout.width)
 
     if status.get("agent_down"):  # set by `fallback.py`, which has made this status in the agent's place
         yield Text("The agent here does not answer, so this command read etcd, EC2 and the bucket itself.", Tone.BAD)
     else:
-        yield from map(Text, status_lines(status))
+        yield from fact_lines(agent_facts(status, verbose=layout.verbose))
 
     if summary is not None:
         latest = reversed(summary.changes[-CHANGES_SHOWN:])
-        changes = (f"{timestamp(change.at, summary.at)}  {change.text}" for change in latest)
-        yield from map(Text, labelled("last changes", changes))
+        yield from fact_lines(("last changes", _change(change, summary)) for change in latest)
 
 
-def _cluster(summary: Summary, reader: Reader) -> Iterator[Text]:
+def _change(change: Change, summary: Summary) -> Text:
+    """Return a change behind its time. A wrapped text goes on beside the time."""
+    time = f"{timestamp(change.at, summary.at)}  "
+    return Text(time + change.text, indent=len(time))
+
+
+def _cluster(summary: Summary, reader: Reader, width: int | None) -> Iterator[Text]:
     """Yield the summary's lines: the verdict and problems, the table of members, then the labelled facts."""
     yield from verdict_lines(summary, reader)
     if summary.members:
         rows = [wording.cells(member, summary) for member in summary.members]
-        heading, *lines = table([wording.COLUMNS, *([cell.text for cell in row] for row in rows)])
-        yield Text(heading)
-        for line, row in zip(lines, rows, strict=True):
-            # A row has the tone of its worst cell. `Tone` lists its values from plain to bad.
-            yield Text(line, max((cell.tone for cell in row), key=list(Tone).index))
+        yield from table_lines(wording.COLUMNS, rows, width)
         if age_note := wording.table_note(summary):
             yield Text(age_note)
         yield Text("")
     yield from fact_lines(wording.facts(summary))
+
+
+def table_lines(columns: Sequence[str], rows: Sequence[Sequence[Text]], width: int | None) -> Iterator[Text]:
+    """Yield a table. If it is too wide, its last columns follow in a further table, beside the first column again."""
+    texts = [columns, *([cell.text for cell in row] for row in rows)]
+    # A row has the tone of its worst cell. `Tone` lists its values from plain to bad.
+    tones = [Tone.PLAIN, *(max((cell.tone for cell in row), key=list(Tone).index) for row in rows)]
+
+    for number, chosen in enumerate(columns_that_fit(texts, width)):
+        if number:
+            yield Text("")
+        lines = table([row[column] for column in chosen] for row in texts)
+        yield from (Text(line, tone, wraps=False) for line, tone in zip(lines, tones, strict=True))
 
 
 def verdict_lines(summary: Summary, reader: Reader) -> list[Text]:
@@ -82,10 +109,10 @@ def verdict_lines(summary: Summary, reader: Reader) -> list[Text]:
         *_instructions(first.alternatives),
     ]
     if first.entry is not None:  # the name of the problem's entry in the runbook
-        lines.append(Text(f"More: etcd-asg-agent runbook {first.entry}"))
+        lines.append(Text(f"More: etcd-asg-agent runbook {first.entry}", wraps=False))
 
     for briefing in further:
-        lines.append(Text(f"Also: {briefing.headline}", Tone.WARNING))
+        lines.append(Text(f"Also: {briefing.headline}", Tone.WARNING, indent=len("Also: ")))
         lines += _instructions((*briefing.steps, *briefing.alternatives), indent="  ")
 
     if lines[-1].text:  # a script ends with an empty line already
@@ -108,10 +135,5 @@ def fact_lines(facts: Iterable[tuple[str, Text]]) -> Iterator[Text]:
     for label, same in groupby(facts, key=lambda fact: fact[0]):
         texts = [text for _, text in same]
         lines = labelled(label, (text.text for text in texts))  # one line for each text
-        yield from (Text(line, text.tone) for line, text in zip(lines, texts, strict=True))
-
-
-def status_lines(status: Mapping[str, Any]) -> Iterator[str]:
-    """Yield the lines about the agent whose status it is."""
-    for label, lines in agent_facts(status):
-        yield from labelled(label, lines)
+        for line, text in zip(lines, texts, strict=True):
+            yield text._replace(text=line, indent=BESIDE_A_LABEL + text.indent)

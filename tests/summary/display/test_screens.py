@@ -68,8 +68,6 @@ Last known members, confirmed 4 min ago. EC2 was read 4 min ago.
       restore test  passed 65 min ago
               hold  none (read 4 min ago)
           instance  i-b
-          decision  no action is needed
-           because  all is well
       last changes  09:00:00 UTC  generation 1 was created as the first cluster
 """
 
@@ -160,6 +158,32 @@ def test_colour(scene: Scene, environment: dict[str, str], coloured: bool) -> No
         printed, _ = on_a_terminal(status(port), b"last changes", 1, **environment)
     assert printed.startswith(b"\x1b[32mHealthy" if coloured else b"Healthy")
     assert (b"\x1b" in printed) is coloured
+
+
+def test_a_terminal_gets_wrapped_prose_and_whole_commands(scene: Scene) -> None:
+    scene.loses(C)
+    with serving(scene) as port:
+        printed, _ = on_a_terminal(status(port), b"cluster\r\n", COLUMNS="44", NO_COLOR="1")
+    lines = printed.decode().splitlines()
+    assert [line for line in lines if len(line) > 44] == [
+        "    # with the AWS credentials of an operator",
+        "    aws ec2 start-instances --instance-ids i-c",
+        "More: etcd-asg-agent runbook EtcdMemberMissing",
+        "                    snapshots.archive_interval",  # one word
+    ]
+    assert "             zones  losing zone-a or zone-b" in lines
+    assert "                    costs the quorum" in lines
+    assert "instance  zone    EC2      role    behind" in lines
+    assert "instance  database          etcd" in printed.decode()
+
+
+def test_a_pipe_gets_whole_lines(scene: Scene) -> None:
+    scene.loses(C)
+    with serving(scene) as port:
+        command = [sys.executable, "-m", "agent.cli", *status(port, "-v")]
+        piped = subprocess.run(command, env={**os.environ, "COLUMNS": "44"}, capture_output=True, text=True, check=True)
+    assert "Clients are served, but one more failed voter costs the quorum." in piped.stdout.splitlines()
+    assert "decision  no action is needed" in piped.stdout
 
 
 def test_watch_redraws_until_it_is_interrupted(scene: Scene) -> None:

@@ -21,7 +21,7 @@ from agent.model.etcd.members import UnmanagedMember
 from agent.model.hold import Hold, from_tag
 from agent.model.ids import ClientUrl, InstanceId, MemberId, PeerUrl
 from agent.model.policy import Policy
-from agent.summary.display.document import agent_facts
+from agent.summary.display.agent_facts import agent_facts
 from agent.summary.evidence import Evidence
 from agent.summary.intake.rounds import Roster
 from agent.summary.problems import quorum

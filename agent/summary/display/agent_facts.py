@@ -1,0 +1,197 @@
+"""Chooses and words the lines of `status` about the answering agent itself, from the JSON of its `/status`.
+
+These are the fields that are read here. An older agent may lack any of them.
+
+- `instance`, `observation`, `decision` and `hold`: the agent's last round;
+- `recovery`: the state of its proof of loss. It is present only while the agent tries to prove one;
+- `hazards`: the settings in AWS that endanger the quorum;
+- `version_notes`: lines about etcd's version.
+
+The verdict and its advice stand above these lines. What would distract from that advice shows only with `verbose`: the
+decision of an agent that has nothing to do, and during an incident the hazards that cannot make it worse.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from agent.model.aws.hazards import needs_an_administrator
+from agent.model.decision import plain_names
+from agent.model.etcd.cluster import quorum_of
+from agent.model.known import UnknownReason, cause_in_words
+from agent.model.units import counted, size, timestamp_in
+from agent.summary.display.document import summary_in
+from agent.summary.problem_kinds import Kind
+from agent.summary.values import HandoverPhase, Health, Summary
+from agent.summary.wording import Text
+
+_NO_ACTION = "Rest"
+"""The name of the action `NoAction` in `/status`."""
+
+
+def agent_facts(status: Mapping[str, Any], *, verbose: bool = False) -> Iterator[tuple[str, Text]]:
+    """Yield the lines about the agent itself, each with its label, in the order of display.
+
+    They say what the agent does or waits for and why, which hazards it has found, and which of its reads have failed.
+    """
+    summary = summary_in(status)
+    recovery = status.get("recovery")
+    if summary is not None and summary.stands_aside:
+        recovery = None  # before an adoption or after a release, the cluster is not this fleet's to recover
+
+    for label, lines in _own_work(status, recovery, summary, verbose=verbose):
+        yield from ((label, Text(line)) for line in lines)
+
+    # A fleet that has handed its cluster over has no quorum that a hazard could endanger.
+    if summary is None or summary.phase is not HandoverPhase.HANDED_OVER:
+        yield from _hazards(status.get("hazards") or {}, incident=None if verbose else _incident(summary))
+
+    yield from (("unknown", Text(line)) for line in unknown_facts(status.get("observation") or {}, recovery))
+
+
+def _own_work(
+    status: Mapping[str, Any], recovery: Mapping[str, Any] | None, summary: Summary | None, *, verbose: bool
+) -> Iterator[tuple[str, list[str]]]:
+    """Yield each label with its lines about what the agent does. A label may have no lines."""
+    hold = status.get("hold") or {}
+    yield "instance", [status.get("instance", "unknown")]
+
+    # A summary has its own lines for the hold and for a lost quorum. Only a status without one needs them here.
+    if "who" in hold and not status.get("summary"):
+        yield "HELD", [f"by {hold['who']}: {hold['why'] or 'no reason given'}"]
+
+    # "No action is needed" is true only of this agent. Below "Start the stopped instance", it would read as a denial of
+    # that advice. Without a summary there is no advice, and the decision is all that can be shown.
+    is_idle = (status.get("decision") or {}).get("action") == _NO_ACTION
+    if verbose or summary is None or not is_idle:
+        yield from _decision(status, recovery, summary)
+    if recovery and recovery.get("since") and not status.get("summary"):
+        yield "no quorum since", [timestamp_in(recovery["since"])]
+
+    yield "work", _running_task(status.get("observation") or {})
+    yield "etcd version", list(status.get("version_notes") or ())
+
+
+def _decision(
+    status: Mapping[str, Any], recovery: Mapping[str, Any] | None, summary: Summary | None
+) -> Iterator[tuple[str, list[str]]]:
+    """Yield the last decision, its reasons, and any advice for an operator that the problems do not give already."""
+    decision = status.get("decision") or {}
+    has_no_quorum = summary is not None and summary.health is Health.NO_QUORUM
+    # The round that notices a lost quorum is slow, because its calls time out. Until it ends, the last decision still
+    # says "a quorum answers" (`decide/no_action.py`), which would contradict the verdict.
+    if has_no_quorum and decision.get("because", "").startswith("a quorum answers"):
+        yield "decision", ["none since the quorum was lost"]
+        return
+
+    yield "decision", [plain_names.activity(decision.get("action", "none yet"))]
+    waiting = f"waiting {status['waiting']}" if "waiting" in status else "-"
+    because = decision.get("because", waiting)
+
+    # Only an alert has a hint. If the summary states that alert as a problem, do not repeat its reason and its hint.
+    hint = (decision.get("details") or {}).get("hint")
+    is_in_summary = bool(hint and summary and _covers(summary, because, decision.get("runbook") or ""))
+    for label, lines in reasons(because, recovery):
+        if not is_in_summary or label != "because":
+            yield label, lines
+    yield "what to do", [hint] if hint and not is_in_summary else []
+    yield "runbook", [decision["runbook"]] if decision.get("runbook") else []
+
+
+def _covers(summary: Summary, because: str, runbook: str) -> bool:
+    """Return whether the summary states the alert that has this reason and this link to the runbook.
+
+    The problem for an alert reads "i-0abc needs an operator: REASON", so it ends with the reason. A full database is
+    the exception: the summary states it in its own, more exact words, so that alert is recognised by its link.
+    """
+    is_full_database = runbook.endswith(f"#{Kind.DATABASE_FULL.entry}")
+    return is_full_database or any(problem.what.endswith(because) for problem in summary.problems)
+
+
+def _running_task(observation: Mapping[str, Any]) -> list[str]:
+    """Return one line about the task that is running, or no line if none is."""
+    work = observation.get("work") or {}
+    if work.get("state") != "working":
+        return []
+    return [f"{plain_names.activity(work['task'])}, {size(work['bytes_done'])} so far"]
+
+
+def unknown_facts(observation: Mapping[str, Any], recovery: Mapping[str, Any] | None) -> list[str]:
+    """Return a line for each failed read, unless `reasons` prints that read as a blocker of the recovery."""
+    # A blocker's `who` names what the proof waits for. That may be a fact that could not be read.
+    blockers = {blocker["who"] for blocker in recovery["blockers"]} if recovery else set()
+    failed_reads = {
+        name: value["unknown"] for name, value in observation.items() if isinstance(value, dict) and "unknown" in value
+    }
+    causes = {
+        plain_names.fact(name): cause_in_words(read["why"], read["detail"]) for name, read in failed_reads.items()
+    }
+    return [f"{fact}: {cause}" for fact, cause in causes.items() if fact not in blockers]
+
+
+def reasons(because: str, recovery: Mapping[str, Any] | None) -> Iterator[tuple[str, list[str]]]:
+    """Yield a decision's reason, with the recovery blockers at its end moved to lines of their own."""
+    # `decide/recovery/outage.py` appends the blockers with these words.
+    yield "because", [because.partition("; recovery waits for ")[0]]
+    if recovery is not None:
+        yield "loss", ["proven: the cluster can never have a leader again"] if recovery["proven_lost"] else []
+        yield "recovery waits", [f"{blocker['who']}: {blocker['why']}" for blocker in recovery["blockers"]]
+
+
+def _incident(summary: Summary | None) -> Summary | None:
+    """Return the summary if it tells of an incident, and otherwise None. A fleet that `stands_aside` has none."""
+    is_calm = summary is None or summary.health is Health.HEALTHY or summary.stands_aside
+    return None if is_calm else summary
+
+
+def _hazards(hazards: Mapping[str, Any], incident: Summary | None) -> Iterator[tuple[str, Text]]:
+    """Yield the lines about the hazards. During an `incident`, only count those that have nothing to do with it."""
+    found = hazards.get("found") or ()
+    shown = [hazard for hazard in found if incident is None or _can_worsen(hazard, incident)]
+    for hazard in shown:
+        yield from (("hazard", line) for line in _hazard(hazard))
+    if left_out := len(found) - len(shown):
+        count = counted(left_out, "hazard has", "hazards have")
+        yield "other hazards", Text(f"{count} no bearing on this incident: see `etcd-asg-agent status -v`")
+
+    # An unread setting matters if a hazard could: the agent then cannot warn that the group may terminate the members.
+    if incident is None or _lacks_voters(incident):
+        yield from (("hazards unknown", Text(line)) for line in _unread_settings(hazards.get("unknown") or {}))
+
+
+def _can_worsen(hazard: Mapping[str, Any], incident: Summary) -> bool:
+    """Return whether this hazard can make the incident worse.
+
+    A severe hazard terminates members that fail, or keeps the agents from replacing them. So it matters as soon as a
+    voter is in trouble, but not while only the backups are. Any other hazard needs a further event to do harm, such as
+    the deletion of the group.
+    """
+    return hazard.get("severe", True) and _lacks_voters(incident)
+
+
+def _lacks_voters(summary: Summary) -> bool:
+    """Return whether a voter is missing, silent, stalled or about to stop, or whether that is unknown."""
+    voters = summary.voters
+    if voters is None or summary.health is not Health.DEGRADED:
+        return True
+    full_number = max(voters.present, voters.wanted or 0)
+    return voters.answering < full_number or voters.may_fail < full_number - quorum_of(full_number)
+
+
+def _hazard(hazard: Mapping[str, Any]) -> Iterator[Text]:
+    """Yield a hazard's fact, its consequence, the command that fixes it, and who may run that."""
+    who = "an AWS administrator" if needs_an_administrator(hazard["command"]) else "an operator"
+    yield Text(hazard["fact"])
+    yield Text(f"so:  {hazard['consequence']}", indent=len("so:  "))
+    yield Text(f"fix: {hazard['command']}", wraps=False)
+    yield Text(f"     it needs the credentials of {who}")
+
+
+def _unread_settings(unknown: Mapping[str, Any]) -> list[str]:
+    """Return one line for each cause by which settings could not be read. A read that was not made is no failure."""
+    unread_by_cause = dict[str, list[str]]()
+    for what, read in unknown.items():
+        if read["why"] != UnknownReason.NOT_ASKED:
+            unread_by_cause.setdefault(read["detail"] or cause_in_words(read["why"], ""), []).append(what)
+    return [f"{', '.join(unread)}: {cause}" for cause, unread in unread_by_cause.items()]

@@ -1,0 +1,79 @@
+"""Which of its own lines an agent shows below the verdict."""
+
+import pytest
+
+from agent.model.hold import Hold
+from agent.summary.values import AgentState
+from agent.telemetry.json_values import plain
+from tests.kit.examples.cluster import NOW, A, C
+from tests.kit.screens import agent_lines
+
+IDLE = {"action": "Rest", "because": "a quorum answers (2 of 3 voters needed)"}
+HAZARDS = {
+    "found": [
+        {"fact": "judged by ELB", "consequence": "all are terminated", "command": "aws a", "severe": True},
+        {"fact": "no deletion protection", "consequence": "it can go", "command": "aws b", "severe": False},
+    ],
+    "unknown": {"the group's lifecycle hooks": {"why": "denied", "detail": "it is not allowed"}},
+}
+
+
+def shown(scene, *, verbose=False, **fields):
+    return "\n".join(agent_lines({"summary": plain(scene.summary()), **fields}, verbose=verbose))
+
+
+def test_an_idle_agent_shows_its_decision_only_on_request(scene):
+    scene.loses(C)
+    assert "decision" not in shown(scene, decision=IDLE)
+    assert "a quorum answers" not in shown(scene, decision=IDLE)
+    assert "decision  no action is needed" in shown(scene, decision=IDLE, verbose=True)
+
+
+@pytest.mark.parametrize("action", ["Wait", "RemoveMember", "CallHuman"])
+def test_an_agent_that_does_or_awaits_something_says_why(scene, action):
+    assert "because  it is so" in shown(scene, decision={"action": action, "because": "it is so"})
+
+
+def test_a_decision_from_before_the_loss_of_the_quorum_is_not_shown(scene):
+    scene.loses(A)
+    scene.loses(C)
+    assert "decision  none since the quorum was lost" in shown(scene, decision=IDLE, verbose=True)
+
+
+def hold(scene):
+    scene.aws.put(Hold("anna", "maintenance", NOW))
+
+
+def stop_an_agent(scene):
+    scene.states[C] = AgentState.DOWN
+
+
+def lose_a_voter(scene):
+    scene.loses(C)
+
+
+def lose_the_quorum(scene):
+    scene.loses(A)
+    scene.loses(C)
+
+
+@pytest.mark.parametrize(
+    ("event", "severe_shows", "mild_shows", "left_out"),
+    [
+        (hold, True, True, None),
+        (stop_an_agent, False, False, "2 hazards have"),
+        (lose_a_voter, True, False, "1 hazard has"),
+        (lose_the_quorum, True, False, "1 hazard has"),
+    ],
+)
+def test_an_incident_shows_only_the_hazards_that_can_worsen_it(scene, event, severe_shows, mild_shows, left_out):
+    event(scene)
+    lines = shown(scene, hazards=HAZARDS)
+    assert ("judged by ELB" in lines) == severe_shows
+    assert ("it is not allowed" in lines) == severe_shows
+    assert ("no deletion protection" in lines) == mild_shows
+    assert f"{left_out} no bearing on this incident" in lines if left_out else "other hazards" not in lines
+
+    all_lines = shown(scene, hazards=HAZARDS, verbose=True)
+    assert all(text in all_lines for text in ("judged by ELB", "no deletion protection", "it is not allowed"))
+    assert "other hazards" not in all_lines
