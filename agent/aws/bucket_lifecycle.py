@@ -5,7 +5,8 @@ version*, which S3 calls noncurrent. A rule *cleans up* if it expires old versio
 
 Each doubt is resolved to the safe side:
 
-- A harmful rule counts if it could match. Tag and size filters are ignored, because both can change.
+- A harmful rule counts if it could match. A filter by size is ignored. A filter by tag is noted with the rule: the
+  agents tag no object, but other software may.
 - A rule that cleans up counts only if it matches every object below the prefix.
 """
 
@@ -23,15 +24,19 @@ def harmful_rules(rules: Sequence[Mapping[str, Any]], bucket: str, root: str) ->
     """Return what the rules could do to the objects of the cluster below `root`."""
 
     def worst(folder: str, *, noncurrent: bool = False) -> HarmfulRule | None:
-        """Return the first rule that deletes objects in the folder, or else the first that archives them."""
+        """Return the most harmful rule for the objects in the folder, or None."""
         prefix = root + folder
         effect_of = _effect_on_noncurrent if noncurrent else _effect_on_current
         objects = f"noncurrent versions in {prefix}" if noncurrent else prefix
-        for effect in (RuleEffect.DELETES, RuleEffect.ARCHIVES):
-            for rule in rules:
-                if _may_match(rule, prefix) and effect_of(rule) is effect:
-                    return HarmfulRule(str(rule.get("ID") or "without an ID"), bucket, effect, objects)
-        return None
+        harmful = [
+            HarmfulRule(str(rule.get("ID") or "without an ID"), bucket, effect, objects, _tags_of(rule))
+            for rule in rules
+            if _may_match(rule, prefix) and (effect := effect_of(rule))
+        ]
+
+        # Only one rule is reported. So a rule that `BucketRules.urgent` drops must not hide one that it keeps.
+        milder_effect = RuleEffect.DELETES if noncurrent else RuleEffect.ARCHIVES
+        return min(harmful, key=lambda rule: (bool(rule.tags), rule.effect is milder_effect), default=None)
 
     # Of the old versions, only those of the records are judged here. A deleted record can be restored from one.
     return BucketRules(
@@ -99,6 +104,15 @@ def _prefix_of(rule: Mapping[str, Any]) -> str:
     return str(conditions.get("Prefix") or combined.get("Prefix") or rule.get("Prefix") or "")
 
 
+def _tags_of(rule: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return the tags that an object needs for the rule to apply, from `Filter.Tag` or `Filter.And`, as KEY=VALUE."""
+    conditions = rule.get("Filter") or {}
+    combined = conditions.get("And") or {}
+    tags = (conditions.get("Tag") or {}, *(combined.get("Tags") or ()))
+    # A tag without a key filters nothing: another store than S3 may describe an unset filter so.
+    return tuple(f"{tag['Key']}={tag.get('Value', '')}" for tag in tags if tag.get("Key"))
+
+
 def _effect_on_current(rule: Mapping[str, Any]) -> RuleEffect | None:
     expiration = rule.get("Expiration") or {}
     if "Days" in expiration or "Date" in expiration:
@@ -107,9 +121,9 @@ def _effect_on_current(rule: Mapping[str, Any]) -> RuleEffect | None:
 
 
 def _effect_on_noncurrent(rule: Mapping[str, Any]) -> RuleEffect | None:
-    if rule.get("NoncurrentVersionExpiration"):
-        return RuleEffect.DELETES
-    return RuleEffect.ARCHIVES if _archives(rule.get("NoncurrentVersionTransitions", ())) else None
+    if _archives(rule.get("NoncurrentVersionTransitions", ())):
+        return RuleEffect.ARCHIVES
+    return RuleEffect.DELETES if rule.get("NoncurrentVersionExpiration") else None
 
 
 def _archives(transitions: Iterable[Mapping[str, Any]]) -> bool:

@@ -132,7 +132,7 @@ def examine_bucket(wiring: InstanceWiring) -> BucketMemory:
 
     rules = try_read(bucket.rules)
     if isinstance(rules, BucketRules):
-        warn_of_rules_for_backups(rules)
+        warn_of_rules_for_backups(rules.urgent)
     return BucketMemory(verdict, rules)
 
 

@@ -74,7 +74,7 @@ def findings(seen: Prerequisites, *, members_are_well: bool = False) -> tuple[He
     obstacles += _authority(seen)
     obstacles += _record(seen)
     if not isinstance(seen.rules, Unknown):
-        obstacles += of_bucket_rules(seen.rules)
+        obstacles += of_bucket_rules(seen.rules.urgent)
 
     # Groups that share a launch template give equal findings, which `fromkeys` drops.
     return tuple(sorted(dict.fromkeys(obstacles), key=lambda finding: not finding.severe))

@@ -23,6 +23,7 @@ from tests.kit.examples.prerequisites import (
 
 DENIED = Unknown(UnknownReason.DENIED, "no")
 RULE = HarmfulRule("tidy", "acme", RuleEffect.DELETES, "objects")
+ARCHIVING = replace(RULE, effect=RuleEffect.ARCHIVES)
 DELETED_SUBNET = Subnet("subnet-b", exists=False)
 
 BARRING = {
@@ -47,7 +48,7 @@ HINDERING = {
     "'leaving' of autoscaling.hooks": replace(WELL, named_hooks=("launching", "leaving")),
     "clients/0a was detached": with_group(target_groups=()),
     "recoveries stop": replace(WELL, rules=BucketRules(records=RULE, old_records=RULE)),
-    "so agents of 0.5.0 and older exit": replace(WELL, rules=BucketRules(old_records=RULE)),
+    "so agents of 0.5.0 and older exit": replace(WELL, rules=BucketRules(old_records=ARCHIVING)),
     "only backup": replace(WELL, rules=BucketRules(snapshots=RULE)),
     "a replay stops": replace(WELL, rules=BucketRules(log=RULE)),
 }
