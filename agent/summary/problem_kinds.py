@@ -53,6 +53,7 @@ class Traits:
     alerts: tuple[str, ...] = ()  # without the catch-all alert EtcdProblem
     entry: str | Entry = Entry.AS_LABEL  # a string names an entry that this kind shares with another kind or an alert
     alarm: Alarm = Alarm.ALWAYS
+    is_in_metric: bool = True  # False: only `status` shows it. In the metric, any new label fires EtcdProblem
 
 
 def _as_alert(name: str, meaning: str, *further_alerts: str, alarm: Alarm = Alarm.ALWAYS) -> Traits:
@@ -154,6 +155,9 @@ class Kind(Enum):
     )
     TARGET_GROUP_DETACHED = Traits(
         "target-group-detached", "A target group was detached from a group.", entry="EtcdCannotHeal"
+    )
+    ALARM_UNSENT = Traits(
+        "alarm-unsent", "An agent cannot send the CloudWatch alarm's metric.", alarm=Alarm.NEVER, is_in_metric=False
     )
 
     # Backups
@@ -273,6 +277,8 @@ class Kind(Enum):
     def matches(self, problem: Problem) -> bool:
         return problem.label == self.label
 
+
+LABELS_WITHOUT_METRIC = frozenset(kind.label for kind in Kind if not kind.value.is_in_metric)
 
 _ETCDS_METRICS = "It needs the history of etcd's metrics, which only Prometheus has."
 _TREND = "It is a forecast from a trend, which only Prometheus has."

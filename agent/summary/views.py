@@ -352,6 +352,14 @@ class NewClientFault:
 
 
 @dataclass(frozen=True, slots=True)
+class AlarmFault:
+    """Why an agent's last data point for the CloudWatch alarm has failed."""
+
+    why: str
+    fix: str
+
+
+@dataclass(frozen=True, slots=True)
 class Expiry:
     """A certificate that expires soon."""
 
@@ -467,6 +475,7 @@ class AgentView:
     new_clients: NewClientFault | None = None  # None: none is known, or its version does not try
     differing: tuple[DifferingMember, ...] = ()
     settings_file: SettingsFile = SettingsFile()
+    alarm_fault: AlarmFault | None = None  # None: none is known, or its version does not tell
     defragmentation: WaitingDefragmentation | None = None  # only the leader's agent knows of any
 
 

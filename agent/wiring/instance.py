@@ -182,9 +182,9 @@ class InstanceWiring(Wiring):
     def notices(self) -> Notices:
         return Notices(self.background_objects())
 
-    def send_alarm_metric(self) -> None:
-        """Tell CloudWatch that this cluster needs an operator."""
-        put_metric(self._background_session(), self.settings.cluster.name, needs_operator=True)
+    def send_alarm_metric(self, needs_operator: bool) -> None:
+        """Tell CloudWatch whether this cluster needs an operator."""
+        put_metric(self._background_session(), self.settings.cluster.name, needs_operator=needs_operator)
 
     @cached_property
     def recorded(self) -> RecordedChanges:

@@ -49,6 +49,12 @@ def wait_sent(lab: Lab, status: int = 200) -> list[str]:
     return wait_until(lambda: senders(lab, since, status), ARRIVES_WITHIN_S, f"a PutMetricData with {status}", 1)
 
 
+def wait_tested(lab: Lab) -> None:
+    """Wait until each agent has sent the data point of its start."""
+    instances = {instance.id for instance in lab.instances()}
+    wait_until(lambda: instances <= set(senders(lab)), ARRIVES_WITHIN_S, "each agent's first data point", 1)
+
+
 def assert_stops(lab: Lab) -> None:
     since = lab.last_call()
     stays(lambda: not senders(lab, since, status=None), A_MINUTE_S, "no agent sends the metric", 2)
@@ -81,8 +87,7 @@ def test_a_full_database_sends_it_until_the_repair(make_production) -> None:
         for _ in range(10):
             members.put(leader.address, f"{PREFIX}{next(numbers)}", "x" * 100_000, 20, lab.tls)
 
-    wait_sent(lab)
-    assert set(maxima(lab)) == {1}
+    wait_until(lambda: 1 in maxima(lab), ARRIVES_WITHIN_S, "a 1", 1)
     time.sleep(30)  # between two turns
     since = lab.last_call()
     time.sleep(60)
@@ -91,6 +96,7 @@ def test_a_full_database_sends_it_until_the_repair(make_production) -> None:
     stop_agent(lab, lab.instance(sender))
     assert sender not in wait_sent(lab)
     lab.start_agent(sender)
+    wait_until(lambda: sender in wait_sent(lab), ARRIVES_WITHIN_S, "the restarted agent's test")
 
     (block,) = blocks_to_run("operate.md#the-database-is-full")
     production.type(block.filled({"/no-longer-needed/": PREFIX}))
@@ -111,6 +117,7 @@ def denying_backups(lab: Lab) -> Iterator[None]:
 
 def test_denied_backups_send_it_until_the_repair(make_production) -> None:
     lab = make_production().lab
+    wait_tested(lab)
     with Writer(lab):
         with denying_backups(lab):
             wait_sent(lab)
@@ -125,21 +132,46 @@ def test_a_forming_a_refresh_and_a_replacement_do_not_raise_it(make_production) 
     """The replacement takes over two minutes. A problem of a few seconds may meet an agent's turn, but not two."""
     production = make_production(merged(QUICKER, {"timing": {"join_timeout": "2m", "volume_wait": "10m"}}))
     lab = production.lab
-    before = len(maxima(lab))
+    before = sum(maxima(lab))
     assert before <= 1, "the forming"
 
     refresh(lab)
     production.wait_healthy()
-    assert len(maxima(lab)) <= before + 1, "the refresh"
+    assert sum(maxima(lab)) <= before + 1, "the refresh"
 
     lost = roles(lab).one
     lab.change(pace={"replacement_s": 2 * A_MINUTE_S})
-    before = len(maxima(lab))
+    before = sum(maxima(lab))
     lab.terminate(lost.id)
     wait_gone(lab, lost)
     wait_until(lambda: sample(lab, "problem"), 60, "the agents to miss the member", 1)
     production.wait_healthy()
-    assert len(maxima(lab)) <= before + 1, "the replacement"
+    assert sum(maxima(lab)) <= before + 1, "the replacement"
+
+
+def test_each_agent_tests_it_at_its_start_and_status_names_a_failure(make_production) -> None:
+    production = make_production()
+    lab, role = production.lab, RolePolicy(production.lab)
+    wait_tested(lab)
+    restarted, other, _ = lab.instances()
+    current = role.statements()
+
+    def shown() -> str:
+        return production.type_on(other.id, "etcd-asg-agent status --check || echo the check failed")
+
+    role.put([statement for statement in current if statement["Sid"] != "RaiseAlarm"])
+    stop_agent(lab, restarted)
+    lab.start_agent(restarted.id)
+    named = f"Healthy, but {restarted.id} cannot raise the CloudWatch alarm"
+    wait_until(lambda: named in shown(), ARRIVES_WITHIN_S, "status to name the failure", 2)
+    assert "RaiseAlarm" in shown()
+    assert "the check failed" not in shown()
+    wait_without_problems(lab)
+    assert sample(lab, "aws_requests_total", result="denied") == 0
+
+    role.put(current)
+    wait_until(lambda: "CloudWatch" not in shown(), ARRIVES_WITHIN_S, "the retry", 2)
+    assert_stops(lab)
 
 
 def test_beside_released_agents_and_without_cloudwatch_nothing_is_disturbed(make_production, tmp_path) -> None:

@@ -3,21 +3,25 @@
 from __future__ import annotations
 
 import logging
+import threading
 from dataclasses import replace
 from datetime import timedelta
+from functools import partial
 
 import pytest
 
 from agent.daemon.alarm_sender import AlarmSender, pause_after
 from agent.model.aws.fleet import Group, InstanceState
+from agent.model.containment import reraise
 from agent.model.decision.advice import repair, wait
-from agent.model.faults import Unavailable
+from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.hold import Hold
 from agent.model.ids import InstanceId
-from agent.model.known import UnknownReason
-from agent.summary.alarm import OUTDATED_AFTER, alarming
+from agent.model.known import Denial, UnknownReason
+from agent.summary.alarm import OUTDATED_AFTER, SENDER_LAPSES_AFTER, alarming
 from agent.summary.problem_kinds import Alarm, Kind
-from agent.summary.values import AgentState, Problem
+from agent.summary.values import AgentState, Health, Problem
+from agent.summary.views import Facts, SentMetric
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import NOW, A, B, C, D
 from tests.summary.scene import Scene
@@ -89,6 +93,8 @@ class Agents:
     def __init__(self, scene: Scene) -> None:
         self.scene = scene
         self.cut_off: set[InstanceId] = set()
+        self.error: CallError = Unavailable(UnknownReason.TIMEOUT, "no answer")  # for those instances
+        self.zeros: list[InstanceId] = []  # who has sent a 0, in all minutes
         self._sent: list[InstanceId] = []
         self._senders: dict[InstanceId, AlarmSender] = {}
 
@@ -99,7 +105,7 @@ class Agents:
         self.scene.plays(replace(example, memory=replace(example.memory, ec2=type(example.memory.ec2)())))
 
     def minute(self) -> list[InstanceId]:
-        """Let a minute pass, with the summaries of a healthy cluster. Return the instances that have sent."""
+        """Let a minute pass, with the summaries of a healthy cluster. Return the instances that have sent a 1."""
         running = [each for each in self.scene.agents if each not in self.scene.states]
         for _ in range(2):
             self.scene.passes(30)
@@ -110,15 +116,27 @@ class Agents:
     def turn(self, *names: InstanceId) -> list[InstanceId]:
         self._sent = []
         for name in names:
-            sender = AlarmSender(self.scene.agents[name], lambda name=name: self._send(name), lambda: self.scene.now)
-            self._senders.setdefault(name, sender).once()
+            self._senders.setdefault(name, self._new_sender(name)).once()
         return self._sent
 
-    def _send(self, name: InstanceId) -> None:
+    def start(self, name: InstanceId) -> list[InstanceId]:
+        """Run a new sender up to its first pause. Return the instances that have sent a 1."""
+        self._sent = []
+        self.scene.summary(name, watched=False)
+        stopped = threading.Event()
+        stopped.set()
+        self._senders[name] = self._new_sender(name)
+        self._senders[name].run(stopped, reraise)
+        return self._sent
+
+    def _new_sender(self, name: InstanceId) -> AlarmSender:
+        return AlarmSender(self.scene.agents[name], partial(self._send, name), lambda: self.scene.now)
+
+    def _send(self, name: InstanceId, needs_operator: bool) -> None:
         self.scene.passes(0.01)
         if name in self.cut_off:
-            raise Unavailable(UnknownReason.TIMEOUT, "no answer")
-        self._sent.append(name)
+            raise self.error
+        (self._sent if needs_operator else self.zeros).append(name)
 
 
 @pytest.fixture
@@ -128,6 +146,85 @@ def agents(scene: Scene) -> Agents:
     found.read_tag(A, is_on=True)
     scene.reports(A, errors=FULL)
     return found
+
+
+@pytest.fixture
+def healthy(scene: Scene) -> Agents:
+    found = Agents(scene)
+    found.read_tag(A, is_on=True)
+    return found
+
+
+def test_an_agent_sends_one_0_at_its_start(healthy: Agents) -> None:
+    assert healthy.start(B) == []
+    assert healthy.zeros == [B]
+    assert [healthy.minute() for _ in range(3)] == [[]] * 3
+    assert healthy.zeros == [B, A, C]
+
+
+def test_the_0_waits_for_the_tag(scene: Scene) -> None:
+    agents = Agents(scene)
+    agents.read_tag(A, is_on=False)
+    agents.start(B)
+    agents.minute()
+    assert agents.zeros == []
+
+    agents.read_tag(A, is_on=True)
+    agents.minute()
+    assert agents.zeros == [A, B, C]
+
+
+def test_an_agent_that_starts_during_a_problem_tests_with_a_1(agents: Agents) -> None:
+    agents.minute()
+    assert agents.start(A) == []
+    assert agents.minute() == [A, C]
+    assert len(agents.minute()) == 1
+    assert agents.zeros == []
+
+
+def test_no_0_is_sent_while_another_agent_raises_the_alarm(healthy: Agents) -> None:
+    """An agent of 0.6.0 does so for a lifecycle rule that is no problem for this release."""
+    scene = healthy.scene
+    scene.agents[C].learn(Facts(alarm_metric=SentMetric(scene.now, C)), scene.now)
+    healthy.start(B)
+    assert healthy.zeros == []
+
+    scene.passes(SENDER_LAPSES_AFTER.total_seconds())
+    healthy.turn(B)
+    assert healthy.zeros == [B]
+
+
+@pytest.mark.parametrize(
+    ("error", "step"),
+    [
+        (Unavailable(UnknownReason.TIMEOUT, "no answer"), "the VPC endpoint `monitoring`"),
+        (Unavailable(UnknownReason.UNREACHABLE, "no such name"), "the VPC endpoint `monitoring`"),
+        (Refused("denied", denial=Denial(role_can_help=True)), "RaiseAlarm"),
+        (Refused("denied", denial=Denial(role_can_help=False)), "change the policy"),
+        (Unavailable(UnknownReason.OURS, "expired"), "has the error"),
+    ],
+)
+def test_status_names_a_failing_0_until_a_retry_succeeds(healthy: Agents, error: CallError, step: str) -> None:
+    healthy.cut_off, healthy.error = {C}, error
+    assert [healthy.minute() for _ in range(2)] == [[], []]
+    summary = healthy.scene.summary(B)
+    assert summary.verdict.startswith(f"Healthy, but {C} cannot raise the CloudWatch alarm: ")
+    assert step in summary.todo
+    assert summary.health is Health.HEALTHY
+    assert healthy.scene.exported() == set()
+
+    healthy.cut_off = set()
+    healthy.minute()
+    assert healthy.zeros == [A, B, C]
+    assert healthy.scene.summary(B).problems == ()
+
+
+def test_without_the_tag_a_failure_is_no_problem(healthy: Agents) -> None:
+    healthy.cut_off = {A, B, C}
+    healthy.minute()
+    assert "3 agents cannot raise" in healthy.scene.summary().verdict
+    healthy.read_tag(A, is_on=False)
+    assert healthy.scene.summary().problems == ()
 
 
 def test_without_the_tag_nothing_is_sent(agents: Agents) -> None:

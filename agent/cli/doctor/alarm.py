@@ -1,7 +1,7 @@
 """Checks that this instance can send the metric of the CloudWatch alarm, by sending it once with the value 0.
 
-The agent sends the metric only during a problem, and the alarm takes missing data as good. So a missing permission or
-route would otherwise go unnoticed, and the alarm would stay silent when it is needed.
+The agent makes that test only at its start, and the alarm takes missing data as good. So a permission or route that was
+lost since then would go unnoticed, and the alarm would stay silent when it is needed.
 """
 
 from __future__ import annotations

@@ -73,6 +73,7 @@ from agent.summary.views import (
     CLOCK_SKEW,
     AgentAnswer,
     AgentView,
+    AlarmFault,
     Facts,
     SettingsFile,
     clock_ahead,
@@ -141,6 +142,9 @@ class Summariser:
         # Each refresh passes the set to the next, so that a finding stays although its instance falls silent again.
         self._fenced = frozenset[tuple[int, str]]()
         self.summary: Summary | None = None  # the last one
+
+        # Only the alarm's thread changes this.
+        self.alarm_fault: AlarmFault | None = None
 
         # The loop's thread feeds these, and the summary's thread asks them.
         self._backups = BackupCheck(policy)
@@ -273,6 +277,7 @@ class Summariser:
             retention=retention_of(self._policy),
             vanished=self._backups.found,
             checks_copy=self._checks_copy,
+            alarm_fault=self.alarm_fault,
             sent_at=sent_at,
             new_clients=self.new_clients.fault,
         )

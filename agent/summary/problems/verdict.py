@@ -29,6 +29,7 @@ from agent.summary.intake.causes import of_waiting_agent
 from agent.summary.intake.outages import NEEDED_TO
 from agent.summary.problem_kinds import Kind
 from agent.summary.problems import database_space, instances, members, recurring, restore_tests, settings, sites
+from agent.summary.problems.alarm_metric import of_alarm_metric
 from agent.summary.problems.client_certificates import of_clients
 from agent.summary.problems.copy import of_copy
 from agent.summary.problems.differences import of_differences
@@ -176,6 +177,7 @@ def with_verdict(summary: Summary, evidence: Evidence, before: Summary | None) -
         *_vanished(summary),  # it lasts for a day, and must not hide a hold or a recovery for so long
         *_flags(evidence),
         *of_untested_etcd(summary),
+        *of_alarm_metric(evidence),
     )
 
     # 7. The problems that degrade the cluster move to the front, in the order above.
