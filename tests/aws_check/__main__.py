@@ -33,7 +33,7 @@ from tests.kit.checkout import ROOT
 from tests.kit.production_example import module_variable
 from tests.kit.terraform import Terraform, TerraformFailed, copied_to
 
-HOURS = 2.5
+HOURS = 3
 FAILED, REFUSED, INTERRUPTED = 1, 2, 130
 TROUBLE = (TerraformFailed, ClientError, BotoCoreError, OSError, RuntimeError, ValueError)
 """The last three also come from botocore's providers of credentials."""
@@ -102,7 +102,7 @@ def consents(place: Place, args: argparse.Namespace) -> bool:
     """Whether the operator types yes to the price."""
     say(
         f"This makes a cluster of {SIZE} instances in {place.vpc_id} ({args.region}), and destroys it again. With "
-        f"all scenarios it takes about two hours, for which your credentials must last, and costs about "
+        f"all scenarios it takes two to three hours, for which your credentials must last, and costs about "
         f"{prices.total(hours=HOURS):.2f} USD (prices of {prices.REGION}, "
         f"{prices.LOOKED_UP}, without traffic and taxes). If it cannot be destroyed, it goes on costing "
         f"{prices.total() / 30:.0f} USD a day."

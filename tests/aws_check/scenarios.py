@@ -19,6 +19,7 @@ from botocore.exceptions import ClientError
 
 from agent.lab.etcd.ledger import Write, absent
 from tests.aws_check import phases, production
+from tests.aws_check.alarm import Alarm
 from tests.aws_check.assumptions import MOST_DETOUR_S, MOST_LOSS_S, MOST_PAUSE_S, Assumption
 from tests.aws_check.cluster import SIZE, Aws, Balancer, Cluster, failed_launches
 from tests.aws_check.etcd import Endpoint, User
@@ -29,6 +30,7 @@ from tests.kit.lab.harness import wait_until
 from tests.kit.terraform import Terraform, TerraformFailed
 
 PATIENCE_S = 30 * 60
+STATUS_EVERY_S = 20
 APPLY = ("apply", "-input=false", "-no-color", "-auto-approve")
 WITHOUT_LUCK = 30
 """With one dead target of three, so many new connections in a row succeed once in 190,000 tries."""
@@ -58,8 +60,8 @@ class Check:
                 reasons = failed_launches(self.aws.client("autoscaling"), self.name)
                 raise type(error)("\n".join([str(error), *reasons])) from error
 
-    def wait(self, what: str, condition: Callable[[], Any], within_s: float = PATIENCE_S) -> Any:
-        return self.step(what, lambda: wait_until(condition, within_s, what, every_s=2.0))
+    def wait(self, what: str, condition: Callable[[], Any], within_s: float = PATIENCE_S, every_s: float = 2.0) -> Any:
+        return self.step(what, lambda: wait_until(condition, within_s, what, every_s))
 
     def wait_replaced(self, *gone: str) -> None:
         cluster = self.cluster
@@ -196,6 +198,27 @@ def _leads_to_each_voter(cluster: Cluster) -> bool:
     return all(answers) and len({each.member_id for each in answers}) == SIZE
 
 
+def alarm(check: Check) -> None:
+    """Suspend a process of the group. That is a problem for an operator, but disturbs neither members nor clients."""
+    needs_operator = Alarm(check.aws.client("cloudwatch"), f"{check.name}-etcd-needs-operator")
+    autoscaling = check.aws.client("autoscaling")
+    process = {"AutoScalingGroupName": check.name, "ScalingProcesses": ["ReplaceUnhealthy"]}
+
+    def is_in(state: str) -> bool:
+        check.command("status", "--cluster", check.name)  # the agents then read the group now, not within the hour
+        return needs_operator.state() == state
+
+    with check.report.trying(Assumption.SENDS):
+        check.wait("an agent's 0 reaches CloudWatch", lambda: 0 in needs_operator.values(), 300)
+    with check.report.trying(Assumption.ALARMS), check.writing("alarm") as client:
+        check.wait("the alarm is OK", partial(is_in, "OK"), every_s=STATUS_EVERY_S)
+        check.step("suspend a process of the group", lambda: autoscaling.suspend_processes(**process))
+        check.wait("the alarm fires", partial(is_in, "ALARM"), every_s=STATUS_EVERY_S)
+        check.step("resume the process", lambda: autoscaling.resume_processes(**process))
+        check.wait("the alarm clears", partial(is_in, "OK"), every_s=STATUS_EVERY_S)
+    check.compare(client)
+
+
 def leader(check: Check) -> None:
     cluster, old = check.cluster, check.cluster.instances()
     with check.report.trying(Assumption.REPLACES):
@@ -294,6 +317,7 @@ def scale_to_zero(check: Check) -> None:
 
 
 SCENARIOS = {
+    "alarm": alarm,
     "leader": leader,
     "load-balancer": load_balancer,
     "refresh": refresh,
@@ -301,4 +325,8 @@ SCENARIOS = {
     "total-loss": total_loss,
     "scale-to-zero": scale_to_zero,
 }
-"""In their order. A total loss needs its generation's first snapshot, so it comes before any other recovery."""
+"""In their order.
+
+A recovery may keep the alarm standing for an hour, so `alarm` comes first. A total loss needs its generation's first
+snapshot, so it comes before any other recovery.
+"""

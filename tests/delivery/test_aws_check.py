@@ -1,6 +1,7 @@
 """`make aws-check` against the emulated AWS: the program that an operator runs, with another endpoint.
 
-It has no NAT gateways or prices, and the name of its load balancer is in no DNS.
+It has no NAT gateways or prices, and the name of its load balancer is in no DNS. Its CloudWatch evaluates no alarm, so
+`evaluating_alarms` stands in for that.
 """
 
 from __future__ import annotations
@@ -10,14 +11,19 @@ import shutil
 import signal
 import subprocess
 import sys
+import threading
 from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import replace
+from datetime import timedelta
 from pathlib import Path
 
 import pytest
+from botocore.exceptions import ClientError
 
 from agent.lab.client import Lab
 from agent.lab.spec import ACCOUNT, REGION, LabSpec
+from tests.aws_check.alarm import Alarm
 from tests.aws_check.assumptions import Assumption
 from tests.aws_check.scenarios import SCENARIOS
 from tests.delivery.account import assert_nothing_left, strict_account
@@ -138,8 +144,44 @@ def events_in(report: str) -> list[str]:
     return re.findall(r"^\| ([a-z-]+) \| \d+\.\d \|", report, re.MULTILINE)
 
 
+@contextmanager
+def evaluating_alarms(lab: Lab) -> Iterator[None]:
+    """Keep each alarm `needs-operator` standing while its metric has a recent 1. AWS would wait for twelve."""
+    cloudwatch = lab.aws("cloudwatch")
+    has_ended = threading.Event()
+
+    def evaluate() -> None:
+        for described in cloudwatch.describe_alarms()["MetricAlarms"]:
+            name = described["AlarmName"]
+            if name.endswith("-needs-operator"):
+                values = Alarm(cloudwatch, name).values(within=timedelta(seconds=90))
+                state = "ALARM" if any(value > described["Threshold"] for value in values) else "OK"
+                cloudwatch.set_alarm_state(AlarmName=name, StateValue=state, StateReason="evaluated by the test")
+
+    def keep_evaluating() -> None:
+        while not has_ended.wait(5):
+            with suppress(ClientError, AssertionError):  # the check has just destroyed the alarm
+                evaluate()
+
+    thread = threading.Thread(target=keep_evaluating, daemon=True)
+    thread.start()
+    try:
+        yield
+    finally:
+        has_ended.set()
+        thread.join()
+
+
+def test_the_alarm_can_be_checked_alone(lab: Lab, tmp_path: Path) -> None:
+    with evaluating_alarms(lab):
+        report = report_of(lab, tmp_path, 0, "--only=alarm", TF_VAR_load_balancer="false")
+    assert f"| {Assumption.SENDS} | not tried (passed on the emulator) |" in report
+    assert f"| {Assumption.ALARMS} | not tried (passed on the emulator) |" in report
+
+
 def test_it_lives_its_whole_life_and_leaves_nothing(lab: Lab, tmp_path: Path) -> None:
-    report = report_of(lab, tmp_path, 0)
+    with evaluating_alarms(lab):
+        report = report_of(lab, tmp_path, 0)
     assert "# AWS check: passed (emulated)" in report
     assert "client: through the load balancer" in report
     assert "http.tls" in report
