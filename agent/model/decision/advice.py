@@ -59,7 +59,7 @@ class Step:
     command: tuple[str, ...] = ()  # RUN: the words of the command line
     who: str = ""  # WAIT: the component that will act, such as the agents
     seconds: Annotated[int, Meta(ge=0, le=10**9)] | None = None  # WAIT: the length of the whole wait
-    until: datetime | None = None  # WAIT: its end, which the summary fills in once the wait has begun
+    until: datetime | None = None  # WAIT: its limit, which the summary fills in once the wait has begun
     only_if: str = ""  # a condition that only the operator can judge
     may_lose_writes: bool = False
     has_deadline: bool = False
@@ -77,16 +77,17 @@ class Step:
 
         text = f"if {self.only_if}, {instruction}" if self.only_if else instruction
         warning = " Writes may be lost." if self.may_lose_writes else ""
-        return f"{text[:1].upper()}{text[1:]}.{warning}"
+        # A wait's end is a generous limit. In the wait's own sentence, it would be taken for the expected time.
+        limit = "" if self.until is None else f" If that is not done by {timestamp(self.until)}, this advice changes."
+        return f"{text[:1].upper()}{text[1:]}.{warning}{limit}"
 
     def _instruction(self, names: str, command: str) -> str:
         """Return the sentence's main clause for this kind of step, without a capital letter or a full stop."""
         effect = f": {self.what}" if self.what else ""
-        by_when = "" if self.until is None else f", by {timestamp(self.until)}"
         through_group = " through its Auto Scaling group" if self.by_group else ""
         where = f" on {names}" if self.instances else ""
         return {
-            Do.WAIT: f"wait: {self.who} will {self.what}{by_when}",
+            Do.WAIT: f"wait: {self.who} will {self.what}",
             Do.START: f"start {names}, or {self.what}" if self.what else f"start {names}",
             Do.TERMINATE: f"terminate {names}{through_group}{effect}",
             Do.LAUNCH: f"launch an instance in {self.zone}, {AS_ADMINISTRATOR}{effect}",

@@ -16,7 +16,7 @@ JOINS = advice.wait("the agents", "add a voter", timedelta(minutes=10))
         (JOINS, "Wait: the agents will add a voter."),
         (
             replace(JOINS, until=datetime.fromisoformat("2026-12-18T15:03:00+01:00")),
-            "Wait: the agents will add a voter, by 2026-12-18 14:03:00 UTC.",
+            "Wait: the agents will add a voter. If that is not done by 2026-12-18 14:03:00 UTC, this advice changes.",
         ),
         (advice.start("i-1", "i-2"), "Start i-1 and i-2."),
         (

@@ -196,7 +196,8 @@ def test_missing_voters(scene: Scene) -> None:
     s = scene.summary()
     assert (s.advice[0].what, s.members[-1].role) == ("start the agent on i-d", Role.NONE)
     scene.states[D] = AgentState.STARTING
-    assert scene.summary().todo == "Wait: the agents will add the missing voters, by 2026-01-01 12:11:20 UTC."
+    assert scene.summary().todo.startswith("Wait: the agents will add the missing voters. If that is not done by ")
+    assert scene.summary().advice[0].until == scene.now + timedelta(minutes=10)
     scene.quiet_round(B, membership=ex.membership(*map(ex.voter, (A, B, C)), ex.unstarted(D)))
     assert scene.summary().verdict.startswith("Degraded: i-d is joining since")
 
@@ -246,7 +247,8 @@ def test_no_quorum_counts_down_to_the_end_of_hung_instances() -> None:
     s = scene.summary(D, watched=False)
     assert "in 300 s i-d lets its group terminate i-b and i-c" in s.verdict
     stop = "etcd-asg-agent hold on --why hung-instances"
-    assert f"Writes may be lost. If you can bring them back, run `{stop}`." in s.todo
+    assert "and recover. Writes may be lost." in s.todo
+    assert f"If you can bring them back, run `{stop}`." in s.todo
 
 
 def test_the_wait_for_hung_instances_allows_for_rare_snapshots() -> None:
