@@ -138,7 +138,8 @@ def _space(args: argparse.Namespace) -> int:
     if args.json:
         console.result(_document(report, present))
     else:
-        console.say(*lines(report, SystemClock().wall(), present), *separator_hint(report.tree, shape.separator))
+        shown = lines(report, SystemClock().wall(), present, was_chosen=args.snapshot != Source("latest"))
+        console.say(*shown, *separator_hint(report.tree, shape.separator))
 
     return 0
 
@@ -153,9 +154,11 @@ def _name(clients: Wiring, snapshots: Snapshots, selector: Selector) -> Snapshot
 # ---- text ------------------------------------------------------------------------------------------------------------
 
 
-def lines(report: SpaceReport, now: datetime, present: Present | None = None) -> Iterator[str]:
+def lines(
+    report: SpaceReport, now: datetime, present: Present | None = None, *, was_chosen: bool = False
+) -> Iterator[str]:
     """Yield the report as text: the facts about the database, the tree, and the keys with the most versions."""
-    for label, facts in _facts(report, now, present):
+    for label, facts in _facts(report, now, present, was_chosen=was_chosen):
         yield from labelled(label, facts)
 
     # `_cells` ends with the two cells about growth. Without an earlier snapshot, they have no heading and are cut off.
@@ -192,7 +195,9 @@ def separator_hint(tree: Node, separator: bytes) -> Iterator[str]:
         yield f"Most of it is in keys that are not shown. To group them, add --separator '{better.decode()}'."
 
 
-def _facts(report: SpaceReport, now: datetime, present: Present | None) -> Iterator[tuple[str, list[str]]]:
+def _facts(
+    report: SpaceReport, now: datetime, present: Present | None, *, was_chosen: bool
+) -> Iterator[tuple[str, list[str]]]:
     """Yield each label with its lines.
 
     `now` is the time, `present` is the live database, and `report.now` is the chosen snapshot, which may be older.
@@ -204,7 +209,7 @@ def _facts(report: SpaceReport, now: datetime, present: Present | None) -> Itera
         "snapshot",
         [f"{report.now.name}, {duration(now - database.at)} old", f"revision {report.now.revision}, {history}"],
     )
-    yield "now", compared(present, database, report.quota_bytes)
+    yield "now", compared(present, database, report.quota_bytes, was_chosen=was_chosen)
 
     share = f"{database.size_bytes / report.quota_bytes:.0%} of the quota ({size(report.quota_bytes)})"
     yield "database", [f"{size(database.size_bytes)}, {share}; {size(database.in_use_bytes)} in use"]

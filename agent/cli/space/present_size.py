@@ -8,9 +8,6 @@ from agent.cli.space.pace import Size
 from agent.model.units import size
 from agent.summary.values import Summary
 
-TAKE = "for the present, run `etcd-asg-agent snapshot take`, then this command without --snapshot"
-"""The advice for a snapshot that is outdated, or may be."""
-
 DIFFERS_BY = 0.1
 LEAST_BYTES = 1 << 20
 """A size has changed only if it differs by more than the share `DIFFERS_BY`, and by more than `LEAST_BYTES`."""
@@ -43,11 +40,16 @@ def present_in(summary: Summary, quota_bytes: int) -> Present | None:
     return Present(largest, is_full, tuple(sorted(current - {largest})))
 
 
-def compared(present: Present | None, then: Size, quota_bytes: int) -> list[str]:
-    """Return the lines that say whether the snapshot still describes the database."""
+def compared(present: Present | None, then: Size, quota_bytes: int, *, was_chosen: bool) -> list[str]:
+    """Return the lines that say whether the snapshot still describes the database.
+
+    `was_chosen` says that `--snapshot` has named it, so that the same command would not show a newer one.
+    """
+    again = "without --snapshot" if was_chosen else "again"
+    take = f"for the present, run `etcd-asg-agent snapshot take`, then this command {again}"
     if present is None:
-        return ["unknown, because no agent here reports it; all below is as of the snapshot", TAKE]
+        return ["unknown, because no agent here reports it; all below is as of the snapshot", take]
     found = f"the largest database has {size(present.size_bytes)}{', and is full' if present.is_full else ''}"
     if present.differs_from(then, quota_bytes):
-        return [f"{found}: THE SNAPSHOT IS OUTDATED, and so is all below", TAKE]
+        return [f"{found}: THE SNAPSHOT IS OUTDATED, and so is all below", take]
     return [f"{found}, and a member's is about as in the snapshot; all below is as of the snapshot"]

@@ -19,9 +19,10 @@ QUOTA = 100 * MIB
 EMPTY = Node(b"", is_key=False, usage=Usage())
 
 
-def screen(then_bytes: int, present: Present | None) -> str:
+def screen(then_bytes: int, present: Present | None, *, was_chosen: bool = False) -> str:
     then = Measured("snapshots/000001/x", 7, 0, Size(NOW, then_bytes, then_bytes))
-    return "\n".join(lines(SpaceReport(then, None, QUOTA, 0, 0, 0, EMPTY, ()), NOW + timedelta(minutes=4), present))
+    report = SpaceReport(then, None, QUOTA, 0, 0, 0, EMPTY, ())
+    return "\n".join(lines(report, NOW + timedelta(minutes=4), present, was_chosen=was_chosen))
 
 
 @pytest.mark.parametrize(
@@ -39,6 +40,11 @@ def test_an_outdated_snapshot_is_named_with_the_remedy(then_bytes: int, present:
     assert "OUTDATED" in shown
     assert "snapshot take" in shown
     assert quota in shown
+
+
+@pytest.mark.parametrize("was_chosen", [False, True])
+def test_the_remedy_names_the_option_only_if_it_was_passed(was_chosen: bool) -> None:
+    assert ("without --snapshot" in screen(MIB, None, was_chosen=was_chosen)) == was_chosen
 
 
 def test_a_small_difference_is_no_change() -> None:
