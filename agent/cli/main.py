@@ -149,6 +149,11 @@ def parse(argv: Sequence[str], *, owns_process: bool) -> argparse.Namespace:
     ordered = _command_first(argv)
     plain_words = [word for word in ordered if not word.startswith("-")]
     parser = parser_for(plain_words[:1])
+    if not argv:
+        # A script that has lost its command must still fail.
+        console.note(*parser.format_help().splitlines())
+        raise SystemExit(EXIT_USAGE)
+
     try:
         with raising_misuse():
             args = parser.parse_args(ordered)

@@ -148,9 +148,14 @@ def test_every_command_has_help(typed: Typed) -> None:
         done = typed(*command.split(), "--help")
         assert done.code == 0
         assert done.out.startswith("usage: etcd-asg-agent")
-    assert typed().code == 2
     assert typed("fly").code == 2
     assert re.fullmatch(r"etcd-asg-agent \d+\.\d+\.\d+\S*\n", typed("--version").out)
+
+
+def test_the_bare_command_prints_the_help_and_fails(typed: Typed) -> None:
+    bare = typed()
+    assert bare.err == typed("--help").out
+    assert bare.code == 2
 
 
 @pytest.mark.parametrize(
