@@ -3,12 +3,14 @@
 import pytest
 
 from agent.aws.objects import Objects
-from agent.bucket.client import S3Bucket
+from agent.bucket.client import S3Bucket, record_key
 from agent.model.faults import Refused
 from agent.model.host.certificates import Authorities
 from agent.tls.authorities import ISSUES
 from agent.wiring.prerequisites import authority_fault, record_fault
 from tests.kit.aws.moto_server import client, s3_error
+from tests.kit.aws.simulated_aws import SimulatedAws
+from tests.kit.examples.cluster import A, record
 from tests.tls import parameter_store
 
 aws, path, store = parameter_store.aws, parameter_store.path, parameter_store.store
@@ -45,3 +47,9 @@ def test_a_disabled_key_of_the_bucket_is_a_fault_and_a_denial_is_unknown(aws, ga
     gateway.spoil("generations", 403, s3_error("AccessDenied"))
     with pytest.raises(Refused):
         record_fault(bucket)
+
+
+def test_a_garbled_record_is_a_fault():
+    aws = SimulatedAws(record(A))
+    aws.place(record_key(1), "garbage")
+    assert record_key(1) in record_fault(aws.bucket)

@@ -241,11 +241,12 @@ def _authority(seen: Prerequisites) -> Iterator[HealingFinding]:
 
 
 def _record(seen: Prerequisites) -> Iterator[HealingFinding]:
-    """Yield a finding if S3 refuses the newest generation's record to any reader."""
+    """Yield a finding if the newest generation's record is garbled, or S3 refuses it to any reader."""
     if why := known_or(seen.record_fault, ""):
         fact = f"the newest generation's record cannot be read ({why})"
         consequence = "a new instance can neither join nor recover the cluster"
         fix = _as_administrator("fix that cause, and terminate no member until then")
+        fix += ". For an invalid record, see `etcd-asg-agent runbook garbled-record`"
         yield HealingFinding(Need.RECORD, fact, consequence, fix, severe=True, bars_successors=True)
 
 

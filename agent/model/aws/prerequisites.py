@@ -124,7 +124,7 @@ class Prerequisites:
     groups: tuple[GroupLaunch, ...] | Unknown = ()
     rules: BucketRules | Unknown = field(default_factory=BucketRules)
     # In the next two, "" means that there is no fault.
-    record_fault: str | Unknown = ""  # why S3 refuses the newest generation's record to any reader
+    record_fault: str | Unknown = ""  # why no reader can use the newest generation's record
     authority_fault: str | Unknown = ""  # why the cluster's CA can sign no certificate
 
     # The agent's settings.
