@@ -13,7 +13,6 @@ from __future__ import annotations
 import argparse
 import json
 from collections.abc import Callable, Iterator, Mapping
-from datetime import timedelta
 from typing import Any
 
 from agent.cli.shared import console
@@ -209,9 +208,7 @@ def _evidence_lines(observed: Observation, name: str, value: Any, policy: Policy
 
     if name == "snapshots" and not isinstance(observed.snapshots, Unknown) and observed.snapshots:
         valid = newest_first(observed.snapshots)  # leaves out the snapshots that are not valid
-        newest = (
-            f"; the newest is {valid[0].name}, {duration(timedelta(seconds=valid[0].age_seconds))} old" if valid else ""
-        )
+        newest = f"; the newest is {valid[0].name}, {duration(valid[0].since_taken)} old" if valid else ""
         return [f"{len(valid)} of {len(observed.snapshots)} are valid{newest}"]
 
     return _raw_lines(value)

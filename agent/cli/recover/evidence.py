@@ -9,7 +9,6 @@ These lines come before the plan, and decide nothing. "Report" has two meanings 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from datetime import timedelta
 
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, without_fresh_report
 from agent.cli.shared.snapshot_names import latest
@@ -118,7 +117,7 @@ def _snapshot_lines(report: RecoveryReport) -> Iterator[str]:
     yield ""
     yield "valid snapshots:" if valid else "valid snapshots: none"
     for snapshot in valid[:MAX_LISTED]:
-        line = f"  {snapshot.name}, {duration(timedelta(seconds=snapshot.age_seconds))} old"
+        line = f"  {snapshot.name}, {duration(snapshot.since_taken)} old"
         if snapshot.name == latest_name:
             line += " (latest)"
         if archived := archived_snapshot.state_of(snapshot):  # in a storage class such as Glacier

@@ -83,7 +83,8 @@ def show_list(
 
     where = "" if of is None else f"in {of.name}, "
     console.say(f"{where}the newest generation is {head.generation if head else 'none'}; newest snapshots first")
-    console.say(*table([("name", "age", "size", "state", "note"), *map(_cells, rows)]))
+    ages = (snapshot.since_taken for snapshot in shown)  # a row's `age_seconds` counts from the upload
+    console.say(*table([("name", "age", "size", "state", "note"), *map(_cells, rows, ages)]))
     # If S3 has archived the best snapshot, say how to have it restored.
     if (awaited := archived_snapshot.find(best, listed)) is not None:
         console.say("", f"A recovery would wait for the newest: {archived_snapshot.what_to_do(awaited)}")
@@ -186,7 +187,7 @@ def _state(bucket: S3Bucket, snapshot: ListedSnapshot) -> tuple[str, str]:
     return "sound", ""
 
 
-def _cells(row: dict[str, Any]) -> Iterable[str]:
+def _cells(row: dict[str, Any], age: timedelta) -> Iterable[str]:
     """Return the table's cells for an entry of `_row`."""
     flags = {"recovery_would_use": "recovery would use this", "seed_of_head": "source of the newest generation"}
     notes = [text for key, text in flags.items() if row[key]]
@@ -198,7 +199,7 @@ def _cells(row: dict[str, Any]) -> Iterable[str]:
     state = "valid" if row["state"] == "sound" else row["state"]  # JSON keeps the released value
     return (
         row["name"],
-        duration(timedelta(seconds=row["age_seconds"])),
+        duration(age),
         "-" if stored is None else size(stored),
         f"{state}: {row['why']}" if row["why"] else state,
         ", ".join(notes),

@@ -398,6 +398,13 @@ class ListedSnapshot:
         return self.committed and self.stored_bytes is not None and not self.bad
 
     @property
+    def since_taken(self) -> timedelta:
+        """How long ago it was taken. That is more than `age_seconds` if it was copied into the bucket later."""
+        # The time in the name is by an instance's clock, which may be ahead. So it can only add to the age.
+        before_upload = (self.stored_at or self.name.taken_at) - self.name.taken_at
+        return max(before_upload, timedelta(0)) + timedelta(seconds=self.age_seconds)
+
+    @property
     def manifest_archived(self) -> bool:
         return any(archived.key.endswith(MANIFEST) for archived in self.archived)
 

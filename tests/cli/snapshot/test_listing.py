@@ -27,6 +27,12 @@ def test_the_list_is_newest_first_with_each_state(capsys: pytest.CaptureFixture[
     assert rows[3].split()[1:] == ["9", "min", "1", "byte", "valid"]
 
 
+def test_a_copied_snapshot_is_as_old_as_its_data(capsys: pytest.CaptureFixture[str]) -> None:
+    copied = replace(a_snapshot(snapshot_name(minutes_ago=300)), age_seconds=5)
+    show_list(SimulatedAws(record(A, B), copied).bucket, as_json=False)
+    assert capsys.readouterr().out.splitlines()[2].split()[1:3] == ["5", "h"]
+
+
 def test_a_snapshot_of_a_newer_etcd_is_shown_with_its_version(capsys: pytest.CaptureFixture[str]) -> None:
     """No older one is marked for recovery, because the agents would not fall back to it."""
     future = a_bucket(manifest(NEW, etcd_version="3.7.0"))

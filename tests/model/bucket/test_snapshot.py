@@ -14,7 +14,7 @@ import pytest
 from agent.model.bucket import snapshot
 from agent.model.etcd.members import Damaged, LogPosition
 from agent.model.ids import GenerationNumber, InstanceId
-from tests.kit.examples.cluster import A, data_report, manifest, rescue_of
+from tests.kit.examples.cluster import A, data_report, manifest, rescue_of, snapshot_name
 from tests.kit.examples.kept_volumes import files_of
 from tests.kit.releases import Release, each_release
 
@@ -116,3 +116,14 @@ def test_a_rescue_is_only_of_the_same_members_files_with_the_same_last_entry() -
     others = (longer, replace(files, member_id=files.member_id + 1), Damaged("a torn page"))
     assert rescued.is_in(files)
     assert not any(map(rescued.is_in, others))
+
+
+@pytest.mark.parametrize(
+    ("minutes_to_upload", "minutes"), [(0, 1), (300, 301), (-60, 1)], ids=["own", "copied", "ahead"]
+)
+def test_a_snapshot_is_as_old_as_its_data(minutes_to_upload: int, minutes: int) -> None:
+    name = snapshot_name()
+    stored_at = name.taken_at + timedelta(minutes=minutes_to_upload)
+    assert snapshot.ListedSnapshot(name, 60, 1, committed=True, stored_at=stored_at).since_taken == timedelta(
+        minutes=minutes
+    )

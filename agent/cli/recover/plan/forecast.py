@@ -14,7 +14,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
-from datetime import timedelta
 
 from agent.cli.recover.plan import better_data, suggestions
 from agent.cli.recover.plan.report import RecoveryReport
@@ -90,7 +89,7 @@ def _describe_source(facts: RecoveryReport, choice: Choice) -> str:
             # `outdated_disk` is the best surviving member, if there is one. The snapshot was preferred to its raft log.
             if outdated_disk is not None:
                 return f"{BEGIN} from {snapshot.name}, which has all that {outdated_disk.instance} has"
-            age = timedelta(seconds=next(listed.age_seconds for listed in facts.listed if listed.name == snapshot.name))
+            age = next(listed.since_taken for listed in facts.listed if listed.name == snapshot.name)
             return f"{BEGIN} from {snapshot.name}, {duration(age)} old: what was written since is lost"
         case BeginEmpty():
             return f"{BEGIN} empty: no quorum of its members ever started, so nothing is lost"
