@@ -18,7 +18,7 @@ from functools import partial
 from agent.bucket.recorded_changes import RecordedChanges
 from agent.interfaces import Clock
 from agent.model.bucket.recorded_changes import Batch, for_viewers
-from agent.model.change import Change
+from agent.model.change import Change, Turn
 from agent.model.containment import OnException, Where, attempt
 from agent.model.faults import CallError
 from agent.summary.changes import asks_for_replacement
@@ -92,12 +92,16 @@ class HistoryKeeper:
         if not self._unsaved:
             return False
 
-        # An instance that asks to be replaced is about to be terminated, so that change is uploaded in a hurry. It gets
-        # only one such attempt: otherwise a failing S3 would be called every second.
-        untried = (change for change in self._unsaved if change not in self._tried)
+        # Two kinds of change are uploaded in a hurry. Each gets only one such attempt: otherwise a failing S3 would be
+        # called every second.
+        untried = [change for change in self._unsaved if change not in self._tried]
+        # An instance that asks to be replaced is about to be terminated.
         is_leaving = any(asks_for_replacement(change) and change.instance == self._instance for change in untried)
+        # The problem that has ended may be what made the uploads fail, and their pause has grown to minutes.
+        may_work_again = self._pace.failures > 0 and any(change.turn is Turn.ENDED for change in untried)
+
         # A hurry skips the pause, unless there have been very many uploads lately.
-        return self._pace.allows(self._clock.now(), in_a_hurry=is_last or is_leaving)
+        return self._pace.allows(self._clock.now(), in_a_hurry=is_last or is_leaving or may_work_again)
 
     def _resume(self, inherited: tuple[Change, ...]) -> None:
         """Learn what earlier runs have uploaded, so that a restart repeats nothing and does not reset the pace."""

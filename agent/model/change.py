@@ -1,9 +1,10 @@
 """A change of the cluster, as `status`, the status page and `history` list it.
 
 Several agents and commands may record the same change. They give it the same subject, so that it is shown only once.
-A subject has one of two forms:
+A subject has one of three forms:
 
 - a topic of the whole cluster, such as `leader` or `log archive`;
+- the word `problem`, a space and the label of a kind of problem, such as `problem disk-low`;
 - an instance ID, a space and an *aspect* of that instance, such as `i-0abc etcd` or `i-0abc exit`.
 """
 
@@ -24,6 +25,7 @@ REPLAY = "log archive"  # a recovery replayed the log archive
 UNUSED_DATA = "unused data"  # a recovery skipped a better source
 HOLD = "hold"  # a hold was set or released
 SNAPSHOT = "snapshot"  # a snapshot was taken
+PROBLEM = "problem"  # with its label: a problem that degrades the cluster began or ended
 
 IN_THE_RECORD = (GENERATION, REPLAY, UNUSED_DATA)
 """The subjects whose changes `history` reads from the generations' records. Agents do not upload these changes."""
@@ -69,6 +71,17 @@ class Setback(StrEnum):
 _SETBACKS = {setback.value: setback for setback in Setback}
 
 
+class Turn(StrEnum):
+    """What a change says of a problem. Its text begins with these words and a colon, so they must not change."""
+
+    BEGAN = "problem began"
+    RECURS = "problem keeps returning"  # it has begun again, and its further returns get no lines
+    ENDED = "problem ended"
+
+
+_TURNS = {turn.value: turn for turn in Turn}
+
+
 @dataclass(frozen=True, slots=True)
 class Change:
     """One change that an agent saw or made, or that a command made."""
@@ -81,6 +94,11 @@ class Change:
     def setback(self) -> Setback | None:
         """The kind of setback that this change records, or None if it is no setback."""
         return _SETBACKS.get(self.aspect)
+
+    @property
+    def turn(self) -> Turn | None:
+        """What this change says of the problem whose label is its `aspect`, or None if it is about no problem."""
+        return _TURNS.get(self.text.partition(":")[0]) if self.instance == PROBLEM else None
 
     @property
     def instance(self) -> str:

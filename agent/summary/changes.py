@@ -1,10 +1,11 @@
 """Finds the changes of the cluster that `status` and `history` list, such as "i-0abc is the leader".
 
-A `Change` has a time, a subject and a text. It comes from one of three places:
+A `Change` has a time, a subject and a text. It comes from one of four places:
 
 - the agent's own action in a round (`made_by`, `reasons_in`);
 - an object in the bucket (`of_generation`, `of_handover`);
-- the difference between two consecutive summaries (`between`).
+- the difference between two consecutive summaries (`between`);
+- the problems of a summary (`problem_history.py`).
 
 The agents share their changes in their views, so an agent may learn of one event several times. `merged` keeps one
 change for each event, and recognises the copies by their subject and text.
@@ -16,11 +17,24 @@ failure, such as an exit of etcd.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import timedelta
 
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, SnapshotName
-from agent.model.change import CAUSES, GENERATION, HOLD, LAST_ERROR, REMOVAL, REPLACEMENT, REPLAY, UNUSED_DATA, Change
+from agent.model.change import (
+    CAUSES,
+    GENERATION,
+    HOLD,
+    LAST_ERROR,
+    MOST_KEPT,
+    REMOVAL,
+    REPLACEMENT,
+    REPLAY,
+    UNUSED_DATA,
+    Change,
+    Turn,
+)
 from agent.model.decision import actions
 from agent.model.host.disk import Disk, EtcdStopped
 from agent.model.ids import MemberId
@@ -30,6 +44,12 @@ from agent.summary.views import Generation, LastHandover
 
 SHOWN = 20
 """How many of the last changes a summary shows, and a view shares."""
+
+MOST_OF_A_PROBLEM = 8
+"""How many lines of one problem an agent keeps: three beginnings and ends, that it keeps returning, and that end."""
+
+MOST_PROBLEMS = 40
+"""Of how many problems the last lines are kept and shared, however old they are. A forged view could name thousands."""
 
 SAME_WITHIN = timedelta(minutes=10)
 """Agents notice a change at different times. Within this time, the same text on a subject is the same change."""
@@ -45,7 +65,8 @@ _ACTIONS: Mapping[type, str] = {
 }
 """The text for each action whose effect no comparison of two summaries would show. It follows the instance's ID."""
 
-# `merged`, `shows_a_quorum` and `shows_no_quorum` recognise a change by these endings. Each follows an instance's ID.
+# Several functions here recognise a change by these endings. Each follows an instance's ID.
+_LEFT = " is no longer a member"
 _SILENT = " fell silent"
 _ANSWERS = " answers again"
 _NO_QUORUM = " sees no quorum"
@@ -97,14 +118,44 @@ def _is_same(earlier: Change, later: Change) -> bool:
     # Only the instance's own agent records a setback or a last error. So another time means another event.
     if later.setback is not None or later.aspect == LAST_ERROR:
         return earlier.at == later.at
-    return earlier.text == later.text and later.at - earlier.at <= SAME_WITHIN
+
+    # Another release may have another sentence for the same problem.
+    says_the_same = earlier.text == later.text if later.turn is None else earlier.turn is later.turn
+    return says_the_same and later.at - earlier.at <= SAME_WITHIN
+
+
+def bounded(history: Sequence[Change]) -> tuple[Change, ...]:
+    """Return the `MOST_KEPT` changes that an agent keeps: each problem's last lines, and then the newest ones."""
+    # A problem that comes and goes for days pushes out its own older lines, and no others.
+    lines_of = Counter[str]()
+    candidates = []  # newest first
+    for change in reversed(history):
+        lines_of[change.subject] += 1
+        if change.turn is None or lines_of[change.subject] <= MOST_OF_A_PROBLEM:
+            candidates.append(change)
+
+    last_turns = _last_turns(history)
+    others = [change for change in candidates if change not in last_turns]
+    kept = {*last_turns, *others[: MOST_KEPT - len(last_turns)]}
+    return tuple(change for change in history if change in kept)
 
 
 def shared(history: Sequence[Change]) -> tuple[Change, ...]:
-    """Return the changes for this agent's view: the last `SHOWN`, and up to as many setbacks from before them."""
+    """Return the changes for this agent's view: the last `SHOWN`, and the older ones that other agents still need."""
     # The other agents count the setbacks. The many changes that follow a setback must not push it out of the view.
-    older_setbacks = [change for change in history[:-SHOWN] if change.setback is not None]
-    return (*older_setbacks[-SHOWN:], *history[-SHOWN:])
+    older = history[:-SHOWN]
+    setbacks = [change for change in older if change.setback is not None]
+    needed = {*setbacks[-SHOWN:], *_last_turns(history)}
+    return (*(change for change in older if change in needed), *history[-SHOWN:])
+
+
+def _last_turns(history: Sequence[Change]) -> set[Change]:
+    """Return each problem's last beginning and last end, which say whether it stands.
+
+    Without the beginning, a new agent would record it again. Without the end, so would an agent that was stopped.
+    """
+    last = {(change.subject, change.turn is Turn.ENDED): change for change in history if change.turn is not None}
+    return set(sorted(last.values(), key=lambda change: change.at)[-2 * MOST_PROBLEMS :])
 
 
 # ---- The changes that this agent's own action makes
@@ -179,6 +230,13 @@ def _is_own_failed_member(round_: Round, member: MemberId) -> bool:
 
 def asks_for_replacement(change: Change) -> bool:
     return change.aspect == REPLACEMENT
+
+
+def membership_in(change: Change) -> tuple[str, bool] | None:
+    """Return the instance whose role has changed, and whether it is now a member. None: the change is of no role."""
+    if change.aspect != "role":
+        return None
+    return change.text.partition(" ")[0], not change.text.endswith(_LEFT)
 
 
 def shows_a_quorum(change: Change) -> bool:
@@ -278,7 +336,7 @@ def _of_members(before: Summary, after: Summary) -> Iterator[tuple[str, str]]:
         for member in sorted(was.keys() - now.keys()):
             instance_has_rejoined = any(row.instance == was[member].instance for row in now.values())
             if not instance_has_rejoined:  # otherwise the next loop reports its new member
-                yield f"{member} role", f"{was[member].instance} is no longer a member"
+                yield f"{member} role", f"{was[member].instance}{_LEFT}"
         for member, row in now.items():
             if member not in was or _is_learner(was[member]) != _is_learner(row):
                 yield f"{member} role", f"{row.instance} is now a {'learner' if _is_learner(row) else 'voter'}"

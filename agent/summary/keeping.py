@@ -11,8 +11,8 @@ more of them share an upload:
     fewer than 60                 1 min
     more                          10 min
 
-An agent is *in a hurry* when it stops, or has just asked for its own instance to be replaced. It then uploads without
-a pause, unless it has made 100 uploads in those 6 hours already.
+An agent is *in a hurry* when it stops, when it has just asked for its own instance to be replaced, and when a problem
+ends while its uploads fail. It then uploads without a pause, unless it has made 100 uploads in those 6 hours already.
 
 So an agent uploads fewer than 300 times a day while etcd crashes all day. A cent buys 2,000 uploads.
 """

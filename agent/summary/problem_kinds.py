@@ -49,7 +49,7 @@ class Traits:
     """One row of the table."""
 
     label: str | None  # None: only a command finds the problem, so it is never in an agent's metric
-    meaning: str  # for docs/reference/problems.md
+    meaning: str  # one sentence, for docs/reference/problems.md and for the problem's lines in `history`
     alerts: tuple[str, ...] = ()  # without the catch-all alert EtcdProblem
     entry: str | Entry = Entry.AS_LABEL  # a string names an entry that this kind shares with another kind or an alert
     alarm: Alarm = Alarm.ALWAYS

@@ -477,6 +477,7 @@ class AgentView:
     settings_file: SettingsFile = SettingsFile()
     alarm_fault: AlarmFault | None = None  # None: none is known, or its version does not tell
     defragmentation: WaitingDefragmentation | None = None  # only the leader's agent knows of any
+    problems: tuple[str, ...] | None = None  # the labels in its last summary; None: it does not tell, or not yet
 
 
 # ---- Receiving a view

@@ -102,6 +102,23 @@ def test_a_refused_upload_is_repeated_after_growing_pauses(desk, gateway) -> Non
     assert stored(desk) == [["a"]]
 
 
+def test_the_end_of_a_problem_ends_the_pause_after_refused_uploads_once(desk, gateway) -> None:
+    agent = Agent(desk)
+    gateway.spoil(UPLOAD, 403, s3_error("AccessDenied"), times=9)
+    agent.sees("problem began: S3", "problem s3")
+    for _ in range(8):
+        agent.after(300)
+
+    agent.sees("problem ended: another", "problem another")
+    for _ in range(10):
+        agent.after(1)
+    assert len(gateway.requests(UPLOAD)) == 9
+
+    agent.sees("problem ended: S3", "problem s3")
+    agent.after(1)
+    assert stored(desk) == [["problem began: S3", "problem ended: another", "problem ended: S3"]]
+
+
 def test_the_stop_does_not_wait_for_a_bucket_that_hangs(desk, gateway) -> None:
     agent = Agent(desk)
     gateway.spoil("recorded", HANG)

@@ -76,6 +76,7 @@ def test_a_viewer_reads_the_whole_story_after_all_instances_are_lost(make_produc
     archived(production, "put /app/last write")
     wait_until(lambda: f"{successor} is now a voter".encode() in stored(lab), WITHIN_S, "the successor's line", 1)
 
+    lost = [each.id for each in lab.instances()]
     kill_at_once(lab, *lab.instances())
     lost_by = datetime.now(UTC)
     recovery.wait_formed(lab, 2, WITHIN_S)
@@ -92,7 +93,7 @@ def test_a_viewer_reads_the_whole_story_after_all_instances_are_lost(make_produc
         only(changes, f"^{successor} is now a voter"),
         only(changes, rf"^`give-back` wrote 2 of 2 keys back from the log archive .* \(by {OPERATOR}\)"),
         only(changes, "^last backed-up write of generation 1"),
-        only(changes, "generation 1 had lost its quorum; none of its members reported"),
+        only(changes, f"generation 1 had lost its quorum; {', '.join(sorted(lost))} were terminated$"),
         only(changes, "^generation 2 was created after the quorum was lost"),
     ]
     assert [each for each in changes if each in story] == story

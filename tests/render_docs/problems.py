@@ -8,6 +8,7 @@ from tests.render_docs.markup import inline, table
 INTRODUCTION = """\
 [`status`](../tasks/status.md) shows these problems. The label is that of the metric `etcd_asg_agent_problem`. In JSON
 it is a problem's `kind`, or else its `entry`. It links to the runbook, unless the entry depends on the cause.
+[`history`](../tasks/status.md#see-what-changed) names a problem by its meaning.
 
 The [alerts](alert-rules.md) in a row report the same condition, often after a delay. `EtcdProblem` reports
 a problem that lasts for 15 minutes without an alert, except a hold or a handover. `alarm-unsent` is not in the metric,

@@ -65,9 +65,10 @@ DESCRIPTION = f"""\
 Shows what changed, oldest first, with times in UTC.
 
 From the bucket: generations and their replays, the kept snapshots, and the newest {RESTORE_TESTS} restore tests.
-Also what the agents saw, such as changes of members, the leader and the hold, and what commands changed, with the
-operator. The Terraform module keeps those for {EXPIRES_AFTER.days} days. They are in small objects, of which the newest
-{USUAL_OBJECTS} are read, or {MOST_OBJECTS} with --since, --all or more lines.
+Also what the agents saw, such as changes of members, the leader and the hold, and when each problem that degrades the
+cluster began and ended. And what commands changed, with the operator. The Terraform module keeps those for
+{EXPIRES_AFTER.days} days. They are in small objects, of which the newest {USUAL_OBJECTS} are read, or {MOST_OBJECTS}
+with --since, --all or more lines.
 
 From {history_file.NAME} in etcd.data_root: the newest {history_file.KEPT} changes that this instance's agent saw,
 also those that the bucket lacks. Off an instance, the cluster's agents are asked for them.
@@ -233,6 +234,7 @@ def _read(wiring: Wiring, most_objects: int, since: datetime | None) -> History:
     records = [item for item in futures["generations"].result() if not isinstance(item, Entry)]
     has_generations = not any(isinstance(record, Unknown) for record in records)
     changes = _add_changes(history, on_instances, recorded, has_generations=has_generations)
+    _add_losses(history, records, changes)
     _add_last_recovery(history, bucket, records, changes)
     return history
 
@@ -264,6 +266,14 @@ def _add_changes(
     return changes
 
 
+def _add_losses(history: History, records: Sequence[GenerationRecord | Unknown], changes: Sequence[Change]) -> None:
+    """Add the entry of each proven loss, which needs both the records and the agents' changes."""
+    readable = [record for record in records if isinstance(record, GenerationRecord)]
+    losses = [entry for record in readable for entry in timeline.of_loss(record, readable, changes)]
+    # Entries with the same time keep their order, and a loss may have the time of the next generation's creation.
+    history.entries[:0] = losses
+
+
 def _add_last_recovery(
     history: History, bucket: S3Bucket, records: Sequence[GenerationRecord | Unknown], changes: Sequence[Change]
 ) -> None:
@@ -293,7 +303,7 @@ def _generations(bucket: S3Bucket) -> Read:
     records = [record for record in stored if isinstance(record, GenerationRecord)]
     entries: list[Entry] = []
     for record in records:
-        entries += (*timeline.of_loss(record), timeline.of_generation(record), *timeline.of_replay(record))
+        entries += (*timeline.of_last_backup(record), timeline.of_generation(record), *timeline.of_replay(record))
     return [*stored, *entries]
 
 

@@ -1,8 +1,8 @@
 """Turns the bucket's objects and the recorded changes into the entries of `history`. It reads nothing.
 
 Each `of_…` function words one kind of fact. A generation's record gives up to five entries: two about the lost
-generation (`of_loss`), one for the new generation (`of_generation`), and two about its data (`of_replay`). They come
-mostly from the record's `provenance`, in which each field is None if the record does not state it.
+generation (`of_last_backup`, `of_loss`), one for the new generation (`of_generation`), and two about its data
+(`of_replay`). They come mostly from the record's `provenance`, in which a field is None if the record lacks it.
 
 `folded` shortens the finished timeline, which would otherwise be mostly snapshots.
 """
@@ -15,9 +15,11 @@ from datetime import datetime, timedelta
 from itertools import groupby
 from typing import Literal
 
+from agent.cli.history.lost_instances import fates
 from agent.cli.shared.snapshot_names import is_outside_the_bucket
 from agent.model.bucket.catalogue import source_snapshot_of
 from agent.model.bucket.generation import REWRITTEN, GenerationRecord
+from agent.model.bucket.provenance import Provenance
 from agent.model.bucket.snapshot import (
     IMPORTED_GENERATION,
     MANIFEST,
@@ -26,6 +28,7 @@ from agent.model.bucket.snapshot import (
     RestoreTestResult,
 )
 from agent.model.change import CAUSES, GENERATION, REPLAY, SNAPSHOT, UNUSED_DATA, Change
+from agent.model.documents import Document
 from agent.model.limits import LOG_TEXT
 from agent.model.units import timestamp
 from agent.summary.changes import of_snapshot
@@ -61,16 +64,13 @@ def of_command(change: Change, by: str) -> Entry:
     return Entry(change.at, change.subject, change.text, "command", routine=change.subject == SNAPSHOT, by=by)
 
 
-def of_loss(record: GenerationRecord) -> Iterator[Entry]:
-    """Yield the entries that an automatic recovery's record gives about the lost generation.
-
-    They are its last backed-up write, and the proof of its loss. Other records give none.
-    """
+def of_last_backup(record: GenerationRecord) -> Iterator[Entry]:
+    """Yield where the backup ends that an automatic recovery has restored. Other records give no entry."""
     if record.cause.kind != "quorum-lost" or record.is_rewritten:
         return
 
-    # 1. Where the restored backup ends. A rescue has no such time, and so no entry. `replayed_until` is set if the log
-    # archive was replayed on the snapshot, and `replay_stopped` if that replay ended early.
+    # A rescue has no such time, and so no entry. `replayed_until` is set if the log archive was replayed on the
+    # snapshot, and `replay_stopped` if that replay ended early.
     evidence = record.provenance
     source = source_snapshot_of(record)
     backed_up_at = backup_at(record)
@@ -82,17 +82,30 @@ def of_loss(record: GenerationRecord) -> Iterator[Entry]:
         text = f"{what}{of_source}, at revision {source.revision}"
         yield Entry(backed_up_at, LAST_BACKUP, f"{text}; generation {record.generation} has nothing later")
 
-    # 2. When the loss was proved, and where members' data was left.
-    if evidence.lost_generation is not None and evidence.reports is not None:
-        # Name the instances that reported a member's data. The proof also has a member list, but after the loss of all
-        # members, that list may be as old as the last snapshot.
-        survivors = sorted(name for name, report in evidence.reports.items() if report.member_id)
-        remains = f"members' data was left on {', '.join(survivors)}" if survivors else "none of its members reported"
 
-        # The entry must not come after the new generation's, even if the clock was set back in between.
-        proven_at = min(evidence.proven_at or record.created_at, record.created_at)
-        text = f"the agents proved that generation {evidence.lost_generation} had lost its quorum; {remains}"
-        yield Entry(proven_at, LOSS, text)
+def of_loss(
+    record: GenerationRecord, records: Sequence[GenerationRecord], changes: Sequence[Change]
+) -> Iterator[Entry]:
+    """Yield when the loss of a generation was proved, and what had become of its instances, if `record` has a proof.
+
+    `records` are all readable records of the bucket, and `changes` are the agents', oldest first.
+    """
+    proof = record.provenance
+    prover = "the agents"
+    if record.cause.kind == "operator":
+        proof = Provenance.from_document(Document(proof.proof or {}))
+        prover = "`recover`"
+    if proof.lost_generation is None or proof.reports is None or record.is_rewritten:
+        return
+
+    # The entry must not come after the new generation's, even if the clock was set back in between.
+    proven_at = min(proof.proven_at or record.created_at, record.created_at)
+
+    # Earlier changes are about the members of other generations. Without the lost one's record, none can be used.
+    began_at = next((other.created_at for other in records if other.generation == proof.lost_generation), proven_at)
+    meanwhile = [change for change in changes if began_at < change.at <= proven_at]
+    text = f"{prover} proved that generation {proof.lost_generation} had lost its quorum; {fates(proof, meanwhile)}"
+    yield Entry(proven_at, LOSS, text)
 
 
 def of_generation(record: GenerationRecord) -> Entry:

@@ -38,7 +38,6 @@ from agent.daemon.summary.fact_reads import FactReads, Known
 from agent.daemon.summary.leadership_check import LeadershipCheck
 from agent.daemon.summary.old_site_check import OldSiteCheck
 from agent.decide.recovery.loss import Lost, NotProven, excluded_ids
-from agent.host import history_file
 from agent.loop.facts import Reads
 from agent.loop.other_members import Statuses
 from agent.model.aws.prerequisites import Prerequisites
@@ -61,6 +60,7 @@ from agent.summary.intake import rounds
 from agent.summary.intake.causes import Causes
 from agent.summary.intake.failures import Failures
 from agent.summary.intake.rounds import Roster
+from agent.summary.problem_history import ProblemHistory
 from agent.summary.problems.excluded_instances import fenced
 from agent.summary.problems.handover import open_handover
 from agent.summary.problems.new_clients import NewClients
@@ -124,6 +124,7 @@ class Summariser:
         self._outdated = frozenset[Reads]()  # the facts that the next round should read
         self.new_clients = NewClients()  # whether the local etcd accepts new connections
         self.history = tuple(history)
+        self._problems = ProblemHistory()  # changes together with `history`
 
         # Only the loop's thread changes these.
         self._failures = Failures()  # the actions and tasks that keep failing
@@ -266,6 +267,11 @@ class Summariser:
 
         # The summary's waits are shared only if the summary is about as recent as the last round.
         is_recent = summary is not None and abs(view.at - summary.at) <= LONGEST_GAP
+
+        # Read both at once. An agent that heard of a problem's beginning, but not that it is shown, would end it.
+        with self._lock:
+            history, problems = self.history, self._problems
+
         return replace(
             view,
             awaited=summary.awaited if summary is not None and is_recent else (),  # the waits, with their lengths
@@ -273,7 +279,8 @@ class Summariser:
             silent_since=view.silent_since + shared_silent,
             answered_at=last_answers,
             facts=self._facts,
-            changes=changes.shared(self.history),
+            changes=changes.shared(history),
+            problems=problems.shown if is_recent else None,
             retention=retention_of(self._policy),
             vanished=self._backups.found,
             checks_copy=self._checks_copy,
@@ -343,7 +350,7 @@ class Summariser:
             clients.copy.begin(summary, evidence, last.memory.bucket.head, clients.begin_facts, watched=watched)
 
         # 4. Add what has changed to the history.
-        self._record(summary, answers.changes)
+        self._record(summary, answers)
         self.summary = replace(summary, changes=self.history[-changes.SHOWN :])
         return self.summary
 
@@ -530,16 +537,20 @@ class Summariser:
             self._backups.check_chunks(news, clients.chunks, clients.bucket, clients.begin_or_none, evidence.now)
         return replace(evidence, vanished=self._backups.found, vanished_unknown=self._backups.is_blind)
 
-    def _record(self, summary: Summary, heard: Sequence[Change]) -> None:
-        """Add to the history what differs from the previous summary, what the bucket records, and the rounds' changes.
+    def _record(self, summary: Summary, answers: _Answers) -> None:
+        """Add to the history what this refresh has heard and seen, what the bucket records, and the rounds' changes.
 
-        `heard` has the changes that this refresh has learnt of. `changes.merged` drops the duplicates.
+        `changes.merged` drops the duplicates.
         """
         seen = () if self.summary is None else changes.between(self.summary, summary)
         in_the_bucket = (*changes.of_generation(self._facts.generation), *changes.of_handover(self._facts.handover))
-        known = (*self.history, *heard, *seen, *in_the_bucket)
+        known = (*self.history, *answers.changes, *seen, *in_the_bucket)
+
+        # The problems come last, because they get a line only if the history does not tell of them yet.
+        problems = self._problems.after(summary, answers.views, changes.merged(known))
         with self._lock:
-            self.history = changes.merged((*known, *self._made))[-history_file.KEPT :]
+            self.history = changes.bounded(changes.merged((*known, *problems.found, *self._made)))
+            self._problems = problems
             self._made = []
 
     def _unless_handed_over(self, roster: Roster) -> Roster:

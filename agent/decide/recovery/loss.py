@@ -850,15 +850,16 @@ def _handover_blockers(facts: _Facts) -> Iterator[Blocked]:
 def _evidence(facts: _Facts) -> dict[str, Any]:
     """Return what the proof of loss rests on, as JSON values for the next generation's record."""
     members = _known_members(facts)
-    names = sorted({member.name for member in members if member.name} | set(facts.record.founders))
-    ended = {name: facts.termination(InstanceId(name)) for name in names}
+    # The listing adds the members that joined after the last snapshot, which no stored member list names.
+    names = {member.name for member in members if member.name} | set(facts.record.founders)
+    names |= {instance.id for instance in facts.fleet.instances}
+    ended = {name: facts.termination(InstanceId(name)) for name in sorted(names)}
     volumes = [
         entry.volume for entry in known_or(facts.observed.volumes, ()) if entry.is_in_use(facts.record.generation)
     ]
     details: dict[str, Any] = {
         "judged_by": facts.observed.me.instance,
         "judged_at": facts.observed.wall.isoformat(),
-        "ended": {name: why for name, why in ended.items() if why is not None},
         "unlisted": unlisted(facts.memory.recovery.expected, facts.fleet),
     }
 
@@ -873,6 +874,7 @@ def _evidence(facts: _Facts) -> dict[str, Any]:
         lost_generation=facts.record.generation,
         reports={name: _summarize_report(report) for name, report in sorted(facts.fresh.items())},
         members=members,
+        ended={name: why for name, why in ended.items() if why is not None},
         excluded=sorted(facts.excluded_ids),
         volumes=volumes or None,
     ).added_to(details)

@@ -110,6 +110,8 @@ class Provenance(_Stored):
     # The agents' proof of loss.
     lost_generation: int | None = _at("generation", Document.integer)
     members: Sequence[MemberEntry] | None = _at("members", _list(_object(MemberEntry.from_document)))
+    former: Sequence[str] | None = _at("former.members", _list(Document.text))  # those of them that had left before
+    ended: Mapping[str, str] | None = _at("ended", _by_name(Document.text))  # why each instance counts as terminated
     reports: Mapping[str, UsedReport] | None = _at("reports", _by_name(_object(UsedReport.from_document)))
     volumes: Sequence[str] | None = _at("volumes", _list(Document.text))  # the kept volumes in the ledger
     proven_at: datetime | None = _at("proven_at", Document.time)  # by the writer's clock
@@ -125,6 +127,7 @@ class Provenance(_Stored):
     # An operator's `recover`.
     by: str | None = _at("by", Document.text)
     why: str | None = _at("why", Document.text)
+    proof: Mapping[str, object] | None = _at("proof", Document.mapping)  # a proof of loss as above, if one held
     source: str | None = _at("from", Document.text)  # the value of `--from`
     point: Mapping[str, object] | None = _at("point", Document.mapping)  # of `--at`, as `--json` prints it
     point_generation: int | None = _at("point.generation", Document.integer)

@@ -72,21 +72,21 @@ def test_an_operators_restore_follows_an_outage_only_if_a_member_saw_one() -> No
     assert begin_of(by_hand, [], [LEADS]) is None
     begin = begin_of(by_hand, [], [LEADS, sees_no_quorum(A, 3)])
     assert phases.recovery_into(by_hand, None, begin).phases[0].seconds == 97
-    assert list(timeline.of_loss(by_hand)) == []
+    assert [*timeline.of_last_backup(by_hand), *timeline.of_loss(by_hand, [], [])] == []
 
 
 def test_the_last_backed_up_write_and_the_loss_have_lines_at_their_own_times() -> None:
-    assert [(each.at, each.text) for each in timeline.of_loss(recovered())] == [
+    entries = [*timeline.of_last_backup(recovered()), *timeline.of_loss(recovered(), [], [])]
+    assert [(each.at, each.text) for each in entries] == [
         (second(-10), "last backed-up write of generation 1, at revision 800; generation 2 has nothing later"),
         (second(90), "the agents proved that generation 1 had lost its quorum; none of its members reported"),
     ]
-    *_, loss = timeline.of_loss(recovered(reports={A: report(2, member_id="a"), D: report(60)}))
-    assert loss.text.endswith("members' data was left on i-a")
 
 
 def test_without_a_whole_replay_no_write_is_called_the_last_that_was_backed_up() -> None:
     ended = {"replayed_until": second(-10).isoformat(), "stopped": "damage"}
-    assert next(timeline.of_loss(recovered(log_archive=ended))).text.startswith("last write that could be replayed")
-    snapshot = next(timeline.of_loss(recovered(log_archive=None)))
+    (replayed,) = timeline.of_last_backup(recovered(log_archive=ended))
+    assert replayed.text.startswith("last write that could be replayed")
+    (snapshot,) = timeline.of_last_backup(recovered(log_archive=None))
     assert snapshot.text.startswith("last usable snapshot of generation 1")
     assert snapshot.at == manifest().name.taken_at

@@ -103,6 +103,14 @@ def test_two_of_three_are_terminated_and_all_others_have_reported(seen_by: Insta
     assert [each.instance for each in verdict.with_data] == [A]
 
 
+def test_the_evidence_names_a_terminated_instance_that_no_member_list_has() -> None:
+    successor = replace(instance(B), id=InstanceId("i-z"), state=InstanceState.TERMINATED)
+    listing = replace(LOST.observed.fleet, instances=(*LOST.observed.fleet.instances, successor))
+    verdict = judged(LOST.seeing(fleet=listing))
+    assert isinstance(verdict, Lost)
+    assert verdict.evidence["ended"].keys() == {B, C, "i-z"}
+
+
 def test_the_evidence_for_the_record() -> None:
     verdict = judged(LOST)
     assert isinstance(verdict, Lost)

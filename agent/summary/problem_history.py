@@ -1,0 +1,174 @@
+"""Records in the history when each problem that degrades the cluster began, and when it ended.
+
+A line has only the fixed sentence of the problem's kind. The problem's own text may quote a key or an error, and
+viewers read the history. An older agent that passes the line on to the bucket would not remove such a quote.
+
+The agents tell one story, because each compares its summary with the history that they share, and not with its own
+previous summary. A problem is *open* if its last line in that history is not its end:
+
+- Any agent that shows a problem which is not open records the beginning.
+- Any agent records the end, once no agent shows the problem. The views say which problems each agent shows.
+
+So an agent that restarts, or takes another one's place, repeats no beginning, and can record the end.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+
+from agent.model.change import PROBLEM, Change, Turn
+from agent.summary.changes import SAME_WITHIN, shows_a_quorum, shows_no_quorum
+from agent.summary.problem_kinds import Kind
+from agent.summary.values import EtcdState, Problem, Summary
+from agent.summary.views import AgentView
+
+TOLD_OTHERWISE = {
+    Kind.ASSEMBLING: "generation 1 was created",
+    Kind.FORMING: "generation 7 was created, and its first leader",
+    Kind.GENERATION_LOST: "the agents proved that generation 7 had lost its quorum",
+    Kind.MOVED: "generation 7 was created to fence this site",
+    Kind.WRITES_STOPPED: "on hold by anna: `recover --at` stops the cluster",
+    Kind.VOLUME_MOVES: "vol-0abc is now on i-0abc",
+    Kind.MEMBER_DIFFERS: "i-0abc has other data than the majority",
+    Kind.AGENT_DOWN: "the agent on i-0abc is down",
+    Kind.AGENT_ALERTS: "i-0abc needs an operator",
+    Kind.RESTORE_TEST_FAILED: "restore test failed on i-0abc",
+}
+"""The kinds that get no lines here, each with the line of `history` that tells of it, and says more."""
+
+OFTEN_BRIEF = frozenset(
+    {Kind.NO_QUORUM, Kind.QUORUM_UNKNOWN, Kind.READ_UNREACHABLE, Kind.MEMBER_MISSING, Kind.MEMBERS_REPLACED}
+)
+BRIEF = timedelta(seconds=10)
+"""An election, a restore or an agent's start shows the kinds in `OFTEN_BRIEF` for a moment. They must last so long."""
+
+FOUND_AGAIN_WITHIN = timedelta(seconds=90)
+"""How long an agent may need after its start to find a problem again. Most reads must first fail for a minute."""
+
+# A problem that has begun `MOST_BEGINNINGS` times within `RECURS_WITHIN`, and begins again, gets one line for all its
+# further returns. It ends once it has stayed away for `STAYS_AWAY_FOR`.
+MOST_BEGINNINGS = 3
+RECURS_WITHIN = timedelta(hours=6)
+STAYS_AWAY_FOR = timedelta(hours=1)
+
+_TICK = timedelta(microseconds=1)
+_KINDS = {kind.label: kind for kind in Kind if kind.label is not None}
+
+
+def line(kind: Kind, turn: Turn, at: datetime) -> Change:
+    """Return the change that records this turn of a problem."""
+    return Change(at, f"{PROBLEM} {kind.label}", f"{turn}: {kind.value.meaning}")
+
+
+@dataclass(frozen=True, slots=True)
+class ProblemHistory:
+    """What one run of an agent remembers of its summaries' problems. The summariser adds `found` to the history."""
+
+    found: tuple[Change, ...] = ()  # the lines that the last summary has given
+    shown: tuple[str, ...] | None = None
+    """For the view: the labels of the last summary's problems. None: this agent may not have found them all yet."""
+
+    started_at: datetime | None = None  # the time of its first summary
+    ever_shown: frozenset[Kind] = frozenset()
+    degrading_since: Mapping[Kind, datetime] = field(default_factory=dict)  # those that no other line tells of
+    absent_since: Mapping[Kind, datetime] = field(default_factory=dict)  # the open problems that no agent shows
+
+    def after(self, summary: Summary, views: Iterable[AgentView], history: Sequence[Change]) -> ProblemHistory:
+        """Return the state after this summary. `history` is merged, and has all else that the summary has shown."""
+        now = summary.at
+        lines = _lines_by_kind(history)
+        open_kinds = [kind for kind in lines if lines[kind][-1].turn is not Turn.ENDED]
+
+        # 1. What this agent shows. Soon after its start, it may yet find a problem that was open at that start.
+        own = {_KINDS[problem.label] for problem in summary.problems if problem.label in _KINDS}
+        started_at = self.started_at or now
+        ever_shown = self.ever_shown | own
+        inherited = {kind for kind in open_kinds if lines[kind][-1].at < started_at}
+        may_find_more = now - started_at < FOUND_AGAIN_WITHIN and not inherited <= ever_shown
+        shown = None if may_find_more else tuple(label for label, kind in _KINDS.items() if kind in own)
+
+        # 2. The beginnings.
+        degrading_since = {
+            kind: self.degrading_since.get(kind) or _began_at(problem, now)
+            for kind, problem in _untold(summary, history).items()
+        }
+        found = [
+            _beginning(kind, since, lines.get(kind, ()))
+            for kind, since in degrading_since.items()
+            if kind not in open_kinds and (kind not in OFTEN_BRIEF or now - since >= BRIEF)
+        ]
+
+        # 3. What no agent shows any more. A problem that has become a mere warning is still shown. Without a quorum,
+        # most problems are not looked for, so their absence proves nothing.
+        shown_by = {view.instance: view.problems for view in views} | {summary.instance: shown}
+        still_shown = own | {_KINDS.get(label) for labels in shown_by.values() for label in labels or ()}
+        absent = [kind for kind in open_kinds if kind not in still_shown and summary.no_quorum_since is None]
+        absent_since = {kind: self.absent_since.get(kind, now) for kind in absent}
+
+        # 4. The ends. An agent that is restarting may be the only one that can see the problem, so it gets some time.
+        with_agent = (row.instance for row in summary.members if not row.unmanaged and not row.is_gone)
+        all_have_told = all(shown_by.get(name) is not None for name in (summary.instance, *with_agent))
+        doubt = timedelta(0) if all_have_told else FOUND_AGAIN_WITHIN
+        for kind, since in absent_since.items():
+            last = lines[kind][-1]
+            if now - since >= (STAYS_AWAY_FOR if last.turn is Turn.RECURS else doubt):
+                found.append(line(kind, Turn.ENDED, _after(last, since)))
+
+        return ProblemHistory(tuple(found), shown, started_at, ever_shown, degrading_since, absent_since)
+
+
+def _lines_by_kind(history: Sequence[Change]) -> dict[Kind, list[Change]]:
+    """Return each problem's lines, oldest first. A kind that only a later release knows is left to its agents."""
+    lines: dict[Kind, list[Change]] = {}
+    for change in history:
+        if change.turn is not None and change.aspect in _KINDS:
+            lines.setdefault(_KINDS[change.aspect], []).append(change)
+    return lines
+
+
+def _untold(summary: Summary, history: Sequence[Change]) -> dict[Kind, Problem]:
+    """Return the most urgent problem of each kind that degrades the cluster, and of which no other line tells."""
+    told = {*TOLD_OTHERWISE, *_told_this_time(summary, history)}
+    untold: dict[Kind, Problem] = {}
+    for problem in summary.problems:
+        kind = _KINDS.get(problem.label or "")
+        if problem.degrades and kind is not None and kind not in told:
+            untold.setdefault(kind, problem)
+    return untold
+
+
+def _told_this_time(summary: Summary, history: Sequence[Change]) -> Iterator[Kind]:
+    """Yield the kinds of which other lines tell only in some cases, if this is such a case."""
+    # A member that "fell silent" has its line. One that is far behind, or sees no leader, has none.
+    if any(row.etcd is EtcdState.SILENT for row in summary.members):
+        yield Kind.MEMBER_MISSING
+
+    # A member's agent "sees no quorum" only if it has seen one before. None does after all have stopped at once.
+    of_the_quorum = [change for change in history if shows_a_quorum(change) or shows_no_quorum(change)]
+    if of_the_quorum and shows_no_quorum(of_the_quorum[-1]):
+        yield Kind.NO_QUORUM
+
+
+def _began_at(problem: Problem, now: datetime) -> datetime:
+    """Return the time that `status` gives for a problem that it shows for the first time, or else the present."""
+    # A much earlier time is that of a cause, such as the last snapshot. The cluster was still healthy then.
+    if problem.since is not None and now - SAME_WITHIN <= problem.since <= now:
+        return problem.since
+    return now
+
+
+def _beginning(kind: Kind, at: datetime, earlier: Sequence[Change]) -> Change:
+    """Return the line for a problem that is not open. `earlier` has its lines so far."""
+    if not earlier:
+        return line(kind, Turn.BEGAN, at)
+
+    beginnings = sum(change.turn is not Turn.ENDED and at - change.at <= RECURS_WITHIN for change in earlier)
+    turn = Turn.RECURS if beginnings >= MOST_BEGINNINGS else Turn.BEGAN
+    return line(kind, turn, _after(earlier[-1], at))
+
+
+def _after(last: Change, at: datetime) -> datetime:
+    """Return `at`, but no time before a problem's last line, whose agent's clock may be ahead. The order must hold."""
+    return max(at, last.at + _TICK)

@@ -1,0 +1,77 @@
+"""The line of a proven loss names the instances that were lost, and how. From values."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+from typing import Any
+
+import pytest
+
+from agent.cli.history import timeline
+from agent.model.bucket.generation import Cause
+from agent.model.change import Change
+from tests.kit.examples.cluster import NOW, A, B, C, D, manifest, next_record, record
+
+LOST = replace(record(A, B, C), created_at=NOW)
+TERMINATED = "EC2 says terminated"
+NO_DATA = {"data": "none", "member_id": None}
+
+
+def proof(**evidence: Any) -> dict[str, Any]:
+    members = [{"id": name[-1], "name": name, "peer_urls": [], "is_learner": False} for name in (A, B, C)]
+    return {"generation": 1, "members": members, "reports": {"i-new": NO_DATA}, **evidence}
+
+
+def line(cause: Cause, *changes: Change) -> str:
+    recovered = replace(next_record(manifest()), created_at=NOW + timedelta(hours=1), cause=cause)
+    (entry,) = timeline.of_loss(recovered, [LOST, recovered], changes)
+    return entry.text
+
+
+def fates(*changes: Change, **evidence: Any) -> str:
+    return line(Cause("quorum-lost", proof(**evidence)), *changes).partition("; ")[2]
+
+
+def role(minute: int, text: str) -> Change:
+    return Change(NOW + timedelta(minutes=minute), "1f role", text)
+
+
+@pytest.mark.parametrize(
+    ("evidence", "said"),
+    [
+        ({"ended": dict.fromkeys((A, B, C), TERMINATED)}, "i-a, i-b, i-c were terminated"),
+        (
+            {"ended": {A: TERMINATED}, "excluded": [B], "reports": {C: {"data": "intact", "member_id": "c"}}},
+            "i-a was terminated; i-b was excluded by an operator; members' data was left on i-c",
+        ),
+        (
+            {"reports": {A: NO_DATA, B: NO_DATA, C: {"data": "damaged", "member_id": "c"}}},
+            "i-a, i-b had lost their data; i-c had damaged data",
+        ),
+        (
+            {"ended": dict.fromkeys((A, B, C, D), TERMINATED), "former": {"members": [A]}},
+            "i-b, i-c were terminated",
+        ),
+    ],
+    ids=["all terminated", "one survives", "the disks failed", "former members and other instances"],
+)
+def test_each_members_instance_is_named_with_what_the_record_says_of_it(evidence: dict[str, Any], said: str) -> None:
+    assert fates(**evidence) == said
+
+
+def test_the_agents_changes_correct_the_member_list_of_an_old_snapshot() -> None:
+    changes = [
+        role(-5, "i-older is now a voter"),
+        role(10, "i-a is no longer a member"),
+        role(11, "i-d is now a learner"),
+        role(61, "i-b is no longer a member"),
+        role(61, "i-new is now a voter"),
+    ]
+    assert fates(*changes, ended=dict.fromkeys((A, B, C, D), TERMINATED)) == "i-b, i-c, i-d were terminated"
+    assert fates(*changes, ended=dict.fromkeys((A, B, C), TERMINATED)) == "i-b, i-c were terminated; i-d did not report"
+
+
+def test_an_operators_recovery_names_them_if_it_had_a_proof() -> None:
+    cause = Cause("operator", {"by": "anna", "proof": proof(ended=dict.fromkeys((A, B, C), TERMINATED))})
+    assert line(cause) == "`recover` proved that generation 1 had lost its quorum; i-a, i-b, i-c were terminated"
