@@ -16,7 +16,7 @@ from agent.aws.errors import KeyRefused
 from agent.aws.launches import launches_of
 from agent.interfaces import Bucket
 from agent.model.aws.prerequisites import Prerequisites
-from agent.model.faults import CallError, Refused, try_read
+from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.host.certificates import Authorities
 from agent.model.known import Unknown, UnknownReason
 from agent.wiring.clients import Wiring
@@ -46,7 +46,7 @@ def record_fault(bucket: Bucket) -> str:
     """Return why the newest record is refused or invalid, or "". A running agent has it in memory, and reads on."""
     try:
         bucket.head(None)  # None: start from no known record, as a new agent does
-    except CallError as error:
+    except (Refused, Unavailable) as error:
         # A new agent would meet two faults too: a garbled record, and one of the object or the settings (OURS), such as
         # a disabled KMS key. Any other error only makes the answer unknown.
         is_refused_to_all = isinstance(error, Refused) and error.unknown.why is UnknownReason.OURS
