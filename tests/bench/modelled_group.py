@@ -62,6 +62,7 @@ class ModelledSim(Sim):
         self.run_until(lambda: self.whole() and any(self.sound_snapshots()) and bool(self.archive.of(1)), within=600)
         self.run(Delay.REGISTRATION.seconds)
         self.quota = math.inf  # in running instances; it limits only the replacement of hung ones
+        self.notice_s = Delay.NOTICE.seconds  # until the group notices a stopped or terminated instance
         self.victims: list[Machine] = []
         self.struck_at = self.elapsed
         self.in_service_at = dict.fromkeys(self.live(), 0.0)
@@ -121,7 +122,7 @@ class ModelledSim(Sim):
         self.after(STEP_S, self._step)
 
     def _replace_dead(self, machine: Machine) -> None:
-        if self.elapsed - self.struck_at >= Delay.NOTICE.seconds:
+        if self.elapsed - self.struck_at >= self.notice_s:
             machine.unhealthy = True
             self._take_out(machine)
             self._launch()

@@ -14,12 +14,30 @@ LONGEST_S = 2 * 3600
 ENDS = {1: "one, until three voters", 2: "two, until clients write", 3: "all, until clients write"}
 GRACES = ("30s", "1m", "5m")
 WAKE_AT = (10, 15, 20)
+NOTICE_STEP_S = 10
 
 
 def outage(count: int, fault: Fault, hung_grace: str = AUTOSCALING["hung_grace"], quota: float = math.inf) -> float:
     """Strike `count` instances, and return the minutes until three vote or, without a quorum, clients write."""
     sim = ModelledSim(0, hung_grace)
     sim.quota = quota
+    return _outage_in(sim, count, fault)
+
+
+def longest_outage_if_two_are_terminated() -> float:
+    """Return the most minutes until clients write, however soon the group notices.
+
+    The survivor recovers alone unless replacements are launched first. Then the proof of loss waits for their boot.
+    """
+    outages = []
+    for notice_s in range(Delay.NOTICE.least, Delay.NOTICE.most + 1, NOTICE_STEP_S):
+        sim = ModelledSim(0, AUTOSCALING["hung_grace"])
+        sim.notice_s = notice_s
+        outages.append(_outage_in(sim, 2, Fault.TERMINATED))
+    return max(outages)
+
+
+def _outage_in(sim: ModelledSim, count: int, fault: Fault) -> float:
     sim.strike(count, fault)
     if count == 1:
         seconds = sim.run_until(lambda: len(_staying_voters(sim)) == 3, LONGEST_S)
@@ -86,15 +104,19 @@ def measure() -> tuple[Table, ...]:
         title="Outages on AWS, modelled",
         how="Minutes from the fault, without an operator. The real agents run in the simulation, with the production "
         "example's settings, a small database, and the delays below. Nothing here was measured on AWS. "
+        "The survivor of two terminations recovers alone, before the group notices them. If the group notices sooner, "
+        f"the recovery waits for the replacements' boot, and takes up to {longest_outage_if_two_are_terminated():.1f} "
+        "minutes. "
         f"With a vCPU quota for only four instances, a hang of all lasts {outage(3, Fault.HUNG, quota=4):.0f} minutes.",
         columns=("instances", *Fault),
         rows=tuple((end, *(f"{outage(count, fault):.1f}" for fault in Fault)) for count, end in ENDS.items()),
     )
     delays = Table(
         title="AWS's delays in that model",
-        how="Any of them may be far off on your account. `make aws-check` reports those that it meets.",
-        columns=("phase", "seconds", "likely range", "source"),
-        rows=tuple((each.what, str(each.seconds), f"{each.least}-{each.most}", each.source) for each in Delay),
+        how="Some are guesses, and any may be far off on your account. `make aws-check` reports those that it meets. "
+        "The repository's `tests/kit/aws_delays.py` has the source of each.",
+        columns=("phase", "seconds", "likely range"),
+        rows=tuple((each.what, str(each.seconds), f"{each.least}-{each.most}") for each in Delay),
     )
     graces = Table(
         title="What `hung_grace` trades, modelled",

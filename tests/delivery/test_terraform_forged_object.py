@@ -22,7 +22,7 @@ REAL, FORGED = "etcd/prod/generations/000001.json", "etcd/prod/generations/99999
 
 @runs("rare-cases.md#remove-a-forged-object")
 def test_only_the_forged_record_goes_and_the_policy_is_as_before(blocks: Blocks, tmp_path: Path) -> None:
-    (block,) = blocks
+    script = "".join(block.script for block in blocks)
     terraform = example_in(tmp_path)
     with running_lab(strict_account(), tmp_path / "lab") as lab:
         variables = network_of(lab) | {"name": "prod", "size": 1, "load_balancer": False, "object_lock_days": 5}
@@ -37,7 +37,9 @@ def test_only_the_forged_record_goes_and_the_policy_is_as_before(blocks: Blocks,
 
         path = f"{aws_cli().parent}:{terraform.environment['PATH']}"
         env = {**terraform.environment, "PATH": path, "AWS_ENDPOINT_URL": lab.endpoint, "AWS_DEFAULT_REGION": REGION}
-        subprocess.run(["bash", "-ec", block.filled({"acme-etcd": bucket}).script], cwd=tmp_path, env=env, check=True)
+        subprocess.run(
+            ["bash", "-eo", "pipefail", "-c", script.replace("acme-etcd", bucket)], cwd=tmp_path, env=env, check=True
+        )
 
         left = s3.list_object_versions(Bucket=bucket)
         assert [each["Key"] for each in (*left["Versions"], *left.get("DeleteMarkers", ()))] == [REAL]

@@ -129,14 +129,16 @@ def remove(lab, *keys, **how):
             s3.delete_object(Bucket=bucket, Key=each["Key"], VersionId=each["VersionId"], **how)
 
 
-def restore(lab, operator, block, whole, revision, **how):
+def restore(lab, operator, blocks, whole, revision, **how):
     """Follow the runbook, and what `recover` says when it refuses."""
 
     def type_in(command):
         return operator.execute(["sh", "-c", command], answers=["prod"], timeout=300)
 
     time = shlex.quote(time_to_restore(operator, whole))
-    lists, verifies, saves, plans, recovers = block.filled({"2026-12-18T13:03:30Z": time}).commands
+    lists, verifies, saves, plans, recovers = (
+        each.filled({"2026-12-18T13:03:30Z": time}).script.strip() for each in blocks
+    )
     assert "recovery would use this" in succeeded(type_in(lists))
     assert re.fullmatch(r"valid +snapshots/000001/.*\n", succeeded(type_in(verifies)))
     assert f"revision {revision}" in succeeded(type_in(saves))
@@ -154,7 +156,6 @@ def restore(lab, operator, block, whole, revision, **how):
 
 @runs("restore.md#deleted-or-forged-backups")
 def test_all_that_the_bucket_held_before_the_first_deletion_is_restored(make_lab, blocks):
-    (block,) = blocks
     lab = archiving_lab(make_lab, cluster=CLUSTER, bucket=BUCKET, keeps_versions=True, enforces_iam=True)
     recovery.wait_snapshot(lab, 1)
     load = write_and_archive(lab, chunks=3)
@@ -164,7 +165,7 @@ def test_all_that_the_bucket_held_before_the_first_deletion_is_restored(make_lab
         refused = recovery.on_machine(lab, lab.instance("any"), "snapshot", "list", "--as-of", "1s")
         assert "the instance role may not do this; use an operator's credentials" in refused.stderr
 
-        restore(lab, operator, block, attack(lab), load.revision)
+        restore(lab, operator, blocks, attack(lab), load.revision)
 
         wait_whole(lab, 3, 120)
         load.assert_nothing_lost()
@@ -184,7 +185,6 @@ def test_all_that_the_bucket_held_before_the_first_deletion_is_restored(make_lab
 
 @runs("restore.md#deleted-or-forged-backups")
 def test_so_it_is_in_production_with_object_lock(blocks, tmp_path, etcd_binary):
-    (block,) = blocks
     with production_account(tmp_path, etcd_binary, SETTINGS) as lab:
         lock(lab, BUCKET)
         lab.scale(3)
@@ -194,7 +194,7 @@ def test_so_it_is_in_production_with_object_lock(blocks, tmp_path, etcd_binary):
             wait_in_archive(lab, 1, revision)
             operator = prod.operator.having(ETCD_ASG_AGENT_CLUSTER=CLUSTER)
 
-            restore(lab, operator, block, attack(lab), revision, BypassGovernanceRetention=True)
+            restore(lab, operator, blocks, attack(lab), revision, BypassGovernanceRetention=True)
 
             prod.wait_healthy()
             load.assert_nothing_lost()

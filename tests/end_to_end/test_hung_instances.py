@@ -9,11 +9,12 @@ import pytest
 
 from agent.lab.client import Instance, Lab
 from tests.kit.lab.fixtures import MakeLab
-from tests.kit.lab.harness import summary_of, wait_until, wait_whole
+from tests.kit.lab.harness import leader, summary_of, wait_until, wait_whole
 from tests.kit.lab.kept_volumes import assert_nothing_lost, kept_lab, settings
 from tests.kit.lab.production import MakeProduction
 from tests.kit.lab.recovery import generations, roles, wait_formed
 from tests.kit.load import under_load
+from tests.kit.manual.pages import Blocks, runs
 from tests.kit.production_example import module_variable
 from tests.kit.selection import only
 
@@ -99,6 +100,43 @@ def test_without_the_grace_status_names_the_deadlock_and_the_command_that_ends_i
     assert sorted(each.lifecycle for each in lab.instances()) == [*["InService"] * 3, "Pending:Wait"]
     lab.aws("ec2").terminate_instances(InstanceIds=hung, SkipOsShutdown=True)
     writes_return(lab, hung)
+
+
+@runs("hung.md")
+def test_an_operator_starts_reboots_and_gives_up_a_majority_as_the_page_says(
+    make_production: MakeProduction, blocks: Blocks
+) -> None:
+    looks, starts, holds, reboots, releases, terminates = blocks
+    prod = make_production()
+    lab, cast = prod.lab, roles(prod.lab)
+    two = [cast.one.id, cast.other.id]
+    examples = {"i-0abc123 i-0def456": " ".join(two)}
+    prod.type("etcdctl put /app/state kept --command-timeout 30s")
+
+    for each in two:
+        lab.stop(each)
+    advice_with("No quorum", cast.leader)
+    assert "aws ec2 start-instances" in prod.type(looks)
+    prod.type(starts.filled(examples))
+    prod.wait_healthy()
+
+    for each in two:
+        lab.hang(each)
+    advice_with("No quorum", cast.leader)
+    prod.type(holds)
+    prod.type(reboots.filled(examples))
+    for each in two:
+        lab.reboot(each)  # the lab checks the right to that call, but does not carry it out
+    wait_until(lambda: leader(lab), WITHIN_S, "a leader")
+    prod.type(releases)
+    prod.wait_healthy()
+    assert generations(lab) == [1]
+
+    _, hung = hang_the_followers(lab)
+    prod.type(terminates.filled({"i-0abc123 i-0def456": " ".join(hung)}))
+    wait_formed(lab, 2, WITHIN_S)
+    prod.wait_healthy()
+    assert prod.type("etcdctl get /app/state --print-value-only --command-timeout 30s") == "kept\n"
 
 
 def test_one_hung_instance_is_replaced_without_a_grace(make_lab: MakeLab) -> None:

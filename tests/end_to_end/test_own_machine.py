@@ -36,9 +36,9 @@ from tests.kit.manual.pages import tokens
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 PAGES = (
-    *("operate.md", "troubles.md", "recovery.md", "everyday.md", "status.md#see-what-changed"),
-    *(f"restore.md#{begins}" for begins in ("from-a", "to-a-point", "over-a", "if-recover", "locks", "checks")),
-    *(f"rare-cases.md#{begins}" for begins in ("volumes", "all-disks", "data-restored")),
+    *("operate.md", "troubles.md", "recovery.md", "hung.md", "everyday.md", "status.md#see-what-changed"),
+    *(f"restore.md#{begins}" for begins in ("from-a", "to-a-point", "what-the-plan", "if-", "locks")),
+    *(f"rare-cases.md#{begins}" for begins in ("restore-a", "the-stop", "volumes", "all-disks", "data-restored")),
 )
 ON_AN_INSTANCE = "everyday.md#empty-the-quarantine"
 REPORT_MAX_AGE = timedelta(seconds=12)
@@ -66,6 +66,11 @@ types = partial(pytest.mark.parametrize, "command")
 with_and_without_a_route = pytest.mark.parametrize("route", [True, False], ids=["route", "no route"])
 
 
+def without_the_cluster(words):
+    """Every test here adds that option."""
+    return words[:-2] if words[-2:] == ["--cluster", "prod"] else words
+
+
 def on_the_pages(calls):
     """Return the calls of these pages, except for `etcdctl`, which test_etcdctl.py types."""
 
@@ -73,7 +78,7 @@ def on_the_pages(calls):
         return next((name for pattern, name in EXAMPLES.items() if re.match(pattern, word)), word)
 
     here = (words for section, words in calls if section.startswith(PAGES) and section != ON_AN_INSTANCE)
-    found = {tuple(map(placeholder, words)) for words in here}
+    found = {tuple(map(placeholder, without_the_cluster(words))) for words in here}
     return {words for words in found if words[:1] != ("etcdctl",)}
 
 

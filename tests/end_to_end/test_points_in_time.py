@@ -162,10 +162,10 @@ def test_the_printed_undo_of_a_restore_brings_back_every_acknowledged_write(make
     write(lab, "state/", "the inherited alarm is disarmed")
 
 
-@runs("restore.md#to-a-point-in-time")
+@runs("README.md#restore", "restore.md#to-a-point-in-time")
 def test_a_single_voter_goes_back_as_the_page_says(make_production: MakeProduction, blocks: Blocks) -> None:
     """Then it goes forward again with `--from`, to a time that only the log archive has."""
-    (block,) = blocks
+    in_the_readme, lists, plans, restores = blocks
     lab = make_production(SETTINGS, instances=1).lab
     point = archived(lab, "state/", "wanted")
     time.sleep(1)  # the page's time has whole seconds
@@ -176,8 +176,14 @@ def test_a_single_voter_goes_back_as_the_page_says(make_production: MakeProducti
     assert drill.returncode == 0, drill.stderr
     result, tested, *_ = drill.stdout.split()
     assert (result, f"UTC is {tested}\n" in drill.stderr) == ("passed", True)
-    block = block.filled({"2026-12-18 14:03 Europe/Berlin": f"{then:%F %X} Asia/Kolkata"})
-    said = type_on(lab, lab.instances()[0].id, block, answers=["prod"])
+    instance, moment = lab.instances()[0].id, f"{then:%F %X} Asia/Kolkata"
+    example = {"2026-12-18 14:03 Europe/Berlin": moment}
+    assert "points in time for --at" in type_on(lab, instance, lists)
+    for preview in (in_the_readme.filled({"2 hours ago": moment}), plans.filled(example)):
+        assert f"(revision {point} of generation 1)" in type_on(lab, instance, preview)
+    assert read(lab, "state/") == {"state/": "a mistake"}
+
+    said = type_on(lab, instance, restores.filled(example), answers=["prod"])
     assert f"(revision {point} of generation 1)" in said
     assert f"archived by {then:%F %X} +05:30 ({then.astimezone(UTC):%F %X} UTC)" in said
     assert "a single voter refuses puts, but takes deletes" in said

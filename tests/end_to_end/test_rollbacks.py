@@ -109,12 +109,11 @@ def test_data_restored_by_hand_on_every_host_is_adopted_as_the_agent_advises(
             subprocess.run([*restore, *member, f"--initial-cluster={cluster}"], check=True, capture_output=True)
     write(lab, "since")
     wait_until(lambda: all(f"snapshot take` on {each.id}" in alert_of(each) for each in instances), 60, "the advice")
-    (block,) = blocks
-    takes, recovers = block.split()
+    takes, recovers = blocks
     advised = prod.type_on(instances[0].id, takes).splitlines()[-1]
     assert not [key for key in recovery.keys(lab) if key.endswith(".bad")], "data of another cluster ID undoes nothing"
     recovers = recovers.filled({recovers.script.split()[-1]: advised.split()[-1]})
-    assert advised.endswith(recovers.script)
+    assert advised.endswith(recovers.script.strip())
     prod.type_on(instances[0].id, recovers, answers=["prod"])
     recovery.wait_formed(lab, 2, 180)
     recovery.wait_recovered(lab, 2)

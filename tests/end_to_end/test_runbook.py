@@ -141,13 +141,16 @@ def test_an_alert_links_to_its_runbook_entry_everywhere(prod: Production) -> Non
 
 @runs("backups.md#snapshots-and-restore-tests")
 def test_snapshots_are_taken_and_tested(prod: Production, blocks: Blocks) -> None:
+    takes, lists, verifies, tests = blocks
     bucket = ClusterBucket(prod.lab)
-    for block in blocks:
-        wait_write(prod.lab, "before", block.section)
-        before = bucket.sound()
-        said = prod.type_on("follower", block)
-        assert bucket.sound()[-1] not in before
-        assert "passed" in said
+    wait_write(prod.lab, "before", takes.section)
+    before = bucket.sound()
+    prod.type_on("follower", takes)
+    taken = bucket.sound()[-1]
+    assert taken not in before
+    assert re.search(rf"{taken} .* recovery would use this", prod.type_on("follower", lists))
+    assert re.search(rf"valid +{taken}", prod.type_on("follower", verifies))
+    assert re.search(rf"passed +{taken}", prod.type_on("follower", tests))
 
 
 @runs("operate.md#the-restore-test-fails-or-is-overdue")
@@ -265,12 +268,13 @@ def test_a_deleted_record_is_put_back(prod: Production, blocks: Blocks) -> None:
     assert bucket.body(key) == before
 
 
-@runs("recovery.md#an-emptied-bucket")
+@runs("volumes.md#turn-it-on", "recovery.md#an-emptied-bucket")
 def test_the_records_of_an_emptied_bucket_are_written_anew(make_production: MakeProduction, blocks: Blocks) -> None:
-    (block,) = blocks
+    lists, block = blocks
     prod = make_production(kept_volumes=True)
     lab = prod.lab
     kept_volumes.wait_settled(lab)
+    assert prod.type_on("follower", lists).count("in-use: generation 1") == 3
     before, bucket, s3 = {each.id for each in wait_whole(lab, 3)}, ClusterBucket(lab), lab.aws("s3")
 
     def keys() -> set[str]:
@@ -347,7 +351,7 @@ def backed_up(prod: Production) -> Production:
 
 @runs("recovery.md#recover-from-a-lost-quorum", "recovery.md#exclude-an-instance", "recovery.md#afterwards")
 def test_a_lost_quorum_is_recovered_without_a_stopped_instance(backed_up: Production, blocks: Blocks) -> None:
-    looks, excludes, checks = blocks
+    looks, plans, excludes, checks = blocks
     lab, generation = backed_up.lab, recovery.head(backed_up.lab) + 1
     cast, first = recovery.roles(lab), {each.id for each in lab.instances()}
     wait_write(lab, "state", "newer than the snapshot")
@@ -364,14 +368,16 @@ def test_a_lost_quorum_is_recovered_without_a_stopped_instance(backed_up: Produc
 
     wait_until(only_the_stopped_one_blocks, 120, "reports of the survivor and the replacement", every_s=1)
     for type_in in (partial(backed_up.type_on, cast.leader.id), backed_up.type):
-        said = type_in(looks, code=1)  # the dry run has no plan while an instance blocks
+        assert "No quorum" in type_in(looks)
+        said = type_in(plans, code=1)  # the dry run has no plan while an instance blocks
         assert f"{cast.one.id}: EC2 says stopped" in said
     backed_up.type_on(cast.leader.id, excludes.filled({INSTANCE: cast.one.id}), answers=["yes"])
     recovery.wait_formed(lab, generation, 180)
     lab.terminate(cast.one.id)
     record = recovery.wait_recovered(lab, generation)
     assert wait_value(lab, "state") == "newer than the snapshot"
-    assert record["seed"]["sha256"] in backed_up.type_on(cast.leader.id, checks)
+    assert f"generation {generation} was created" in backed_up.type_on(cast.leader.id, checks)
+    assert record["seed"]["sha256"] in backed_up.type_on(cast.leader.id, "etcd-asg-agent plan --json")
 
 
 @runs("restore.md#from-a-snapshot", "restore.md#from-a-backup-file")
@@ -380,9 +386,7 @@ def test_a_living_cluster_is_replaced_from_each_source(backed_up: Production, bl
     lab, type_on = backed_up.lab, backed_up.type_on
     saved = str(ClusterBucket(lab).newest().name)
     example = re.findall(r"snapshots/\S+", snapshots.script)[0]
-    lists, plans, restores = snapshots.filled({example: saved}).split()
-    assert saved in type_on("any", lists)
-    assert saved in type_on("any", plans)
+    restores = snapshots.filled({example: saved})
     backed_up.type("etcd-asg-agent etcdctl snapshot save backup.db")
     backup = (backed_up.operator.home / "backup.db").read_bytes()
     lab.aws("s3").create_bucket(Bucket="backups", CreateBucketConfiguration={"LocationConstraint": lab.region})

@@ -20,11 +20,12 @@ env -i PATH="$PATH" etcdctl --endpoints {host}:12379 --dial-timeout 1m --command
 @runs("backups.md#save-a-file", "backups.md#open-a-file-with-authentication")
 @pytest.mark.skipif(not shutil.which("openssl"), reason="`make tools` installs openssl")
 def test_a_saved_file_is_opened_without_a_password(make_production, blocks):
-    saves, opens = blocks
+    saves, restores, opens = blocks
     production = make_production(instances=1)
     host = host_of(production.lab)
     production.type("etcd-asg-agent snapshot take")  # step 5 writes its key after its snapshot
     assert f"docs/tasks/{opens.section}" in production.type(saves)
+    production.type(restores)
     assert "user name is empty" in production.type(READ.format(host=host), code=1)
 
     assert "Authentication Disabled" in production.type(opens.filled({"127.0.0.1": host}))

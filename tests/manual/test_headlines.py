@@ -1,11 +1,17 @@
-"""The README and the page of caveats quote the figures of the production example, as the other pages have them."""
+"""The figures that several pages quote for the production example agree with their source."""
 
 import re
+from datetime import timedelta
 
 import pytest
 
+from agent.model.bucket.retention import kept_for, starts_of_replays
+from agent.model.bucket.snapshot import ListedSnapshot, SnapshotName
+from agent.model.policy import Policy
 from tests.kit.checkout import ROOT
+from tests.kit.examples.cluster import NOW, A, record
 from tests.kit.manual.pages import PAGES
+from tests.kit.production_example import module_variable
 
 BOTH = ("README.md", "evaluate.md")
 
@@ -21,6 +27,12 @@ def row(page, first_cell, below=""):
     return [float(each) for each in re.findall(r"\d[\d.]*", cells)]
 
 
+def clock(fault):
+    """Return the minutes after 0 on the diagram's line for this fault."""
+    line = re.search(rf"Most instances {fault}\nminute 0 (.*)", text("hung.md"))[1]
+    return [int(each) for each in re.findall(r"\d+", line)]
+
+
 def test_the_recovery_times_are_the_modelled_ones():
     outages = [row("benchmarks.md", f"{lost}, until clients write") for lost in ("two", "all")]
     for minutes in zip(*outages, strict=True):
@@ -30,9 +42,10 @@ def test_the_recovery_times_are_the_modelled_ones():
 def test_the_readmes_table_has_the_modelled_times():
     replaced = row("benchmarks.md", "one, until three voters")[0]
     two, three = (row("benchmarks.md", f"{lost}, until clients write") for lost in ("two", "all"))
+    with_a_quicker_group = float(re.search(r"replacements' boot, and takes up to ([\d.]+)", text("benchmarks.md"))[1])
     modelled = {
         "One is terminated": [replaced],
-        "Two are terminated": [two[0]],
+        "Two are terminated": [two[0], with_a_quicker_group],
         "All are terminated": [three[0]],
         "Two or all are stopped, or hang": [two[1], three[1], two[2], three[2]],
     }
@@ -44,12 +57,59 @@ def test_the_deadlines_for_hung_instances_are_those_of_the_examples_grace():
     example = (ROOT / "terraform-example/production/main.tf").read_text()
     (grace,) = re.findall(r'hung_grace = "(\w+)"', example)
     irreversible, deleted = row("benchmarks.md", grace, below="## Time to save a hung instance")
-    assert re.search(rf"minute {round(irreversible)}\b", text("evaluate.md"))
+    for page in ("hung.md", "operate.md"):
+        assert f"within {round(irreversible)} minutes of the hang" in text(page)
+        assert f"within {round(deleted)} minutes" in text(page)
     for page in BOTH:
         assert f"about {round(deleted)} " in text(page)
 
+    outages = [row("benchmarks.md", f"{lost}, until clients write")[2] for lost in ("two", "all")]
+    assert clock("HANG") == [round(each) for each in (irreversible, deleted, *outages)]
 
-@pytest.mark.parametrize("page", BOTH)
+
+def test_the_deadline_for_stopped_instances_is_the_hooks_timeout():
+    deleted = int(module_variable("leave_timeout_s")) // 60
+    for page in ("hung.md", "operate.md"):
+        assert f"booted within {deleted} minutes of the stop" in text(page)
+    for page in BOTH:
+        assert f"about {deleted} minutes" in text(page)
+
+    outages = [row("benchmarks.md", f"{lost}, until clients write")[1] for lost in ("two", "all")]
+    assert clock("STOP") == [round(each) for each in (deleted, *outages)]
+
+
+@pytest.mark.parametrize("grace", ["1m", "5m"])
+def test_each_grace_has_its_modelled_minutes(grace):
+    _, deleted = row("benchmarks.md", grace, below="## Time to save a hung instance")
+    two, three, *_ = row("benchmarks.md", grace, below="## What `hung_grace` trades")
+    (line,) = (each for each in text("hung.md").splitlines() if each.startswith(f'| `"{grace}"`'))
+    assert line.endswith(f"| minute {deleted:.0f} | minute {two:.0f} to {three:.0f} |")
+
+
+def reach(now):
+    """Return the ages of the oldest point in time and of the oldest snapshot, if clients always write."""
+    policy = Policy(cluster="prod")
+    ages = [each * policy.snapshot_interval for each in range(timedelta(days=10) // policy.snapshot_interval)]
+    names = {age: SnapshotName(1, len(ages) - number, now - age) for number, age in enumerate(ages)}
+    listed = [ListedSnapshot(name, age.total_seconds(), 100, True, False) for age, name in names.items()]
+    oldest = starts_of_replays(listed, policy)[0], min(kept_for(listed, record(A), policy))
+    return [now - name.taken_at for name in oldest]
+
+
+def test_the_backups_reach_as_far_as_the_pages_say():
+    """The reach is shortest with a day's first snapshot, and longest with its last."""
+    first, last = (reach(NOW.replace(hour=hour, minute=minute)) for hour, minute in ((0, 0), (23, 59)))
+    least, most = (each[0] // timedelta(hours=1) for each in (first, last))
+    days = [each[1].days for each in (first, last)]
+
+    assert re.search(rf"{least} to {most} hours +{days[0]} to {days[1]} days", text("backups.md"))
+    assert f"{least} to {most} hours" in text("log-archive.md")
+    for page in ("restore.md", "concepts.md", *BOTH):
+        assert f"the last {least} hours" in text(page)
+    assert f"each of the past {days[1]} days" in text("restore.md")
+
+
+@pytest.mark.parametrize("page", [*BOTH, "costs.md"])
 def test_the_price_is_the_examples(page):
     (fixed,) = row("production.md", "**together**")
     assert f"about ${round(fixed, -1):.0f} a month" in text(page)

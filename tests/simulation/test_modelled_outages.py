@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.bench.modelled_group import AUTOSCALING, Fault
-from tests.bench.outages import deadlines, outage
+from tests.bench.outages import deadlines, longest_outage_if_two_are_terminated, outage
 
 MINUTES = {Fault.TERMINATED: (2, 1, 4), Fault.STOPPED: (2, 12, 14), Fault.HUNG: (11, 31, 34)}
 """For one, two and three instances."""
@@ -16,6 +16,11 @@ MINUTES = {Fault.TERMINATED: (2, 1, 4), Fault.STOPPED: (2, 12, 14), Fault.HUNG: 
 @pytest.mark.parametrize("fault", Fault)
 def test_an_outage_takes_no_longer_than_published(fault: Fault, count: int) -> None:
     assert outage(count, fault) < MINUTES[fault][count - 1] + 1
+
+
+@pytest.mark.tier("release")
+def test_a_quicker_group_keeps_the_outage_of_two_terminations_within_the_published_range() -> None:
+    assert round(longest_outage_if_two_are_terminated()) == 2
 
 
 @pytest.mark.tier("release")
