@@ -54,6 +54,7 @@ nav:
           - Restore from a backup: tasks/restore.md
           - Keys: tasks/keys.md
           - A lost quorum: tasks/recovery.md
+          - A stopped or hung majority: tasks/hung.md
           - A second site: tasks/second-site.md
   - Runbook: operate.md
   - Reference:
