@@ -240,6 +240,7 @@ def test_the_check_passes_for_a_healthy_cluster(prod, command):
 
 
 NEED_ONLY_AWS = {
+    "--version": r"\d+\.\d+\.\d+",
     "config check": r"^The settings are good",
     "config show": r'mode += "ca"',
     "history": r"^(Older lines are left out .*\n)?time +change\n\d{4}-",
@@ -253,6 +254,7 @@ NEED_ONLY_AWS = {
     "snapshot prune --dry-run": r"would be deleted",
     "snapshot verify --all --mark": r"^valid ",
     "space": r"\(all keys\)",
+    "status --json": r'"summary": \{',
     "volumes list": r"no kept volumes",
 }
 """Commands that leave the cluster as it is, with a pattern for what each prints."""
