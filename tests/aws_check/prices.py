@@ -1,4 +1,4 @@
-"""What the example costs, by parts. `python -m tests.aws_check.prices` prints the table of production.md."""
+"""What the example costs, by parts. `python -m tests.aws_check.prices` prints the table of costs.md."""
 
 from __future__ import annotations
 

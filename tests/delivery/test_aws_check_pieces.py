@@ -30,7 +30,7 @@ from tests.kit.production_example import module_arguments
 from tests.kit.terraform import EXAMPLE, TerraformFailed
 
 VPC = [IPv4Network("10.0.0.0/16"), IPv4Network("10.8.0.0/16")]
-PAGE = ROOT / "docs/get-started/production.md"
+PAGE = ROOT / "docs/reference/costs.md"
 
 
 @pytest.mark.parametrize(("source", "block"), [("10.8.1.2", "10.8.1.2/32"), ("127.0.0.1", "127.0.0.1/32")])

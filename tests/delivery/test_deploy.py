@@ -175,24 +175,25 @@ def test_after_ctrl_c_a_program_may_finish_its_cleanup() -> None:
         assert (command.stdout.read(), command.wait()) == (b"cleaned\n", 130)
 
 
-def pasted(section: str, folder: Path, block: int = 0, **scripts: str) -> str:
-    """Return what a block of the section prints in a user's shell, which goes on after a failure."""
+def pasted(section: str, folder: Path, **scripts: str) -> str:
+    """Return what the section's first block prints in a user's shell, which goes on after a failure."""
     environment = machine_with(folder, **scripts) | {"PATH": f"{folder}:{os.defpath}", "AWS_REGION": "us-east-1"}
-    command = ["bash", "-c", blocks_to_run(section)[block].script]
+    command = ["bash", "-c", blocks_to_run(section)[0].script]
     return subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, check=False).stdout
 
 
 @pytest.mark.parametrize(
-    ("variable", "failing", "deletes"), [("name", "none", True), ("name", "destroy", False), ("other", "none", False)]
+    ("variable", "state", "deletes"),
+    [("name", "true", True), ("name", "echo module.etcd", False), ("name", "false", False), ("other", "true", False)],
+    ids=["destroyed", "not destroyed", "no state", "no name"],
 )
 def test_the_removal_of_production_deletes_only_the_ca_of_the_destroyed_cluster(
-    variable: str, failing: str, deletes: bool, tmp_path: Path
+    variable: str, state: str, deletes: bool, tmp_path: Path
 ) -> None:
     (tmp_path / "terraform.tfvars").write_text(f'{variable}    = "staging"\nregion  = "eu-north-1"\n')
-    (tmp_path / "image.auto.tfvars").write_text('image_id = "ami-1"\n')
     aws = 'case $2 in get-*) echo "$4/ca";; *) echo "$AWS_REGION $4";; esac'
-    said = pasted("remove.md#remove-it-all", tmp_path, aws=aws, terraform=f"[ $1 != {failing} ]")
-    assert said == ("eu-north-1 /etcd-asg-agent/staging/ca\neu-north-1 ami-1\n" if deletes else "")
+    said = pasted("remove.md#5-delete-the-ca", tmp_path, aws=aws, terraform=state)
+    assert said == ("eu-north-1 /etcd-asg-agent/staging/ca\n" if deletes else "")
 
 
 @pytest.mark.parametrize(
@@ -215,13 +216,14 @@ def test_the_example_does_not_overwrite_a_main_tf(tmp_path: Path) -> None:
     assert existing.read_text() == "# the user's own\n"
 
 
-def test_the_update_is_watched_in_the_clusters_region(tmp_path: Path) -> None:
-    prints = "echo $AWS_REGION $AWS_DEFAULT_REGION"
-    said = pasted("change.md#update", tmp_path, block=2, **{"aws": prints, "etcd-asg-agent": prints})
-    assert said == "eu-west-1 eu-west-1\n" * 2
+def test_a_change_is_watched_in_the_clusters_region() -> None:
+    """The reader's shell may have another region, with a cluster of the same name."""
+    for block in blocks_to_run("change.md"):
+        for command in block.commands:
+            assert not command.startswith(("aws ", "etcd-asg-agent ")) or " --region eu-west-1" in command
 
 
-def test_the_update_can_be_repeated_and_reverted_and_takes_only_the_clones_commit(tmp_path: Path) -> None:
+def test_the_update_can_be_repeated_and_takes_only_the_clones_commit(tmp_path: Path) -> None:
     environment = machine_with(tmp_path, terraform="echo terraform $1") | {"PATH": f"{tmp_path}:{os.defpath}"}
 
     def typed(script: str) -> str:
@@ -234,15 +236,13 @@ def test_the_update_can_be_repeated_and_reverted_and_takes_only_the_clones_commi
         git config --global user.name a; git config --global user.email a@example.com
         mkdir -p clone/terraform-example infra/etcd
         cd ~/infra/etcd; git init -q; echo '"a//terraform-example/modules/etcd-cluster?ref=old"' >main.tf
-        touch image.auto.tfvars image-options.json; git add .; git commit -qm cluster
+        git add .; git commit -qm cluster
         cd ~/clone; git init -q; git commit -qm new --allow-empty; git rev-parse HEAD
     """).strip()
-    _, applies, _, goes_back = blocks_to_run("change.md#update", "change.md#go-back")
+    _, repoints = blocks_to_run("change.md#upgrade-the-agent")
     main_tf = tmp_path / "infra/etcd/main.tf"
 
-    assert typed(f"cd clone\n{applies.script * 2}").count("terraform apply") == 2
+    assert typed(f"cd clone\n{repoints.script * 2}").count("terraform init") == 2
     assert f'?ref={commit}"' in main_tf.read_text()
-    assert "terraform" not in typed(f"cd infra/etcd\n{applies.script}")
+    assert "terraform" not in typed(f"cd infra/etcd\n{repoints.script}")
     assert f'?ref={commit}"' in main_tf.read_text()
-    assert "terraform apply" in typed("cd clone\n" + goes_back.filled({"UPDATE_COMMIT": "HEAD"}).script)
-    assert '?ref=old"' in main_tf.read_text()

@@ -27,7 +27,7 @@ def kept_volumes(lab: Lab) -> dict[str, str]:
     return {name: each["State"] for name, each in keeping.volumes(lab, "prod").items()}
 
 
-@runs("remove.md#what-destroy-leaves")
+@runs("remove.md#delete-kept-volumes")
 def test_members_move_with_their_volumes_which_outlive_destroy(blocks: Blocks, tmp_path: Path) -> None:
     (deletes_volumes,) = blocks
     aws, terraform = aws_cli(), example_in(tmp_path)

@@ -21,7 +21,7 @@ from agent.settings import loading
 from tests.delivery.account import assert_nothing_left, strict_account
 from tests.kit.lab.harness import running_lab
 from tests.kit.lab.instance_role import denials
-from tests.kit.manual.pages import Block, Blocks, aws_cli, runs
+from tests.kit.manual.pages import Block, Blocks, aws_cli, joined, runs
 from tests.kit.releases import newest_release
 from tests.kit.terraform import EXAMPLE, NEWEST, OLDEST, Terraform, TerraformFailed, Toolchain, example_in, network_of
 
@@ -32,12 +32,12 @@ OPERATOR = f"arn:aws:iam::{ACCOUNT}:role/ops"
 AUTHORITY = "/etcd-asg-agent/prod/000001/authority"
 
 
-@runs("remove.md#destroy")
+@runs("remove.md#4-destroy-the-cluster", "remove.md#5-delete-the-ca")
 @pytest.mark.parametrize("toolchain", [OLDEST, NEWEST], ids=str)
 def test_backups_stay_readable_and_private_until_a_forced_destroy(
     blocks: Blocks, toolchain: Toolchain, tmp_path: Path
 ) -> None:
-    destroys, deletes_authorities = blocks
+    *destroys, deletes_authorities = blocks
     terraform = example_in(tmp_path, toolchain)
     with running_lab(strict_account(), tmp_path / "lab") as lab:
         s3, kms = lab.aws("s3"), lab.aws("kms")
@@ -88,7 +88,8 @@ def test_backups_stay_readable_and_private_until_a_forced_destroy(
         assert not [each for each in lab.instances() if each.living]
         assert protections(lab, bucket, key) == before
 
-        type_in(destroys, terraform, lab)
+        type_in(joined(destroys), terraform, lab)
+        (terraform.folder / "terraform.tfvars").write_text(f'name = "prod"\nregion = "{REGION}"\n')
         type_in(deletes_authorities, terraform, lab)
         assert_nothing_left(lab)
         assert kms.describe_key(KeyId=key)["KeyMetadata"]["KeyState"] == "PendingDeletion"

@@ -21,7 +21,7 @@ GROUP = 'module.etcd.aws_autoscaling_group.this["prod"]'
 
 @runs(
     "terraform.md#if-instances-do-not-launch",
-    "change.md#change-a-live-cluster",
+    "terraform.md#change-the-terminating-hooks-timeout",
     "terraform.md#protect-the-group-from-deletion",
     "terraform.md#retain-an-instance-whose-hook-times-out",
 )

@@ -8,11 +8,13 @@ from __future__ import annotations
 import json
 import re
 from dataclasses import dataclass, replace
+from itertools import groupby
 
 import pytest
 
 from agent.lab.aws.ec2.user_data import settings_in
 from tests.delivery.account import assert_nothing_left, strict_account
+from tests.delivery.small_production import IN_ITS_FOLDER
 from tests.delivery.stand_ins import BASE_IMAGE
 from tests.delivery.user import MARKS, User
 from tests.kit import prometheus
@@ -21,7 +23,7 @@ from tests.kit.etcd import versions
 from tests.kit.lab import production, recovery
 from tests.kit.lab.harness import wait_until
 from tests.kit.lab.shell import type_on
-from tests.kit.manual.pages import PAGES, Block, Blocks, runs
+from tests.kit.manual.pages import PAGES, Block, Blocks, joined, runs
 from tests.kit.terraform import network_of
 
 pytestmark = [*MARKS, prometheus.needs("prometheus")]
@@ -43,6 +45,12 @@ SHORTER = {
 """What the lab lays over the user data. `doctor` fails a disk that is slower than a heartbeat, so this one is long."""
 FILLS = "for n in $(seq 400); do head -c 75000 /dev/urandom | base64 | etcdctl put /app/no-longer-needed/$n; done"
 """Over 100 writes. With fewer, etcd sends a new member its log instead of a snapshot, which fills that database too."""
+REMOVAL = (
+    "remove.md#3-turn-the-deletion-protection-off",
+    "remove.md#4-destroy-the-cluster",
+    "remove.md#5-delete-the-ca",
+    "remove.md#6-delete-the-image",
+)
 
 
 @runs(
@@ -50,7 +58,7 @@ FILLS = "for n in $(seq 400); do head -c 75000 /dev/urandom | base64 | etcdctl p
     "production.md#3-create-the-cluster",
     "production.md#4-test-the-alarms",
     "production.md#5-add-a-client",
-    "remove.md#remove-it-all",
+    *REMOVAL,
     "terraform.md#protect-the-group-from-deletion",
     prometheus.CA_SECTION,
     "operate.md#the-database-is-full",
@@ -58,12 +66,13 @@ FILLS = "for n in $(seq 400); do head -c 75000 /dev/urandom | base64 | etcdctl p
 )
 @pytest.mark.tier("release")
 def test_production_from_the_pages_through_three_incidents(blocks: Blocks, user: User) -> None:
-    builds, copies, creates, raises_alarm, adds_client, removes, protects, bundles, frees, replaces, _ = blocks
+    sections = (steps for _, steps in groupby(blocks, key=lambda block: block.section))
+    builds, creates, raises_alarm, adds_client, *removal, protects, bundles, frees, replaces = map(joined, sections)
     lab = user.lab
     lab.change(settings={**strict_account().settings, **SHORTER, "snapshots": {}})
-    create(user, builds, copies, creates, raises_alarm)
+    create(user, builds, creates, raises_alarm)
     assert_the_kit_has_the_same_setup(user)
-    in_its_folder = f"{builds.commands[0]}\n{copies.commands[-1]}\n"
+    in_its_folder = f"{builds.commands[0]}\n{IN_ITS_FOLDER}"
     user.types(in_its_folder + protects.script)
 
     operator = Operator.on_call(user, in_its_folder)
@@ -81,7 +90,8 @@ def test_production_from_the_pages_through_three_incidents(blocks: Blocks, user:
     assert [each for each in lab.calls() if each["status"] == 403 and each["caller"] == f"user/{ON_CALL}"] == []
 
     recovery.end_hooks_of_the_terminated(lab)
-    user.types(in_its_folder + protects.filled({"prevent-all-deletion": "none"}).script + removes.script)
+    user.types(IN_ITS_FOLDER + joined(removal).script)
+    assert user.types(f"{IN_ITS_FOLDER}terraform state list") == ""
     assert_nothing_left(lab)
     assert lab.aws("iam").list_attached_role_policies(RoleName=ON_CALL)["AttachedPolicies"] == []
     assert {each["Name"] for each in lab.aws("ec2").describe_images(Owners=["self"])["Images"]} == {BASE_IMAGE, "etcd"}
@@ -90,7 +100,7 @@ def test_production_from_the_pages_through_three_incidents(blocks: Blocks, user:
 # ---- steps 2 to 4, as an administrator ------------------------------------------------------------------------------
 
 
-def create(user: User, builds: Block, copies: Block, creates: Block, raises_alarm: Block) -> None:
+def create(user: User, builds: Block, creates: Block, raises_alarm: Block) -> None:
     lab, ec2, iam = user.lab, user.lab.aws("ec2"), user.lab.aws("iam")
     network = network_of(lab)
     vpc = {"VpcId": network["vpc_id"]}
@@ -117,7 +127,7 @@ def create(user: User, builds: Block, copies: Block, creates: Block, raises_alar
         "get-caller-identity --query Arn": session,  # the lab's operator has no role
     }
     user.environment |= dict.fromkeys(("TF_CLI_ARGS_apply", "TF_CLI_ARGS_destroy"), "-auto-approve -no-color")
-    user.types(IS_A_CLONE + builds.script + copies.script + creates.filled(examples).script + raises_alarm.script)
+    user.types(IS_A_CLONE + builds.script + creates.filled(examples).script + raises_alarm.script)
     assert f'["{role}"]' in (user.home / "infra/etcd/terraform.tfvars").read_text()
 
     def admitted(group: str) -> set[tuple[str, int]]:
@@ -338,7 +348,7 @@ def fill_the_database(operator: Operator, server: prometheus.Prometheus, frees: 
 
 def replace_the_leader(operator: Operator, replaces: Block) -> None:
     leader = operator.user.lab.instance("leader")
-    looks, acts = replaces.filled({"i-0abc123": leader.id}).commands
+    looks, acts, _ = replaces.filled({"i-0abc123": leader.id}).commands
     assert "The cluster is whole" in operator.types(f"{looks}\n{acts} --yes")
     operator.wait_healthy()
     operator.types("etcdctl put /app/after-the-leader written --command-timeout 30s")

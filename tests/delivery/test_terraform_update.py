@@ -1,4 +1,4 @@
-"""production.md's update and its way back, on a cluster that the last release's own page has created.
+"""change.md's upgrade of the agent and its way back, on a cluster that the last release's own page has created.
 
 To be cheap, the cluster has one member and no load balancer, and the packages are empty: the emulated AWS installs
 none. The test instead tells the lab which agent new instances run. Other tests roll three members.
@@ -14,34 +14,34 @@ import pytest
 
 from agent import __version__
 from agent.lab.client import Lab
-from agent.lab.spec import ACCOUNT
+from tests.delivery import small_production
 from tests.delivery.debs import empty_deb
+from tests.delivery.small_production import IN_ITS_FOLDER, SMALL, ApplyAChange, public_subnet, running_image
 from tests.delivery.user import MARKS, User
 from tests.kit.checkout import ROOT
-from tests.kit.etcd import versions
-from tests.kit.lab.harness import wait_until
 from tests.kit.lab.mixed_fleet import Versions
-from tests.kit.manual.pages import Block, Blocks, runs
+from tests.kit.manual.pages import Blocks, joined, runs
 from tests.kit.releases import CHECKOUT, RELEASES
-from tests.kit.terraform import network_of
 
 pytestmark = MARKS
 
-WITHIN_S = 400
 (WITHOUT_A_RECORD,) = (each for each in RELEASES if each.name == "0.4.0")
-IN_ITS_FOLDER = "cd ~/infra/etcd\n"
-SMALL = """awk '{ print } /^  check_account =/ { print "size = 1"; print "load_balancer = false" }' main.tf >small
-mv small main.tf
-"""
 EMPTY_PACKAGE = """echo '#!/bin/sh
 touch "$6/etcd-asg-agent_0.4.0-1~debian12_amd64.deb"' >packer/package/build
 """
 
 
-@runs("production.md#2-build-the-image", "production.md#5-add-a-client", "change.md#update", "change.md#go-back")
+@runs(
+    "production.md#2-build-the-image",
+    "change.md#upgrade-the-agent",
+    "change.md#apply-a-change",
+    "change.md#go-back",
+    "production.md#5-add-a-client",
+)
 @pytest.mark.tier("release")
 def test_an_update_from_0_4_0_and_back_keeps_the_login_and_the_data(blocks: Blocks, user: User) -> None:
-    step_2, adds_client, builds, applies, watches, goes_back = blocks
+    step_2, builds, repoints, applies, asks_the_group, status, reverts, fetches, *step_5 = blocks
+    change = ApplyAChange(user, applies, asks_the_group, status)
     lab, infra = user.lab, user.home / "infra/etcd"
     agents = Versions(WITHOUT_A_RECORD, user.home)
     lab.change(agent_command=agents.lab["agent_command"])
@@ -52,9 +52,9 @@ def test_an_update_from_0_4_0_and_back_keeps_the_login_and_the_data(blocks: Bloc
     assert old_source.startswith(WITHOUT_A_RECORD.commit)
     assert_the_login(lab, built_by=builds_of(user)[0])
 
-    wait_healthy(user, watches)
+    change.wait_for_status()
     in_the_first_shell = f"{step_2.commands[0]}\n{IN_ITS_FOLDER}"
-    adds_client = adds_client.filled({"auth enable": "auth enable --yes"})
+    adds_client = joined(step_5).filled({"auth enable": "auth enable --yes"})
     assert user.types(in_the_first_shell + adds_client.script).endswith("\n/app/hello\nworld\n")
     reads = (
         "".join(f"{each}\n" for each in adds_client.commands if each.startswith("export ")) + "etcdctl get /app/hello"
@@ -67,10 +67,11 @@ def test_an_update_from_0_4_0_and_back_keeps_the_login_and_the_data(blocks: Bloc
     assert "uncommitted" not in user.types(builds.filled(ready).script), "from now on it needs no options"
 
     agents.set_default(CHECKOUT)
-    said = user.types(applies.script)
+    user.types(repoints.script)
+    said = change.commit_and_apply()
     assert ", 0 destroyed" in said
     assert "Check block assertion failed" not in said
-    wait_for_the_refresh(user, watches, agent=ROOT)
+    wait_for_the_refresh(change, agent=ROOT)
     assert source_of_the_module(infra) == new_commit
     new_image = running_image(lab)
     assert f" agent={__version__} " in new_image["Description"]
@@ -81,10 +82,11 @@ def test_an_update_from_0_4_0_and_back_keeps_the_login_and_the_data(blocks: Bloc
 
     agents.set_default(agents.released)
     added = re.findall(r"# (\S+) will be created", said)
-    said = user.types(goes_back.filled({"UPDATE_COMMIT": "HEAD"}).script)
+    user.types(IN_ITS_FOLDER + reverts.filled({"COMMIT": "HEAD"}).script + fetches.script)
+    said = user.types(IN_ITS_FOLDER + applies.script)
     assert re.findall(r"# (\S+) will be destroyed", said) == added
     assert f", {len(added)} destroyed" in said, "nothing is replaced"
-    wait_for_the_refresh(user, watches, agent=agents.released)
+    wait_for_the_refresh(change, agent=agents.released)
     assert (running_image(lab), source_of_the_module(infra)) == (old_image, old_source)
     assert_the_login(lab, built_by=builds_of(user)[0])
     assert user.types(in_the_first_shell + reads).endswith("/app/hello\nworld\n")
@@ -92,11 +94,9 @@ def test_an_update_from_0_4_0_and_back_keeps_the_login_and_the_data(blocks: Bloc
 
 def make_a_clone_of_the_release(user: User) -> str:
     """Commit the user's files on top of the release, check the release out, and return the new commit."""
-    user.environment["TF_CLI_ARGS_apply"] = "-auto-approve -no-color"
-    user.environment["PATH"] += f":{ROOT}/.venv/bin:{versions.default().folder}"
+    small_production.prepare(user)
     history = subprocess.check_output(["git", "rev-parse", "--path-format=absolute", "--git-common-dir"], cwd=ROOT)
     said = user.types(f"""
-        git config --global user.name a; git config --global user.email a@example.com
         git init -q; git remote add origin "file://$PWD"
         echo {history.decode().strip()}/objects >.git/objects/info/alternates
         git rev-parse {WITHOUT_A_RECORD.commit} >.git/shallow
@@ -106,30 +106,10 @@ def make_a_clone_of_the_release(user: User) -> str:
     return said.split()[-1]
 
 
-def public_subnet(lab: Lab) -> str:
-    ec2 = lab.aws("ec2")
-    subnet = ec2.describe_subnets(Filters=[{"Name": "default-for-az", "Values": ["true"]}])["Subnets"][0]
-    (table,) = ec2.describe_route_tables(Filters=[{"Name": "vpc-id", "Values": [subnet["VpcId"]]}])["RouteTables"]
-    gateway = ec2.create_internet_gateway()["InternetGateway"]["InternetGatewayId"]
-    ec2.create_route(RouteTableId=table["RouteTableId"], DestinationCidrBlock="0.0.0.0/0", GatewayId=gateway)
-    return subnet["SubnetId"]
-
-
 def create_by_the_released_page(user: User, subnet: str) -> None:
     page = (user.home / "checkout/docs/get-started/production.md").read_text()
     builds, copies, creates, *_ = re.findall(r"^```sh\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
-    network, ec2 = network_of(user.lab), user.lab.aws("ec2")
-    examples = {
-        "subnet-0public": subnet,
-        "vpc-0abc": network["vpc_id"],
-        '["$me"]': f'["arn:aws:iam::{ACCOUNT}:role/admin"]',  # the lab's operator has no role
-        **{f'"subnet-0{zone[-1]}"': f'"{each}"' for zone, each in network["subnets"].items()},
-    }
-    for name in ("app", "ops", "prom"):
-        group = ec2.create_security_group(GroupName=name, Description=name, VpcId=network["vpc_id"])
-        examples[f"sg-0{name}"] = group["GroupId"]
-    commits = "git init -q; git add main.tf .terraform.lock.hcl ./*.tfvars; git commit -qm cluster"
-    user.types(Block("0.4.0", EMPTY_PACKAGE + builds + copies + SMALL + creates + commits).filled(examples).script)
+    small_production.create(user, EMPTY_PACKAGE + builds + copies + SMALL + creates, subnet)
 
 
 def source_of_the_module(infra: Path) -> str:
@@ -137,13 +117,6 @@ def source_of_the_module(infra: Path) -> str:
     return subprocess.check_output(
         ["git", "rev-parse", "HEAD"], cwd=infra / ".terraform/modules/etcd", text=True
     ).strip()
-
-
-def running_image(lab: Lab) -> dict:
-    (instance,) = lab.instances()
-    ec2 = lab.aws("ec2")
-    image_id = ec2.describe_instances(InstanceIds=[instance.id])["Reservations"][0]["Instances"][0]["ImageId"]
-    return ec2.describe_images(ImageIds=[image_id])["Images"][0]
 
 
 def builds_of(user: User) -> list[str]:
@@ -161,23 +134,10 @@ def assert_the_login(lab: Lab, built_by: str) -> None:
     assert any("ssmmessages:" in str(iam.get_role_policy(RoleName=role, PolicyName=name)) for name in names)
 
 
-def wait_healthy(user: User, watches: Block) -> None:
-    exports, _, status = watches.commands
-    wait_until(lambda: re.search("(?m)^Healthy", user.types(f"{exports}; {status} || true")), WITHIN_S, "Healthy", 5)
-
-
-def wait_for_the_refresh(user: User, watches: Block, agent: Path) -> None:
-    groups = user.lab.aws("autoscaling")
-
-    def has_ended() -> bool:
-        newest = groups.describe_instance_refreshes(AutoScalingGroupName="prod")["InstanceRefreshes"][0]
-        return newest["Status"] not in ("Pending", "InProgress")
-
-    wait_until(has_ended, WITHIN_S, "the refresh", 1)
-    exports, asks_the_group, _ = watches.commands
-    assert user.types(f"{exports}; {asks_the_group}") == '"Successful"\n'
-    wait_healthy(user, watches)
-    (instance,) = user.lab.instances()
+def wait_for_the_refresh(change: ApplyAChange, agent: Path) -> None:
+    change.wait_for_the_refresh()
+    change.wait_for_status()
+    (instance,) = change.user.lab.instances()
     assert Path((instance.folder / "imported").read_text()) == (agent / "agent").resolve()
 
 

@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+import json
 import os
 import shlex
+import shutil
+import subprocess
 from pathlib import Path
 
 import pytest
 
 from agent.lab.spec import ZONE_ID
+from tests.kit.etcd import versions
 from tests.kit.lab.harness import wait_until
 from tests.kit.lab.production import QUICKER, MakeProduction, merged
 from tests.kit.lab.routing import DNS_NAME, addresses_in_zone
-from tests.kit.manual.pages import Blocks, runs
+from tests.kit.manual.pages import Blocks, runs, text_to_save
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
@@ -35,10 +39,29 @@ def test_a_client_gets_a_certificate_and_a_rotation_begins(make_production: Make
     assert any(name.endswith("/000002/authority") for name in names), names
 
 
+@runs("clients.md#connect-a-program")
+def test_the_pages_program_reads_the_key_of_step_5(make_production: MakeProduction, blocks: Blocks) -> None:
+    """Its Go module is the one that builds the tests' etcd, and so are the flags: Go then reuses what it compiled."""
+    (block,) = blocks
+    prod = make_production()
+    folder = prod.operator.home / "program"
+    shutil.copytree(versions.BUILDS / versions.PRODUCTION_LINE, folder)
+    (folder / "main.go").write_text(text_to_save(block.section))
+    go = json.loads(subprocess.check_output(["go", "env", "-json", "GOROOT", "GOCACHE", "GOMODCACHE", "GOPROXY"]))
+    application = prod.operator.having(
+        **go,
+        GOFLAGS="-trimpath -gcflags=all=-dwarf=false",
+        PATH=os.pathsep.join([f"{go['GOROOT']}/bin", os.defpath]),
+        AWS_ACCESS_KEY_ID="",
+    )
+    said = prod.type(f"cd {folder}\n{block.script}", by=application)
+    assert said.splitlines()[-1] == "/app/hello = world"
+
+
 # ---- names ----------------------------------------------------------------------------------------------------------
 
 
-@runs("clients.md")
+@runs("clients.md#endpoints")
 @pytest.mark.root
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root, for a resolv.conf of its own")
 def test_a_client_finds_the_cluster_by_name(make_production: MakeProduction, blocks: Blocks, tmp_path: Path) -> None:

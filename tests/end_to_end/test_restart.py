@@ -10,7 +10,7 @@ import pytest
 from agent.lab.toml import render
 from tests.kit.lab.harness import etcd_processes, restart_agents, the_leader, wait_whole
 from tests.kit.load import Writer
-from tests.kit.manual.pages import runs
+from tests.kit.manual.pages import joined, runs
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 @runs("everyday.md#restart-etcd")
 def test_a_restart_applies_new_settings_and_loses_no_acknowledged_write(make_production, blocks):
     """It has kept volumes too, so every feature is on."""
-    (block,) = blocks
+    block = joined(blocks)
     prod = make_production(kept_volumes=True)
     lab = prod.lab
     before, members = etcd_processes(lab), wait_whole(lab, 3)

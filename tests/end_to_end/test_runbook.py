@@ -32,7 +32,7 @@ from tests.kit.lab.instance_role import RolePolicy
 from tests.kit.lab.named_clusters import succeeded
 from tests.kit.lab.observation import sample, wait_idle
 from tests.kit.lab.production import OBSERVER, QUICKER, MakeProduction, Production, merged, production_lab
-from tests.kit.manual.pages import Blocks, runs
+from tests.kit.manual.pages import Blocks, joined, runs
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
@@ -184,11 +184,11 @@ def test_a_failed_restore_test_is_explained_after_a_newer_snapshot(
 
 @runs("operate.md#the-bucket-lacks-a-disks-generation", "everyday.md#hold")
 def test_a_hold_is_set_and_released(prod: Production, blocks: Blocks) -> None:
-    sets, sets_and_releases = blocks
+    sets, *sets_and_releases = blocks
     assert "acme-etcd" in prod.type_on("any", sets)
     assert "the records in the bucket are gone" in prod.type_on("any", "etcd-asg-agent hold")
     prod.type_on("any", "etcd-asg-agent hold off")
-    assert "ticket 4711" in prod.type_on("any", sets_and_releases)
+    assert "ticket 4711" in prod.type(joined(sets_and_releases))
     assert "ticket 4711" not in prod.type_on("any", "etcd-asg-agent hold")
 
 
@@ -202,9 +202,9 @@ def test_the_lead_is_handed_over(prod: Production, blocks: Blocks) -> None:
 
 @runs("everyday.md#replace-an-instance")
 def test_an_instance_is_replaced(prod: Production, blocks: Blocks) -> None:
-    command, by_hand = blocks
+    *steps, by_hand = blocks
     first, second, _ = (each.id for each in prod.lab.instances())
-    prod.type(command.filled({INSTANCE: first}), answers=["replace"])
+    prod.type(joined(steps).filled({INSTANCE: first}), answers=["replace"])
     assert first not in {each.name for each in member_list(prod.lab)}
     prod.type(by_hand.filled({INSTANCE: second}))
     wait_replaced(prod.lab, second)
@@ -225,7 +225,7 @@ def test_the_agent_restarts_and_etcd_does_not(prod: Production, blocks: Blocks) 
 
 @runs("everyday.md#empty-the-quarantine")
 def test_a_folder_is_deleted_from_the_quarantine(prod: Production, blocks: Blocks) -> None:
-    (block,) = blocks
+    block = joined(blocks)
     chosen = prod.lab.instance("any")
     folder = chosen.disk / "quarantine" / block.script.split()[-1]
     folder.mkdir(parents=True)

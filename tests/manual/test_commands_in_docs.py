@@ -24,7 +24,7 @@ from tests.kit.manual.pages import NOT_RUN, all_blocks, blocks_to_run, tokens
 
 # ---- blocks ---------------------------------------------------------------------------------------------------------
 
-NOT_SHELL = ("text", "toml", "yaml", "json", "hcl")
+NOT_SHELL = ("text", "toml", "yaml", "json", "hcl", "go")
 MOST_NOT_RUN = 5
 
 
@@ -130,7 +130,7 @@ def test_aws_has_each_operation_and_parameter() -> None:
         model = session.get_service_model(service.replace("s3api", "s3"))
         name = {xform_name(each, "-"): each for each in model.operation_names}[operation]
         shape = model.operation_model(name).input_shape
-        known = {"query", "output", *(xform_name(each, "-") for each in getattr(shape, "members", ()))}
+        known = {"query", "output", "region", *(xform_name(each, "-") for each in getattr(shape, "members", ()))}
         known |= SHORTHANDS.get(operation, set())
         assert {re.sub("^--(no-)?", "", word) for word in words if word.startswith("--")} <= known, section
 

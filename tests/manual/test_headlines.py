@@ -111,7 +111,7 @@ def test_the_backups_reach_as_far_as_the_pages_say():
 
 @pytest.mark.parametrize("page", [*BOTH, "costs.md"])
 def test_the_price_is_the_examples(page):
-    (fixed,) = row("production.md", "**together**")
+    (fixed,) = row("costs.md", "**together**")
     assert f"about ${round(fixed, -1):.0f} a month" in text(page)
 
 

@@ -203,12 +203,13 @@ def test_the_released_scrape_configuration_is_that_for_clusters_without_tls(rele
     assert block("scrape_configs", (released / "tasks/monitoring.md").read_text(encoding="utf-8")) == without_tls()
 
 
-@runs("monitoring.md#planned-absence")
+@runs("monitoring.md#planned-absence", "remove.md#1-silence-the-alerts")
 @needs("amtool")
 def test_a_silence_covers_a_planned_absence_of_only_that_cluster(
     blocks: Blocks, timelines: dict[str, Timeline], tmp_path: Path
 ) -> None:
-    silence = next(blocks)
+    silence, before_a_removal = blocks
+    assert before_a_removal.script == silence.script
     only, beside = "the only cluster vanishes", "a cluster vanishes, and then the other's agents"
     environment = {"PATH": os.pathsep.join([str(Path(program("amtool")).parent), os.defpath]), "HOME": str(tmp_path)}
     for incident, job in ((beside, '"prod"'), (only, '"prod|"')):

@@ -30,7 +30,7 @@ from tests.kit.lab.named_clusters import succeeded
 from tests.kit.lab.observation import checked_lab
 from tests.kit.lab.own_machine import OwnMachine, own_machine
 from tests.kit.lab.shell import real_tools, type_on
-from tests.kit.manual.pages import Block, blocks_to_run
+from tests.kit.manual.pages import Block, blocks_to_run, joined
 from tests.kit.production_example import module_constants, module_variable
 
 Settings = Mapping[str, Mapping[str, Any]]
@@ -238,7 +238,7 @@ class Production:
             succeeded(self.lab.etcdctl(*words.split(), "--command-timeout=20s", "--dial-timeout=20s"))
 
     def take_step_5(self) -> None:
-        (block,) = blocks_to_run(STEP_5)
+        block = joined(blocks_to_run(STEP_5))
         block = block.filled({"terraform output -raw endpoint": f"echo {self.lab.balancer().url}"})
         said = self.type(block, by=self._bare_operator, answers=["enable"])
         assert said.endswith("/app/hello\nworld\n"), said

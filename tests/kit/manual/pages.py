@@ -7,7 +7,7 @@ yields their shell blocks, and the test fails if it leaves one. A block that no 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
@@ -67,6 +67,12 @@ class Block:
 Blocks = Iterator[Block]
 
 
+def joined(steps: Iterable[Block]) -> Block:
+    """Return the blocks as one, for steps that are typed in one shell."""
+    first, *others = steps
+    return replace(first, script=first.script + "".join(each.script for each in others))
+
+
 @cache
 def tokens() -> list[tuple[str, Token]]:
     """Return the Markdown tokens of all pages, each with its section."""
@@ -92,6 +98,12 @@ def blocks_to_run(*places: str) -> list[Block]:
         assert to_run, f"{place} has no shell block to run: was its heading renamed?"
         found += to_run
     return found
+
+
+def text_to_save(section: str) -> str:
+    """Return the section's one block that belongs in a file, such as lines of `main.tf` or a program."""
+    (text,) = (token.content for place, token in tokens() if place == section and token.info in ("hcl", "toml", "go"))
+    return text
 
 
 AWS_CLI = ROOT / ".cache/awscli/bin/aws"

@@ -1,0 +1,94 @@
+"""change.md's tasks on the production example, with the page's own lines in `main.tf`.
+
+To be cheap, the cluster begins with one member, and all tasks that replace it share one refresh. The emulated AWS
+installs nothing, so the test tells the lab which etcd the new image has. Other tests roll three members.
+"""
+
+from __future__ import annotations
+
+import re
+import textwrap
+from pathlib import Path
+
+import pytest
+
+from tests.delivery import small_production
+from tests.delivery.debs import empty_deb
+from tests.delivery.small_production import IN_ITS_FOLDER, SMALL, WITHIN_S, ApplyAChange, running_image
+from tests.delivery.user import MARKS, User
+from tests.kit.etcd import versions
+from tests.kit.lab.harness import wait_until
+from tests.kit.manual.pages import Block, Blocks, blocks_to_run, runs, text_to_save
+
+pytestmark = MARKS
+
+
+@runs(
+    "change.md#apply-a-change",
+    "change.md#change-the-instance-type",
+    "change.md#if-a-disk-is-nearly-full",
+    "change.md#patch-the-os",
+    "change.md#upgrade-etcd",
+)
+@pytest.mark.tier("release")
+def test_each_task_has_the_effect_that_the_page_names(blocks: Blocks, user: User) -> None:
+    applies, asks_the_group, status, shows_types, lists_volumes, enlarges, patches, plans, builds_etcd = blocks
+    lab, main_tf = user.lab, user.home / "infra/etcd/main.tf"
+    change = ApplyAChange(user, applies, asks_the_group, status)
+    ready = {"--into": f"--package {empty_deb(user.home / 'ready.deb')} --into"}
+    create(user, ready)
+    assert " of 2 GiB " in change.wait_for_status()
+    old_image = running_image(lab)["ImageId"]
+
+    volume, size = data_volume(user, lists_volumes)
+    assert size == "20"
+    user.types(enlarges.filled({"vol-0abc123": volume}).script)
+    assert data_volume(user, lists_volumes) == (volume, "60")
+
+    assert f"It replaces {old_image}" in user.types(patches.filled(ready).script)
+    wait_until(lambda: "Step 1 can begin" in user.types(f"{plans.script.strip()} || true"), WITHIN_S, "the plan", 5)
+    user.types(builds_etcd.filled(ready).script)
+    lab.change(etcd=str(versions.of_line("3.7").etcd))
+    edit(main_tf, r"instance_type = .*\n", text_to_save("change.md#change-the-instance-type"))
+    edit(main_tf, r"(?=  check_account =)", text_to_save("change.md#grow-the-volumes"))
+    edit(main_tf, r"(?m)(?=^  TOML$)", textwrap.indent(text_to_save("change.md#change-a-setting"), "    "))
+    assert ", 0 destroyed" in change.commit_and_apply()
+    change.wait_for_the_refresh()
+
+    assert " of 4 GiB " in change.wait_for_status()
+    assert re.findall(r'"(.*)"', user.types(shows_types.script)) == ["r6i.large"]
+    new_volume, size = data_volume(user, lists_volumes)
+    assert new_volume != volume
+    assert size == "60"
+    assert " etcd=3.7.5 " in running_image(lab)["Description"]
+    assert "no step is left" in user.types(plans.script)
+
+    (first_member,) = lab.instances()
+    edit(main_tf, r"size = 1\n", text_to_save("change.md#add-or-remove-members"))
+    assert ", 0 destroyed" in change.commit_and_apply()
+    change.wait_for_status("Healthy: 5 of 5 voters answer")
+    assert first_member.id in {each.id for each in lab.instances()}
+
+
+def create(user: User, ready: dict[str, str]) -> None:
+    builds, copies, *creates = blocks_to_run("production.md#2-build-the-image", "production.md#3-create-the-cluster")
+    small_production.prepare(user)
+    user.types('git init -q; git add .; git commit -qm release; git remote add origin "file://$PWD"')
+    steps = (
+        builds.filled(ready).script + copies.script + IN_ITS_FOLDER + SMALL + "".join(each.script for each in creates)
+    )
+    small_production.create(user, steps, small_production.public_subnet(user.lab))
+
+
+def edit(file: Path, pattern: str, lines: str) -> None:
+    text, places = re.subn(pattern, lambda _: lines, file.read_text())
+    assert places == 1, pattern
+    file.write_text(text)
+
+
+def data_volume(user: User, lists_volumes: Block) -> tuple[str, str]:
+    """Return the ID and the size of the only instance's data volume, chosen as the page says."""
+    (instance,) = user.lab.instances()
+    rows = map(str.split, user.types(lists_volumes.filled({"i-0abc123": instance.id}).script).splitlines())
+    (found,) = ((volume, size) for volume, device, size in rows if device != "/dev/xvda")
+    return found
