@@ -185,6 +185,7 @@ lab: one-etcd setup ## a cluster of three that stays up, with its status page an
 	@$(CHOOSE_ETCD); exec $(BIN)/etcd-asg-agent lab up --etcd "$$etcd"
 
 FIND_LUNR := import mkdocs; print(mkdocs.__path__[0] + "/contrib/search/templates/search/lunr.js")
+PRINT_SYNONYMS := from agent.cli.runbook.synonyms import SYNONYMS; print(f"const SYNONYMS = new Map(Object.entries({SYNONYMS}));")
 
 # From a copy, because Zensical takes the .cache beside its settings for its own, and may empty it.
 # The changelog joins the copy, so the links from and to it lose one folder.
@@ -194,7 +195,9 @@ docs: setup ## the manual as a site, into dist/site; a broken link is an error
 	@sed -E 's|\]\(docs/|](|g; s|\[([^]]*)\]\([A-Z]+\.md\)|\1|g' CHANGELOG.md >.cache/site/docs/CHANGELOG.md
 	@find .cache/site/docs -name '*.md' -exec sed -i 's|\.\./CHANGELOG\.md|CHANGELOG.md|g' {} +
 	@$(BIN)/zensical build --strict --config-file .cache/site/site.yml
-	@worker=$$(ls .cache/site/site/assets/javascripts/workers/search.*.js); cat "$$($(BIN)/python -c '$(FIND_LUNR)')" docs/search.js >"$$worker"
+	@worker=$$(ls .cache/site/site/assets/javascripts/workers/search.*.js); \
+	  $(BIN)/python -c '$(PRINT_SYNONYMS)' >.cache/site/synonyms.js && \
+	  cat "$$($(BIN)/python -c '$(FIND_LUNR)')" .cache/site/synonyms.js docs/search.js >"$$worker"
 	@mv .cache/site/site dist/site
 	@echo "To read and search it: python3 -m http.server --bind 127.0.0.1 --directory dist/site"
 

@@ -1,5 +1,6 @@
 // Ranks the site's search results with lunr. `make docs` puts both in place of Zensical's search worker,
 // which needs every word of a query in one section, and so finds nothing for a question or a pasted error.
+// It also defines SYNONYMS, from agent/cli/runbook/synonyms.py.
 // The messages are those of Zensical's search dialog; tests/manual/test_site.py tries them in a browser.
 
 const [SETUP, READY, QUERY, RESULT] = [0, 1, 2, 3];
@@ -12,20 +13,11 @@ const WEIGHTS = { Home: 0.8, Reference: 0.8, "How it works": 0.6, Benchmarks: 0.
 // The URLs of the pages that are not searched. They are built only so that links lead there.
 const FOR_CONTRIBUTORS = /\/(architecture|how-it-works\/(design|data-files))\.html/;
 
-// An operator's word, and the manual's. Add a word here, not to a page.
-const SYNONYMS = new Map(Object.entries({
-  admin: "root administrator", arm: "graviton", asg: "autoscaling", auth: "authentication", az: "zone", cert: "certificate", cmk: "kms",
-  config: "settings", cronjob: "cron", db: "database", defrag: "defragment", downsize: "scale", elb: "balancer",
-  expand: "scale enlarge", forgot: "forgotten", freeze: "hang hung", frozen: "hang hung", ha: "availability", half: "majority",
-  hardware: "sizing", k8s: "kubernetes", master: "leader", migration: "migrate", move: "migrate", node: "member", note: "changelog",
-  price: "cost", pricing: "cost", ram: "memory", recreate: "replace", recreated: "replace",
-  resize: "scale enlarge", shrink: "scale", shutdown: "shut", ssl: "tls", unavailable: "lost", verbose: "debug",
-}));
-
 // An operator's phrase, and the manual's words. It is replaced in the query, because its own words mean something else.
 const PHRASES = [
   [/\b(turn|switch|power)\w* (off(?= (\w+ ){0,2}cluster)|(\w+ ){0,2}cluster off)\b/gi, "shut the cluster down"],
   [/\btak(e|ing) over(?= (\w+ ){0,3}cluster)/gi, "migrate"],
+  [/\b(s3|ec2|aws|iam)( \w+)? (access ?)?(denied|forbidden|403)\b/gi, "$1 AccessDenied, denied a call of the agent"],
   [/\bcustomer[ -]managed\b/gi, "your own KMS"],
   [/\b(different|multiple|several|multi)[ -](?=region|zone|az)/gi, ""],
 ];

@@ -47,7 +47,7 @@ nav:
           - Status: tasks/status.md
           - Everyday work: tasks/everyday.md
           - Change a cluster: tasks/change.md
-          - Upgrades: tasks/upgrade.md
+          - Versions and downgrades: tasks/upgrade.md
           - Remove a cluster: tasks/remove.md
       - Recover:
           - Backups: tasks/backups.md

@@ -6,8 +6,8 @@ import argparse
 from collections.abc import Iterator
 from pathlib import Path
 
-from agent.cli import runbook
 from agent.cli.main import COMMANDS, parser_for
+from agent.cli.runbook import command as runbook
 from agent.cli.shared import console
 
 DESCRIPTION = """\

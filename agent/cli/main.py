@@ -46,7 +46,7 @@ TASKS = {
         ("history", "show what changed: generations, members, leader and backups", "agent.cli.history.command"),
         ("plan", "show what the agent would do now and why, without doing it", "agent.cli.plan"),
         ("space", "show what fills the database, and when its quota is reached", "agent.cli.space.command"),
-        ("runbook", "print what an alert or a message means, and what to do", "agent.cli.runbook"),
+        ("runbook", "print what an alert or a message means, and what to do", "agent.cli.runbook.command"),
     ),
     "Maintain": (
         ("hold", "pause or resume changes to the cluster; etcd keeps serving", "agent.cli.hold"),

@@ -8,7 +8,7 @@ import re
 import pytest
 
 from agent.cli.main import main
-from agent.cli.runbook import names
+from agent.cli.runbook.command import names
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.known import UnknownReason
 from tests.kit.checkout import ROOT
@@ -144,3 +144,33 @@ def test_an_unknown_entry_is_one_line_with_a_suggestion(given: str, said: str, c
 )
 def test_words_and_pasted_errors_find_their_entries(given: list[str], best: str, capsys: Capture) -> None:
     assert best in printed(capsys, *given).partition("\n\n")[0]
+
+
+@pytest.mark.parametrize(
+    ("given", "best"),
+    [
+        ("s3 denied", "an-agent-cannot-read-aws-etcd-or-its-disk"),
+        ("S3 403 Forbidden", "an-agent-cannot-read-aws-etcd-or-its-disk"),  # synonyms
+        ("AMI", "image.md"),
+        ("patch OS", "change.md#patch-the-os"),
+        ("how do I change the instance type", "change.md#change-the-instance-type"),
+        ("upgrade etcd", "change.md#upgrade-etcd"),
+        ("add a node", "change.md#add-or-remove-members"),
+        ("delete the cluster", "remove.md#4-destroy-the-cluster"),
+        ("k8s", "kubernetes.md"),
+        ("raise quota", "the-database-is-full"),  # the runbook, although a task page has both words too
+    ],
+)
+def test_a_search_names_the_best_section_as_the_command_can_print_it(given: str, best: str, capsys: Capture) -> None:
+    assert found_in(capsys, given)[0] == best
+    assert printed(capsys, best)
+
+
+def found_in(capsys: Capture, given: str) -> list[str]:
+    return printed(capsys, given).partition("Found in:")[2].partition("To print one")[0].split()
+
+
+def test_task_pages_do_not_crowd_out_the_runbooks_entries(capsys: Capture) -> None:
+    found = found_in(capsys, "AMI")
+    assert "the-group-launches-no-instance" in found
+    assert [name for name in found[:5] if ".md" not in name]

@@ -18,7 +18,7 @@ from tests.delivery.small_production import IN_ITS_FOLDER, SMALL, WITHIN_S, Appl
 from tests.delivery.user import MARKS, User
 from tests.kit.etcd import versions
 from tests.kit.lab.harness import wait_until
-from tests.kit.manual.pages import Block, Blocks, blocks_to_run, runs, text_to_save
+from tests.kit.manual.pages import Block, Blocks, blocks_to_run, joined, runs, text_to_save
 
 pytestmark = MARKS
 
@@ -74,9 +74,8 @@ def create(user: User, ready: dict[str, str]) -> None:
     builds, copies, *creates = blocks_to_run("production.md#2-build-the-image", "production.md#3-create-the-cluster")
     small_production.prepare(user)
     user.types('git init -q; git add .; git commit -qm release; git remote add origin "file://$PWD"')
-    steps = (
-        builds.filled(ready).script + copies.script + IN_ITS_FOLDER + SMALL + "".join(each.script for each in creates)
-    )
+    creates = joined(creates).filled({'["on-call"]': "[]"})
+    steps = builds.filled(ready).script + copies.script + IN_ITS_FOLDER + SMALL + creates.script
     small_production.create(user, steps, small_production.public_subnet(user.lab))
 
 

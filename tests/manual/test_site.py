@@ -3,6 +3,7 @@
 import re
 import shutil
 from collections import Counter
+from contextlib import contextmanager
 from functools import partial
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 
@@ -139,25 +140,57 @@ BEST_HITS = {
 }
 
 
+@contextmanager
+def search_of(folder, browser):
+    """Build the site of the folder's `docs/`. Yield a function that types a query, and returns the results."""
+    built = build(folder)
+    assert built.returncode == 0, built.stdout
+
+    files = partial(SimpleHTTPRequestHandler, directory=folder / "dist")  # under a path, as on GitHub Pages
+    with running(ThreadingHTTPServer(("127.0.0.1", 0), files)) as port, browser.new_page() as page:
+        page.set_default_timeout(120_000)
+        page.goto(f"http://127.0.0.1:{port}/site/")
+        box, results = page.locator("dialog input"), page.get_by_role("option")
+        box.wait_for(state="attached")
+        page.locator(".md-search").click()
+
+        def search(query):
+            box.fill("")
+            results.first.wait_for(state="detached")
+            box.fill(query)
+            results.first.wait_for()
+            return results
+
+        yield search
+
+
 @pytest.mark.tier("release")
 def test_the_search_ranks_the_answer_first_for_a_query_in_the_askers_words(tmp_path, browser):
     shutil.copytree(ROOT / "docs", tmp_path / "docs", ignore=shutil.ignore_patterns("*.md"))
     for name, sections in SEARCHED.items():
         text = "".join(f"\n## {title}\n\n{body}\n" for title, body in sections.items())
         (tmp_path / "docs" / name).write_text(f"# Page\n{text}")
-    built = build(tmp_path)
-    assert built.returncode == 0, built.stdout
-
-    files = partial(SimpleHTTPRequestHandler, directory=tmp_path / "dist")  # under a path, as on GitHub Pages
-    with running(ThreadingHTTPServer(("127.0.0.1", 0), files)) as port, browser.new_page() as page:
-        page.set_default_timeout(120_000)
-        page.goto(f"http://127.0.0.1:{port}/site/")
-        box, best = page.locator("dialog input"), page.get_by_role("option").first
-        box.wait_for(state="attached")
-        page.locator(".md-search").click()
+    with search_of(tmp_path, browser) as search:
         for query, title in BEST_HITS.items():
-            box.fill("")
-            best.wait_for(state="detached")
-            box.fill(query)
+            best = search(query).first
             assert best.locator("h2").text_content() == title, query
             assert best.locator("mark").count(), query
+
+
+AMONG_THE_FIRST_THREE = {
+    "s3 denied": "An agent cannot read AWS, etcd or its disk",
+    "AMI": "The image",
+    "patch the OS": "Patch the OS",
+    "change instance type": "Change the instance type",
+    "upgrade etcd": "Upgrade etcd",
+    "delete the cluster": "4. Destroy the cluster",
+    "connect from a Go program": "Connect a program",
+}
+
+
+@pytest.mark.tier("release")
+def test_the_search_finds_common_tasks_in_the_real_manual(tmp_path, browser):
+    shutil.copytree(ROOT / "docs", tmp_path / "docs")
+    with search_of(tmp_path, browser) as search:
+        found = {query: search(query).locator("h2").all_text_contents()[:3] for query in AMONG_THE_FIRST_THREE}
+    assert {query: titles for query, titles in found.items() if AMONG_THE_FIRST_THREE[query] not in titles} == {}

@@ -1,0 +1,1 @@
+"""`runbook`: prints and searches the installed manual."""
