@@ -83,7 +83,7 @@ After a longer time, another agent's chunk with that number may have been writte
 # The pause after a failure. It doubles with each further one, up to a limit.
 FIRST_RETRY = timedelta(seconds=0.5)
 LONGEST_RETRY = timedelta(seconds=2)
-LONGEST_RETRY_IF_DENIED = timedelta(minutes=5)
+LONGEST_RETRY_IF_NEVER_ALLOWED = timedelta(minutes=5)
 
 
 @dataclass(slots=True)
@@ -284,7 +284,9 @@ class Shipper:
         self._progress.confirmed_at = None  # the failed call may have stored a chunk, so list before the next write
         self._publish(ShippingState.DENIED if denied else ShippingState.FAILING, trouble)
 
-        pause = min(self._retry, LONGEST_RETRY_IF_DENIED if denied else LONGEST_RETRY)
+        # A role that was never allowed may stay so for years. But after a lost access, an operator is at work on it.
+        was_never_allowed = denied and self._progress.header is None
+        pause = min(self._retry, LONGEST_RETRY_IF_NEVER_ALLOWED if was_never_allowed else LONGEST_RETRY)
         self._retry = 2 * pause
         return pause
 

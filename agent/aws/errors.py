@@ -115,6 +115,9 @@ DENIED_BY = re.compile(r"explicit deny(?: in an? ([\w -]{1,40}? (?:policy|bounda
 NOT_ALLOWED_BY = re.compile(r"because no (?!identity-based)([\w -]{1,40}? (?:policy|boundary)) allows")
 """Finds another kind of policy than the role's own that lacks an Allow. Adding to the role does not help either."""
 
+LACKS_AN_ALLOW = "because no identity-based policy allows"
+"""The only reason with which an Allow in the caller's own policy is known to help."""
+
 ABOUT_KMS = re.compile(r"kms:(?:Decrypt|Encrypt|Generate)|Service: (?:AWS)?KMS|The ciphertext refers to", re.IGNORECASE)
 """Finds a message of KMS, which SSM passes on under one of its own codes."""
 
@@ -491,14 +494,14 @@ def _remedy(error: aws.ClientError, request: ApiCall) -> tuple[str, Denial | Non
     if not_allowed is not None:
         return f"{futile}: the {not_allowed[1]} must allow {statement}", beyond_the_role
 
-    # 3. The caller's own policy lacks an Allow.
+    # 3. The caller's own policy lacks an Allow, or AWS has given no reason. A response to HEAD never has one.
+    # The cause may then be a Deny, which no Allow overrides.
     if explicit_deny is None:
-        if not request.by_a_person:
-            return f"add {statement} to the instance role", Denial(role_can_help=True, sid=sid)
-        if request.least_person is None:  # no printed policy allows it
-            return f"add {statement} to your own policy", None
-        printed = f"`etcd-asg-agent iam-policy --for {request.least_person}`"
-        return f"your credentials need this cluster's policy, which its administrator prints with {printed}", None
+        allow = _allow(request, statement)
+        if LACKS_AN_ALLOW not in message:
+            where = "the bucket's policy or a VPC endpoint's" if request.service == "s3" else "any policy"
+            allow = f"look for a Deny in {where}, because AWS gave no reason; without one, {allow}"
+        return allow, None if request.by_a_person else Denial(role_can_help=True, sid=sid)
 
     # 4. A policy has an explicit Deny, which overrides every Allow.
     who = "your identity" if request.by_a_person else "the role"
@@ -506,6 +509,16 @@ def _remedy(error: aws.ClientError, request: ApiCall) -> tuple[str, Denial | Non
     if request.action == "s3:PutObject":
         remedy += "; if that demands an encryption header, set storage.encryption or storage.kms_key_id"
     return remedy, beyond_the_role
+
+
+def _allow(request: ApiCall, statement: str) -> str:
+    """Return how the caller's own policy gets the Allow that it lacks."""
+    if not request.by_a_person:
+        return f"add {statement} to the instance role"
+    if request.least_person is None:  # no printed policy allows it
+        return f"add {statement} to your own policy"
+    printed = f"`etcd-asg-agent iam-policy --for {request.least_person}`"
+    return f"your credentials need this cluster's policy, which its administrator prints with {printed}"
 
 
 def _statement(error: aws.ClientError, request: ApiCall) -> tuple[str, str]:

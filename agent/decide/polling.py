@@ -78,7 +78,7 @@ SHARE_OF_THE_WAIT = 1 / 50
 """The polling interval as a share of the wait so far: 1.2 s after a minute, 12 s after ten, within policy limits."""
 
 UNREAD_RECORD_EVERY = timedelta(seconds=45)
-"""A record that is invalid or denied is read again this often, so that `status` soon shows the repair."""
+"""A record that is invalid is read again this often, so that `status` soon shows the repair."""
 
 CUT_OFF_EVERY = timedelta(seconds=1)
 """Between the rounds of an agent that cannot reach S3 while its etcd runs. Its generation may have been replaced."""
@@ -253,10 +253,10 @@ def head_every(observed: Observation, memory: Memory, policy: Policy) -> timedel
 
 def _serving_head_interval(observed: Observation, memory: Memory, policy: Policy) -> timedelta:
     """Return how often a serving member's agent looks for a newer generation."""
-    # `unread` says why the last read failed, if it did. An error from S3 or throttling is retried soon. A read without
-    # any answer is handled by the caller (`is_cut_off`), and an invalid or denied record by the last line.
+    # `unread` says why the last read failed, if it did. An error from S3, throttling or a denial is retried soon. A
+    # read without any answer is handled by the caller (`is_cut_off`), and an invalid record by the last line.
     unread = memory.bucket.head_unread
-    if unread is not None and unread.why in (UnknownReason.FAILED, UnknownReason.THROTTLED):
+    if unread is not None and unread.why in (UnknownReason.FAILED, UnknownReason.THROTTLED, UnknownReason.DENIED):
         return policy.patient_interval
 
     # A quorum that has lost touch with a member or with AWS may look dead from outside. An operator may then exclude

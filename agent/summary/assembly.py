@@ -97,6 +97,7 @@ def summarise(evidence: Evidence, before: Summary | None) -> Summary:
         moved_to=moved_to(evidence.facts),
         client_certificates=evidence.client_certificates,
         defragmentation=_waiting_defragmentation(evidence, leader),
+        retried=tuple(sorted(evidence.failed_reads.union(*(view.retried for view in evidence.recent_views)))),
     )
     return with_verdict(summary, evidence, before)
 

@@ -72,6 +72,7 @@ class Evidence:
     """The excluded instances that are known to have fenced their data, as pairs (newest generation, instance ID)."""
 
     # Further findings.
+    failed_reads: frozenset[str] = frozenset()  # the services of AWS that the summary's own reads have just failed at
     setbacks: tuple[Change, ...] = ()  # the recorded exits of etcd and losses of the leadership, oldest first
     answered_at: tuple[tuple[str, datetime], ...] = ()  # each member's last answer to this agent, by member ID
     s3_time: datetime | None = None  # what S3's clock shows at `now`

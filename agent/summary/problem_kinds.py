@@ -17,11 +17,18 @@ docs/reference/problems.md has to be generated again (tests/render_docs/problems
 
 from __future__ import annotations
 
+import re
+from collections.abc import Collection
 from dataclasses import dataclass, replace
 from datetime import datetime
 from enum import Enum, auto, unique
 
 from agent.summary.values import Problem
+
+LONGEST_VERDICT = 160
+"""The most characters in the first line of `status`."""
+
+_LONGEST_HEADLINE = LONGEST_VERDICT - len("Healthy, but .")
 
 
 class Entry(Enum):
@@ -165,6 +172,9 @@ class Kind(Enum):
     SNAPSHOT_OLD = _as_alert("EtcdSnapshotOld", "The newest snapshot is old, and lacks writes.")
     STRAY_SNAPSHOT = Traits("records-missing", "A snapshot of a later generation would stop a recovery.")
     ARCHIVE_BEHIND = _as_alert("EtcdLogArchiveBehind", "The log archive does not keep up.")
+    BACKUPS_DENIED = Traits(
+        "backups-denied", "S3 denies the backups.", ("EtcdAgentDenied", "EtcdLogArchiveBehind"), "unknown-denied"
+    )
     RESTORE_TEST_FAILED = _as_alert("EtcdDrillFailed", "The last restore test failed.")
     RESTORE_TEST_OVERDUE = _as_alert("EtcdDrillOld", "The restore test is overdue, or was skipped.")
     BACKUPS_VANISHED = _as_alert("EtcdBackupsVanished", "Backups that retention keeps are gone.")
@@ -256,15 +266,45 @@ class Kind(Enum):
         return self.label if entry is Entry.AS_LABEL else None
 
     def problem(
-        self, what: str, *, since: datetime | None = None, degrades: bool = True, cause_entry: str | None = None
+        self,
+        what: str,
+        detail: str = "",
+        *,
+        instances: Collection[str] = (),
+        since: datetime | None = None,
+        degrades: bool = True,
+        cause_entry: str | None = None,
     ) -> Problem:
         """Return a problem of this kind, without advice yet. Add that with `Problem.advising`.
 
-        `what` is a phrase for the verdict, which appends the time `since`. A problem that `degrades` the cluster fails
-        `status --check`; that is independent of the alarm. `cause_entry` is for the rows with `Entry.OF_CAUSE`.
+        `what` is a short phrase for the verdict, which appends the time `since`. Any text without a bound, such as an
+        error, belongs in `detail`. The detail also names the `instances`, if `what` only counts them.
+
+        A problem that `degrades` the cluster fails `status --check`; that is independent of the alarm. `cause_entry` is
+        for the rows with `Entry.OF_CAUSE`.
         """
-        kind = None if self.value.entry is Entry.AS_LABEL else self.label  # None: the entry is the label too
-        return Problem(what, entry=self.entry or cause_entry, since=since, degrades=degrades, kind=kind)
+        if not all(name in what for name in instances):
+            detail = ": ".join(filter(None, (f"on {', '.join(instances)}", detail)))
+
+        # A detail of a few words stays in the verdict, unless it would come between the phrase and its time.
+        whole = f"{what}: {detail}" if detail else what
+        is_short = since is None and len(whole) <= _LONGEST_HEADLINE
+        return Problem(
+            whole,
+            detail="" if is_short else detail,
+            entry=self.entry or cause_entry,
+            since=since,
+            degrades=degrades,
+            kind=None if self.value.entry is Entry.AS_LABEL else self.label,  # None: the entry is the label too
+        )
+
+    @classmethod
+    def in_general(cls, problem: Problem) -> Problem:
+        """Return the problem with the meaning of its kind as the headline, and all its own words as the detail."""
+        meaning = next((kind.value.meaning for kind in cls if kind.matches(problem)), "There is a problem.")
+        # The meaning continues a sentence. A name in capitals, such as "AWS" or "S3", keeps them.
+        headline = re.sub(r"^[A-Z](?=[a-z ])", lambda letter: letter[0].lower(), meaning.removesuffix("."))
+        return problem.reworded(headline, problem.what)
 
     def explaining(self, problem: Problem) -> Problem:
         """Return a problem of another kind, changed so that it points to this kind's entry in the runbook.
@@ -276,6 +316,17 @@ class Kind(Enum):
 
     def matches(self, problem: Problem) -> bool:
         return problem.label == self.label
+
+
+def first_clause(subject: str, reason: str) -> tuple[str, str]:
+    """Return the arguments `what` and `detail` for a reason that comes as one text, such as that of an agent's alert.
+
+    Such a reason begins with what has happened. If that clause is short enough, it stays in the headline.
+    """
+    clause, *rest = re.split(r"(?<=[^ ]): |; ", reason, maxsplit=1)
+    what = f"{subject}: {clause}"
+    is_whole = clause.count("(") == clause.count(")") and clause.count("`") % 2 == 0
+    return (what, "".join(rest)) if is_whole and len(what) <= _LONGEST_HEADLINE else (subject, reason)
 
 
 LABELS_WITHOUT_METRIC = frozenset(kind.label for kind in Kind if not kind.value.is_in_metric)

@@ -241,6 +241,7 @@ class LogArchive:
     """Writes after this time may be in no chunk. None: the archive has every write, or the summary does not count on
     the archive, for example because it is off."""
     behind_since: Time | None = None  # since when the archive has been overdue with writes; None: it keeps up
+    has_lost_access: bool = False  # it is failing because S3 denies it, although it has worked before
 
 
 @dataclass(frozen=True, slots=True)
@@ -395,18 +396,27 @@ class ClientCertificates:
 class Problem:
     """Something that the operator should know, and what to do about it. `problem_kinds` makes each."""
 
-    what: str  # a phrase, to which the verdict adds the time `since`
+    what: str  # a phrase that says all of it: the headline, and then any `detail`
     todo: str = ""  # the advice in words
     entry: str | None = None  # the runbook's entry that explains it
     since: Time | None = None  # None: it has no start to state
     degrades: bool = True  # False: the cluster is healthy in spite of it
     advice: Advice = ()  # `todo` as steps; `advising` sets both
     kind: str | None = None  # its label; None: `entry` is the label too. It is never taken from another agent's view
+    detail: str = ""  # the end of `what`, such as an error. It is too long for the verdict, and is shown below that
+
+    @property
+    def headline(self) -> str:
+        """`what` without its detail. The verdict adds the time `since` to it."""
+        return self.what.removesuffix(self.detail).rstrip(":; ")
 
     @property
     def label(self) -> str | None:
         """What identifies the kind of problem, also in the metric `problem`."""
         return self.kind or self.entry
+
+    def reworded(self, headline: str, detail: str) -> Problem:
+        return replace(self, what=f"{headline}: {detail}" if detail else headline, detail=detail)
 
     def advising(self, *steps: Step) -> Problem:
         """Return the problem with these steps as its advice."""
@@ -460,6 +470,7 @@ class Summary:
     moved_to: str | None = None  # the site that the cluster has moved to; None: it has not moved
     client_certificates: ClientCertificates | None = None
     """None: the cluster has no CA of its own, or it has moved to another site, or was handed over."""
+    retried: tuple[str, ...] = ()  # the services of AWS whose last read has failed, but not for long
     defragmentation: WaitingDefragmentation | None = None  # None: none is known to wait for the maintenance window
 
     @property

@@ -340,6 +340,7 @@ class Cause:
     fix: str
     entry: str  # in the runbook
     blocks: bool = True  # False: the agents can repair the cluster in spite of it
+    stops_snapshots: bool = False  # AWS has denied the agent's last snapshot
 
 
 @dataclass(frozen=True, slots=True)
@@ -452,6 +453,7 @@ class AgentView:
     snapshot: KnownManifest | None = None
     volume: str | None = None  # the kept volume that its instance has mounted
     outages: tuple[Outage, ...] = ()
+    retried: tuple[str, ...] = ()  # the services whose last read has failed, but which are no `outages` yet
     tls: TlsView | None = None  # None: it uses no TLS, or its version does not tell
     risky_flags: tuple[str, ...] = ()  # the flags that void a guarantee, of its running etcd or of its settings
     always_fences: bool = False

@@ -38,6 +38,7 @@ from agent.summary.problems.no_certificate import of_notices
 from agent.summary.problems.sites import moved_to
 from agent.summary.problems.verdict import with_verdict_from_aws
 from agent.summary.values import Backups, ClientCertificates, Health, Problem, Summary
+from agent.summary.wording import listed
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,8 +124,8 @@ def _leaderless_reports(observed: Observation) -> Iterator[Problem]:
     """Yield one problem that names all agents that report no leader, even those that have only just lost it."""
     leaderless = (LeaderView.LEADERLESS, LeaderView.LONG_LEADERLESS)
     if names := [filed.report.instance for filed in known_or(observed.reports, ()) if filed.report.sight in leaderless]:
-        what = f"{' and '.join(names)} {'reports' if len(names) == 1 else 'report'} no leader"
-        yield Kind.NO_QUORUM.problem(what).advising(repair("the others may have a quorum, or hang"))
+        what = f"{listed(names)} {'reports' if len(names) == 1 else 'report'} no leader"
+        yield Kind.NO_QUORUM.problem(what, instances=names).advising(repair("the others may have a quorum, or hang"))
 
 
 def _facts(observed: Observation) -> views.Facts:

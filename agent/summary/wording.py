@@ -2,11 +2,14 @@
 
 The parts follow the screen from the top: the verdict, the table of instances, and the labelled lines below it.
 The functions only word what the summary says: they find no problems. `values.py` explains the summary's fields.
+
+A row may warn of something that is no problem, or not yet. The second line then comes from that row, so that the two
+cannot disagree (`without_problems`).
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from datetime import datetime, timedelta
 from enum import StrEnum
 from typing import NamedTuple
@@ -25,6 +28,11 @@ LABELS = {
     values.Health.UNKNOWN: "Unknown",
 }
 COLUMNS = ("instance", "zone", "EC2", "role", "behind", "database", "etcd", "agent")
+
+NOTHING_TO_DO = "Nothing to do."
+
+MOST_NAMED = 3
+"""The most instances that a headline names."""
 
 MOST_CLIENTS = 5
 """The most client certificates that get a line of their own."""
@@ -50,6 +58,12 @@ class Text(NamedTuple):
     is_script: bool = False  # it is to be pasted, so nothing may reword or wrap it
     wraps: bool = True  # False: it stays in one piece however narrow the terminal is, as a row of a table must
     indent: int = 0  # the column in which it goes on after a wrap, if that is not below its first word
+    todo: str = ""  # of a row that warns: the second line of a summary without problems; "": it points to the row
+    is_lasting: bool = False  # it warns of the cluster's setup, so any other warning is more urgent
+
+    @property
+    def warns(self) -> bool:
+        return self.tone in (Tone.WARNING, Tone.BAD)
 
 
 UNKNOWN = Text("?")
@@ -77,6 +91,27 @@ def tone_for(health: values.Health, *, has_problems: bool) -> Tone:
 def since(moment: datetime | None, now: datetime) -> str:
     """Return the end of a sentence, such as " since 14:02:00 UTC (5 min)", or "" without a moment."""
     return "" if moment is None else f" since {timestamp(moment, now)} ({duration(now - moment)})"
+
+
+def listed(instances: Sequence[str]) -> str:
+    """Return the names of a few instances, or else their number. `Kind.problem` puts the names into the detail."""
+    return " and ".join(instances) if len(instances) <= MOST_NAMED else counted(len(instances), "instance")
+
+
+def without_problems(summary: values.Summary) -> str:
+    """Return the second line of a summary that has no problem: what the most urgent warning of a row means."""
+    warnings = [(f"the line `{label}`", text) for label, text in facts(summary) if text.warns]
+    warnings += [
+        (f"the row of {row.instance}", cell) for row in summary.members for cell in cells(row, summary) if cell.warns
+    ]
+    if summary.retried:
+        retries = f"Wait: a read of {' and '.join(summary.retried)} has failed, and the agent retries."
+        warnings.append(("", Text("", todo=retries)))
+    if not warnings:
+        return NOTHING_TO_DO
+
+    where, warning = min(warnings, key=lambda pair: pair[1].is_lasting)
+    return warning.todo or f"Nothing is urgent, but see {where}."
 
 
 def answering(summary: values.Summary) -> str:
@@ -117,7 +152,10 @@ def impact(summary: values.Summary) -> str:
             else "Clients may or may not be served."
         )
 
-    # A quorum answers.
+    return _impact_with_quorum(summary, summary.voters)
+
+
+def _impact_with_quorum(summary: values.Summary, voters: values.Voters) -> str:
     if any(row.alarms for row in summary.members):
         return "A quorum answers, but etcd's alarm refuses writes."
     if any(map(Kind.TARGET_GROUP_DETACHED.matches, summary.problems)):
@@ -126,10 +164,17 @@ def impact(summary: values.Summary) -> str:
         return "A quorum answers, but only on terminating instances, so clients of a load balancer may not be served."
 
     clients = "Only clients with a valid certificate" if _has_refused_client(summary) else "Clients"
-    if summary.voters.may_fail == 0:
+    if summary.backups.protected is False and summary.problems and _is_of_backups(summary.problems[0]):
+        return f"{clients} are served, but new writes are only on the members' disks."
+    if voters.may_fail == 0:
         return f"{clients} are served, but one more failed voter costs the quorum."
 
-    return f"{clients} are served, and the cluster tolerates the loss of {counted(summary.voters.may_fail, 'voter')}."
+    return f"{clients} are served, and the cluster tolerates the loss of {counted(voters.may_fail, 'voter')}."
+
+
+def _is_of_backups(problem: values.Problem) -> bool:
+    kinds = (Kind.BACKUPS_DENIED, Kind.ARCHIVE_BEHIND, Kind.NO_SNAPSHOT, Kind.SNAPSHOT_OLD)
+    return any(kind.matches(problem) for kind in kinds)
 
 
 def _has_refused_client(summary: values.Summary) -> bool:
@@ -246,7 +291,7 @@ def facts(summary: values.Summary) -> Iterator[tuple[str, Text]]:
     if summary.defragmentation is not None:
         yield from (("maintenance", line) for line in _defragmentation(summary.defragmentation, summary.at))
     if summary.client_certificates is not None:
-        yield from (("clients", line) for line in _clients(summary.client_certificates, summary.at))
+        yield from (("clients", line) for line in _clients(summary.client_certificates, summary))
 
     for hold in summary.holds or ():
         yield (
@@ -271,7 +316,9 @@ def _zones(voters: values.Voters) -> Text:
     if not voters.zones_that_must_not_fail:
         return Text("tolerates the loss of any one zone")
     spare = f"tolerates the loss of {' or '.join(voters.zones_that_may_fail)}; " if voters.zones_that_may_fail else ""
-    return Text(f"{spare}losing {' or '.join(voters.zones_that_must_not_fail)} costs the quorum", Tone.WARNING)
+    text = f"{spare}losing {' or '.join(voters.zones_that_must_not_fail)} costs the quorum"
+    todo = "Nothing is urgent. To tolerate the loss of any zone, run voters in three zones."
+    return Text(text, Tone.WARNING, todo=todo, is_lasting=True)
 
 
 def volume_lines(volumes: values.Volumes, now: datetime) -> Iterator[Text]:
@@ -305,14 +352,16 @@ def _backups(summary: values.Summary) -> Iterator[tuple[str, Text]]:
         yield "snapshots", Text("unknown")
     elif snapshots.newest is None:
         kept = f"; {snapshots.kept} older kept" if snapshots.kept else ""
-        yield "snapshots", Text(f"none of this generation{kept}{_age(snapshots.read_at, summary.at)}", Tone.WARNING)
+        text = f"none of this generation{kept}{_age(snapshots.read_at, summary.at)}"
+        todo = "Wait before you store data that you cannot lose: the first backup is under way."
+        yield "snapshots", Text(text, Tone.WARNING, todo=todo)
     else:
         newest = (
             f"newest {duration(summary.at - snapshots.newest.stored_at)} ago, {size(snapshots.newest.stored_bytes)}"
         )
         yield "snapshots", Text(f"{newest}; {snapshots.kept} kept{_age(snapshots.read_at, summary.at)}")
 
-    yield from (("log archive", line) for line in _log_archive(summary.backups.log_archive))
+    yield from (("log archive", line) for line in _log_archive(summary))
     yield "at risk", _at_risk(summary)
     if summary.backups.protected is False:
         yield "at risk", Text("new writes are not protected: see `snapshots` and `log archive`", Tone.WARNING)
@@ -325,7 +374,7 @@ def _backups(summary: values.Summary) -> Iterator[tuple[str, Text]]:
         tone = {"passed": Tone.PLAIN, "failed": Tone.BAD}.get(test.result or "", Tone.WARNING)
         yield "restore test", Text(f"{test.result} {duration(summary.at - test.at)} ago{_finding(test)}", tone)
 
-    yield from (("at the quota", Text(lack, Tone.WARNING)) for lack in summary.backups.lacks_at_quota)
+    yield from (("at the quota", Text(lack, Tone.WARNING, is_lasting=True)) for lack in summary.backups.lacks_at_quota)
 
 
 def _finding(test: values.LastRestoreTest) -> str:
@@ -342,7 +391,7 @@ def _copy(copy: values.Copy, summary: values.Summary) -> Text:
     if copy.is_empty:
         return Text(f"none of the bucket's snapshots has arrived{age}", Tone.WARNING)
     if copy.lag_seconds is None:
-        return Text(f"unknown: {copy.why_unknown}{age}", Tone.WARNING)
+        return Text(f"unknown{_because(copy.why_unknown, summary)}{age}", Tone.WARNING)
 
     # Without a quorum, name a time, as the line `at risk` does. The bucket has the writes until `saved_until`, which is
     # `unsaved_seconds` ago. The copy's lag includes those seconds, so only the rest of the lag is subtracted.
@@ -354,12 +403,13 @@ def _copy(copy: values.Copy, summary: values.Summary) -> Text:
     return Text(f"a restore from it would lack {lacks if copy.lag_seconds else 'no write'}{age}")
 
 
-def _log_archive(archive: values.LogArchive | None) -> Iterator[Text]:
+def _log_archive(summary: values.Summary) -> Iterator[Text]:
     """Yield the log archive's state in words, followed by any IAM statements that the instance role lacks."""
+    archive = summary.backups.log_archive
     if archive is None:
         yield Text("unknown")
     elif archive.missing_statements:
-        yield Text("off: the instance role may not write it. It starts once the role has these statements:")
+        yield Text("off: the instance role may not write it. It needs these statements, and no policy may deny them:")
         yield from map(Text, archive.missing_statements)
     else:
         by = f" on {archive.instance}" if archive.instance else ""
@@ -368,10 +418,14 @@ def _log_archive(archive: values.LogArchive | None) -> Iterator[Text]:
             ShippingState.UNSUPPORTED: "off while a member runs etcd 3.4, whose raft log has passwords in plain text",
             ShippingState.DENIED: f"off: {archive.why}",
             ShippingState.WAITING: f"waiting: {archive.why or 'no agent has begun to ship it'}",
-            ShippingState.FAILING: f"failing{by}: {archive.why}",
+            ShippingState.FAILING: f"failing{by}{_because(archive.why, summary)}",
         }.get(archive.state, f"on, shipped by {archive.instance}" if by else "on")
-        troubled = archive.behind_since is not None or archive.state is ShippingState.FAILING
-        yield Text(text, Tone.WARNING if troubled else Tone.PLAIN)
+        if archive.state is ShippingState.FAILING:
+            yield Text(text, Tone.WARNING, todo="Wait: a backup has failed, and the agent retries.")
+        elif archive.behind_since is not None:
+            yield Text(text, Tone.WARNING, todo="Wait: the log archive is behind, and the agents catch up.")
+        else:
+            yield Text(text)
 
 
 def _defragmentation(waiting: values.WaitingDefragmentation, now: datetime) -> Iterator[Text]:
@@ -380,13 +434,16 @@ def _defragmentation(waiting: values.WaitingDefragmentation, now: datetime) -> I
     due = f"{timestamp(waiting.due_at, now)}, in {duration(waiting.due_at - now)}"
     yield Text(f"defragmenting {members} is due at {due} (window {waiting.window})")
     if waiting.has_missed_a_window:
-        yield Text("a window was missed: see `etcd-asg-agent runbook EtcdDatabaseFragmented`", Tone.WARNING)
+        text = "a window was missed: see `etcd-asg-agent runbook EtcdDatabaseFragmented`"
+        yield Text(text, Tone.WARNING, is_lasting=True)
 
 
-def _clients(certificates: values.ClientCertificates, now: datetime) -> Iterator[Text]:
+def _clients(certificates: values.ClientCertificates, summary: values.Summary) -> Iterator[Text]:
     """Yield a line for each certificate that is due or unreadable. If none is, one line names the first to expire."""
+    now = summary.at
     if certificates.why_unknown:
-        yield Text(f"certificates unknown: {certificates.why_unknown}", Tone.WARNING)
+        text = f"certificates unknown{_because(certificates.why_unknown, summary)}"
+        yield Text(text, Tone.WARNING, todo="Wait: a read of the clients' records has failed, and the agent retries.")
 
     age = _age(certificates.read_at, now)
     troubled = [*certificates.due, *certificates.unread]
@@ -443,6 +500,16 @@ def _unsaved_writes(summary: values.Summary, seconds: int) -> str:
     if summary.backups.snapshots is not None and summary.backups.snapshots.newest is None:
         return "all writes of this generation"
     return f"writes until {timestamp(summary.saved_until, summary.at)} are backed up; any later ones"
+
+
+def _because(why: str, summary: values.Summary) -> str:
+    """Return the end of a row that gives this reason, or "" if a problem above the rows states it."""
+    return "" if is_stated(why, summary) else f": {why}"
+
+
+def is_stated(why: str, summary: values.Summary) -> bool:
+    """Return whether a problem has this text in its detail."""
+    return bool(why) and any(why in problem.detail for problem in summary.problems)
 
 
 def _age(read_at: datetime | None, now: datetime) -> str:

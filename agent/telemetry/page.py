@@ -67,7 +67,7 @@ def _cluster(summary: Summary, status: Mapping[str, Any]) -> Iterator[str]:
     first, *further = briefings(summary, reader_in(status))
     body = (
         f'{_verdict(first.headline)}<div id="todo">{_instructions(first.steps)}</div>'
-        f"<p>{escape(wording.impact(summary))}</p>{_instructions(first.alternatives)}"
+        f"<p>{escape(wording.impact(summary))}</p>{_instructions(first.alternatives)}{_detail(first)}"
     )
     if first.entry is not None:
         body += f"<p>{_runbook(first.entry)}</p>"
@@ -83,7 +83,11 @@ def _cluster(summary: Summary, status: Mapping[str, Any]) -> Iterator[str]:
 def _further_problem(briefing: Briefing) -> str:
     """Return a list item with the problem's headline, its link to the runbook, and its advice."""
     advice = _instructions((*briefing.steps, *briefing.alternatives))
-    return f"<li>{_prose(briefing.headline)} {_runbook(briefing.entry)}{advice}</li>"
+    return f"<li>{_prose(briefing.headline)} {_runbook(briefing.entry)}{_detail(briefing)}{advice}</li>"
+
+
+def _detail(briefing: Briefing) -> str:
+    return f'<p class="detail">{_prose(briefing.detail)}</p>' if briefing.detail else ""
 
 
 def _instructions(instructions: Iterable[Instruction]) -> str:

@@ -39,6 +39,11 @@ def test_only_a_missing_allow_of_the_role_is_added_to_the_role() -> None:
     assert "to the instance role" not in advice("with an explicit deny in an identity-based policy")
 
 
+def test_a_denial_without_a_reason_may_be_a_deny() -> None:
+    assert "was denied: look for a Deny in the bucket's policy" in advice("")
+    assert "Deny" not in advice("because no identity-based policy allows the s3:PutObject action")
+
+
 @pytest.mark.parametrize(
     ("message", "denial"),
     [

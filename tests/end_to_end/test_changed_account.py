@@ -208,11 +208,11 @@ def test_a_raised_quota(production: Production) -> None:
     for instance in lab.instances():
         file = instance.folder / "config.toml"
         file.write_text(file.read_text().replace("[etcd]\n", '[etcd]\nquota_backend_bytes = "3GiB"\n'))
-    warning_of(production, "to load the changed etcd.quota_backend_bytes")
+    warning_of(production, "to load changed settings", "etcd.quota_backend_bytes")
 
     restart_agents(lab)
     production.wait_healthy()
-    said = warning_of(production, "to apply the changed quota-backend-bytes")
+    said = warning_of(production, "to apply changes", "quota-backend-bytes")
     assert said.count("of 2 GiB") == 3
 
     (advised,) = re.findall(r"(?m)^    (etcd-asg-agent restart.*)", said)

@@ -61,10 +61,10 @@ def test_an_instance_that_ec2_refuses_is_an_initial_member_and_status_names_its_
     start_all(lab)
     assert late in {each.name for each in wait_whole(lab, 3)}
 
-    def verdict() -> str:
-        return str(((agent_status(lab.instance(late)) or {}).get("summary") or {}).get("verdict"))
+    def problems() -> str:
+        return str(((agent_status(lab.instance(late)) or {}).get("summary") or {}).get("problems"))
 
-    wait_until(lambda: f"{late} cannot read EC2" in verdict() and "clock" in verdict(), 150, "the cause in status")
+    wait_until(lambda: f"{late} cannot read EC2" in problems() and "clock" in problems(), 150, "the cause in status")
 
 
 # ---- the probe of conditional writes --------------------------------------------------------------------------------

@@ -40,7 +40,8 @@ def hang_the_followers(lab: Lab) -> tuple[Instance, list[str]]:
 
 def advice_with(words: str, survivor: Instance) -> str:
     def advice() -> str | None:
-        said = " ".join(summary_of(survivor).get(each, "") for each in ("verdict", "todo"))
+        summary = summary_of(survivor)
+        said = " ".join((*(each["what"] for each in summary.get("problems", ())[:1]), summary.get("todo", "")))
         return said if words in said else None
 
     return wait_until(advice, WITHIN_S, f"status to say {words!r}", every_s=0.5)

@@ -77,14 +77,14 @@ def test_the_only_instance_meets_an_expired_an_unreachable_and_a_lost_authority(
             says(lambda: machine.run("status", *NAMED), *texts)
             says(lambda: on_machine(lab, lab.instances()[0], "status"), *texts)
 
-        both_say("has no usable certificate: the certificate authority expired at")
+        both_say("has no usable certificate", "the certificate authority expired at")
         with lab.injecting(service="ssm", hang=True):
-            both_say("has no usable certificate: timed out", "ssm")
+            both_say("has no usable certificate", "timed out", "ssm")
         lab.aws("ssm").delete_parameter(Name=AUTHORITY)
         both_say("Healthy")
         lab.aws("ssm").delete_parameter(Name=AUTHORITY)
         lab.terminate(lab.instances()[0].id)
-        both_say("has no usable certificate: there is no certificate authority")
+        both_say("has no usable certificate", "there is no certificate authority")
 
 
 def test_the_only_instance_lacks_its_files(make_lab, tmp_path) -> None:

@@ -601,7 +601,7 @@ def test_a_cluster_is_replaced_from_a_backup_file(staging, command, tmp_path):
     s3 = staging.lab.aws("s3")
     s3.create_bucket(Bucket="backups", CreateBucketConfiguration={"LocationConstraint": staging.lab.region})
     s3.put_object(Bucket="backups", Key="prod/2026-11-22.db", Body=(tmp_path / "backup.db").read_bytes())
-    (statement,) = re.findall(r"was denied: add (\{.*?\}) to ", staging.type(command).stderr)
+    (statement,) = re.findall(r"was denied: .*?add (\{.*?\}) to ", staging.type(command).stderr)
     policy = json.dumps({"Version": "2012-10-17", "Statement": [json.loads(statement)]})
     staging.lab.aws("iam").put_user_policy(UserName="operator-of-staging", PolicyName="backup", PolicyDocument=policy)
     recovers(staging, command, route=True)

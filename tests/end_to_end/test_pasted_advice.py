@@ -65,7 +65,7 @@ def test_status_follows_the_runbook_through_a_full_database(production: Producti
         for _ in range(10):
             members.put(leader.address, f"{PREFIX}{next(numbers)}", "x" * 100_000, 20, lab.tls)
 
-    shown = screen_with(production, "Degraded: the database is full (largest prefix: ")
+    shown = screen_with(production, "Degraded: the database is full")
     assert shown.count("is full") == 1
     assert PREFIX in paste_first_step(production, shown)
 

@@ -60,7 +60,7 @@ def answered(lab: Lab, words: tuple[str, ...], sid: str) -> list[str]:
     """Run a command that must fail, and return its lines that name this statement as missing."""
     said = on_machine(lab, lab.instances()[0], *words)
     assert said.returncode != 0, said.stdout
-    return [line for line in said.stderr.splitlines() if f'{{"Sid":"{sid}"' in line and "was denied: add" in line]
+    return [line for line in said.stderr.splitlines() if f'add {{"Sid":"{sid}"' in line and "was denied: " in line]
 
 
 @pytest.mark.tier("release")

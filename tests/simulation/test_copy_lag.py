@@ -73,7 +73,8 @@ def test_a_failed_chunk_counts_until_a_later_snapshot_has_arrived(begin: Begin) 
     sim.run(125)
     assert snapshots(sim)[-1] == before
     assert 30 <= copy.gauge()["failed"] <= (sim.now - failed_at).total_seconds()
-    assert f"failed to copy needed objects, such as {stuck}" in copy.verdict()
+    assert "failed to copy needed objects" in copy.verdict()
+    assert stuck in sim.agents[max(sim.agents)].status.summariser.summary.problems[0].what
     sim.run_until(lambda: snapshots(sim)[-1] != before, within=300)
     sim.run(125)
     summary = sim.agents[max(sim.agents)].status.summariser.summary

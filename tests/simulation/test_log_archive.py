@@ -225,6 +225,14 @@ def test_a_role_that_may_not_ship_changes_nothing_else(begin: Begin) -> None:
     recovers(sim)
 
 
+def test_shipping_goes_on_within_seconds_after_a_long_denial(begin: Begin) -> None:
+    sim = archived(begin, 0, 1)
+    sim.archive.is_read_only = True
+    sim.run(70)
+    sim.archive.is_read_only = False
+    sim.archive_promises.catches_up(within=5)
+
+
 def test_snapshots_step_in_only_while_the_archive_fails(begin: Begin) -> None:
     sim = archived(begin, 0, tune=lambda policy: replace(policy, snapshot_interval=timedelta(days=1)))
     first = snapshots(sim)

@@ -1,6 +1,6 @@
 """A program that writes and reads the views and the status of several incidents, with the code of its working folder.
 
-It also runs in the checkout of release 0.5.0, so it may use only the names that this release and its tests have.
+It also runs in the checkouts of releases from 0.5.0 on, so it may use only the names that they and their tests have.
 """
 
 import json
@@ -12,14 +12,17 @@ import msgspec
 from agent.cli.status.screen import screen
 from agent.decide.upkeep.maintenance import HINT
 from agent.model.aws.fleet import InstanceState, TerminatingHook
+from agent.model.bucket.log_archive import Shipping, ShippingState
 from agent.model.bucket.snapshot import RestoreTestResult
 from agent.model.decision.actions import AlertOperator, Decision
 from agent.model.decision.reasons import Reason
+from agent.model.known import Unknown, UnknownReason
 from agent.summary.values import AgentState, Summary
 from agent.summary.views import AgentAnswer, AgentView
 from agent.telemetry.json_values import plain
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import A, B, C
+from tests.kit.examples.log_archive import header
 from tests.summary.scene import TESTED, Scene
 
 
@@ -52,7 +55,20 @@ def failed_restore_test(scene):
     scene.aws.put(replace(TESTED, result=RestoreTestResult.FAILED))
 
 
-INCIDENTS = (stopped_member, disk_about_to_end, no_quorum, full_database, failed_restore_test)
+def denied_backups(scene):
+    denied = Unknown(UnknownReason.DENIED, f"s3:PutObject was denied: {'a long text ' * 20}")
+    shipping = Shipping(ShippingState.DENIED, header(990), scene.now, denied)
+
+    # A release calls this a problem only once two summaries that are a minute apart have shown it.
+    for seconds in (0, 70):
+        scene.passes(seconds)
+        for name in (A, B, C):
+            scene.quiet_round(name, shipping=shipping, manifest=ex.manifest())
+        for name in (A, B):
+            scene.summary(name)
+
+
+INCIDENTS = (stopped_member, disk_about_to_end, no_quorum, full_database, failed_restore_test, denied_backups)
 
 
 def scene_of(incident):

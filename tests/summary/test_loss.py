@@ -354,7 +354,7 @@ def test_a_denied_role_is_shown_both_statements(scene: Scene) -> None:
 def test_a_denial_after_the_first_chunk_is_a_failure(scene: Scene) -> None:
     all_report(scene, State.DENIED, BEHIND, 70)
     assert found(scene) == (70, State.FAILING)
-    assert NO_STATEMENT.detail in line(scene, "log archive")
+    assert scene.summary().problems[0].detail == NO_STATEMENT.detail
 
 
 def test_the_alarm_of_a_recovery_degrades_but_is_no_full_database(scene: Scene) -> None:

@@ -16,10 +16,10 @@ PROGRAM = Path(__file__).with_name("incident_exchange.py")
 HISTORY = Path(__file__).with_name("history_exchange.py")
 
 
-@pytest.fixture(scope="module")
-def released(tmp_path_factory):
+@pytest.fixture(scope="module", params=["0.5.0", "0.6.0"])
+def released(request, tmp_path_factory):
     folder = tmp_path_factory.mktemp("released")
-    next(release for release in RELEASES if release.name == "0.5.0").check_out(folder)
+    next(release for release in RELEASES if release.name == request.param).check_out(folder)
     return folder
 
 
@@ -35,7 +35,7 @@ def run(folder, job, given=None, program=PROGRAM):
 def test_each_reads_the_others_view_and_status(released, reader_is_released):
     reader, writer = (released, CHECKOUT) if reader_is_released else (CHECKOUT, released)
     served = run(writer, "write")
-    assert ("settings_file" in served["no_quorum"]["view"]) == reader_is_released, "each runs its own code"
+    assert ("retried" in served["no_quorum"]["view"]) == reader_is_released, "each runs its own code"
 
     for incident, understood in run(reader, "read", served).items():
         original = served[incident]["summary"]

@@ -92,7 +92,7 @@ def test_the_largest_prefix_is_sampled_seldom_and_only_where_the_database_is_nea
     scene.reports(C, db_size_bytes=2 * 10**9, db_size_in_use_bytes=2 * 10**9)
     scene.quiet_round(C, local=scene.answers[C])
     full = "Degraded: the database on i-c is over 90% of its quota"
-    named = rf"{full} (largest prefix: $'/odd\n/' with about 71% of it)."
+    named = rf"{full}: its largest prefix is $'/odd\n/' with about 71% of it."
     assert [scene.summary(each, watched=False).verdict for each in (A, C, C, A)] == [f"{full}.", named, named, named]
     scene.passes(601)
     assert scene.summary(A).problems[0].what.endswith("quota"), "the estimate is too old"

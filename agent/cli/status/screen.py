@@ -108,11 +108,16 @@ def verdict_lines(summary: Summary, reader: Reader) -> list[Text]:
         Text(wording.impact(summary)),
         *_instructions(first.alternatives),
     ]
+    if first.detail:
+        lines += [Text("")] if lines[-1].text else []  # a script ends with an empty line already
+        lines += [Text(f"    {first.detail}"), Text("")]
     if first.entry is not None:  # the name of the problem's entry in the runbook
         lines.append(Text(f"More: etcd-asg-agent runbook {first.entry}", wraps=False))
 
     for briefing in further:
         lines.append(Text(f"Also: {briefing.headline}", Tone.WARNING, indent=len("Also: ")))
+        if briefing.detail:
+            lines.append(Text(f"    {briefing.detail}"))
         lines += _instructions((*briefing.steps, *briefing.alternatives), indent="  ")
 
     if lines[-1].text:  # a script ends with an empty line already

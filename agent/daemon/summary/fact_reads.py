@@ -28,6 +28,7 @@ from agent.model.ids import InstanceId
 from agent.model.policy import Policy
 from agent.model.round import Round
 from agent.summary.intake import rounds
+from agent.summary.intake.outages import BUCKET, EC2
 from agent.summary.intake.rounds import Roster
 from agent.summary.problems.database_space import SAMPLE_EVERY, is_nearly_full
 from agent.summary.problems.handover import open_handover
@@ -48,6 +49,9 @@ URGENT_EVERY = timedelta(seconds=1)
 """While an operator is looking: for a fact that a command may just have changed, such as the hold."""
 WATCHED_EVERY = timedelta(seconds=15)
 """While an operator is looking: for the other facts."""
+
+FAILURE_COUNTS_FOR = timedelta(minutes=1)
+"""From the start of a failed read. It includes the time that a read without any answer takes to fail."""
 
 GROUPS_EVERY = timedelta(minutes=1)
 """While voters seem to be missing, the leader's agent checks this often whether the desired capacity has fallen."""
@@ -76,6 +80,21 @@ class FactReads:
     def results(self) -> list[Facts]:
         """Return what the reads that have ended have found, also those that were too late for their own refresh."""
         return [read.result() for _, read in self._last.values() if read.done()]
+
+    def failed(self, facts: Facts, now: datetime) -> set[str]:
+        """Return the services whose read has just failed, and which no agent has read since."""
+        failed = set()
+        for service, name in ((BUCKET, "hold"), (EC2, "groups")):
+            if name not in self._last:
+                continue
+
+            began_at, read = self._last[name]
+            fact = getattr(facts, name)
+            is_renewed = fact is not None and fact.read_at >= began_at
+            if read.done() and read.result() == Facts() and not is_renewed and abs(now - began_at) < FAILURE_COUNTS_FOR:
+                failed.add(service)
+
+        return failed
 
     def start(self, clients: SummaryClients, known: Known, *, watched: bool) -> Iterator[Future[Facts]]:
         """Start the reads that are due, and yield each. The caller must exhaust the iterator, or some do not start."""

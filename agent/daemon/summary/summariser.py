@@ -42,6 +42,7 @@ from agent.loop.facts import Reads
 from agent.loop.other_members import Statuses
 from agent.model.aws.prerequisites import Prerequisites
 from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.log_archive import ShippingState
 from agent.model.bucket.notice import Notice
 from agent.model.change import Change
 from agent.model.decision.actions import FileReport, HeartbeatHook
@@ -59,6 +60,7 @@ from agent.summary.foreign_advice import with_known_commands
 from agent.summary.intake import rounds
 from agent.summary.intake.causes import Causes
 from agent.summary.intake.failures import Failures
+from agent.summary.intake.outages import BUCKET
 from agent.summary.intake.rounds import Roster
 from agent.summary.problem_history import ProblemHistory
 from agent.summary.problems.excluded_instances import fenced
@@ -233,6 +235,8 @@ class Summariser:
             view.settings_file,
             view.failure is None,
             view.cause is None,
+            [outage.service for outage in view.outages],
+            view.shipper is not None and view.shipper.state == ShippingState.DENIED,
             self.new_clients.fault is None,
             getattr(self._round.observation.local, "leader", None),
             open_handover(facts),
@@ -344,6 +348,10 @@ class Summariser:
         evidence = self._with_vanished_backups(evidence, backup_news, clients)
         self._fenced = fenced(evidence)
         summary = summarise(evidence, self.summary)
+
+        # The loop of an idle cluster may not read a service for minutes, and only its reads can show an outage.
+        with self._lock:
+            self._outdated |= {Reads.HEAD if service == BUCKET else Reads.FLEET for service in evidence.failed_reads}
 
         # 3. Begin the check of the bucket copy, which needs this summary. A later refresh takes its result.
         if clients.copy is not None:
@@ -519,6 +527,7 @@ class Summariser:
             settlement=self._old_site.settlement,
             excluded=answers.excluded,
             fenced=self._fenced,
+            failed_reads=frozenset(self._reads.failed(self._facts, answers.at)),
             setbacks=changes.merged(change for change in all_changes if change.setback),
             answered_at=tuple(self._answered_at.items()),
             s3_time=answers.s3_time,

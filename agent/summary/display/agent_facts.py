@@ -24,7 +24,7 @@ from agent.model.units import counted, size, timestamp_in
 from agent.summary.display.document import summary_in
 from agent.summary.problem_kinds import Kind
 from agent.summary.values import HandoverPhase, Health, Summary
-from agent.summary.wording import Text
+from agent.summary.wording import Text, is_stated
 
 _NO_ACTION = "Rest"
 """The name of the action `NoAction` in `/status`."""
@@ -47,7 +47,9 @@ def agent_facts(status: Mapping[str, Any], *, verbose: bool = False) -> Iterator
     if summary is None or summary.phase is not HandoverPhase.HANDED_OVER:
         yield from _hazards(status.get("hazards") or {}, incident=None if verbose else _incident(summary))
 
-    yield from (("unknown", Text(line)) for line in unknown_facts(status.get("observation") or {}, recovery))
+    # An error that a problem has stated is not repeated.
+    for line in unknown_facts(status.get("observation") or {}, recovery, stated=None if verbose else summary):
+        yield "unknown", Text(line)
 
 
 def _own_work(
@@ -117,15 +119,19 @@ def _running_task(observation: Mapping[str, Any]) -> list[str]:
     return [f"{plain_names.activity(work['task'])}, {size(work['bytes_done'])} so far"]
 
 
-def unknown_facts(observation: Mapping[str, Any], recovery: Mapping[str, Any] | None) -> list[str]:
-    """Return a line for each failed read, unless `reasons` prints that read as a blocker of the recovery."""
+def unknown_facts(
+    observation: Mapping[str, Any], recovery: Mapping[str, Any] | None, stated: Summary | None = None
+) -> list[str]:
+    """Return a line for each failed read, unless it is a blocker of the recovery, or a problem of `stated` has it."""
     # A blocker's `who` names what the proof waits for. That may be a fact that could not be read.
     blockers = {blocker["who"] for blocker in recovery["blockers"]} if recovery else set()
     failed_reads = {
         name: value["unknown"] for name, value in observation.items() if isinstance(value, dict) and "unknown" in value
     }
     causes = {
-        plain_names.fact(name): cause_in_words(read["why"], read["detail"]) for name, read in failed_reads.items()
+        plain_names.fact(name): cause_in_words(read["why"], read["detail"])
+        for name, read in failed_reads.items()
+        if stated is None or not is_stated(read["detail"], stated)
     }
     return [f"{fact}: {cause}" for fact, cause in causes.items() if fact not in blockers]
 

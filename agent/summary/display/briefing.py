@@ -58,6 +58,7 @@ class Briefing:
     """What is shown of one problem."""
 
     headline: str
+    detail: str  # such as an error; "": there is none, or an earlier briefing has shown it
     entry: str | None  # the name of the problem's entry in the runbook, if it has one
     steps: Instructions
     alternatives: Instructions
@@ -70,12 +71,14 @@ def briefings(summary: Summary, reader: Reader) -> Iterator[Briefing]:
     """
     writer = _Writer(summary, reader)
     entry = summary.problems[0].entry if summary.problems else None
-    yield Briefing(summary.verdict, entry, *writer.instructions(summary, MOST_ALTERNATIVES))
+    detail = writer.detail(summary.problems[0]) if summary.problems else ""
+    yield Briefing(summary.verdict, detail, entry, *writer.instructions(summary, MOST_ALTERNATIVES))
     for problem in summary.problems[1:]:
         if writer.has_stated(problem):
             continue
-        headline = f"{problem.what}{since(problem.since, summary.at)}."
-        yield Briefing(headline, problem.entry, *writer.instructions(problem, MOST_FOR_A_FURTHER_PROBLEM))
+        headline = f"{problem.headline}{since(problem.since, summary.at)}."
+        advice = writer.instructions(problem, MOST_FOR_A_FURTHER_PROBLEM)
+        yield Briefing(headline, writer.detail(problem), problem.entry, *advice)
 
 
 class _Writer:
@@ -85,6 +88,13 @@ class _Writer:
         self._summary = summary
         self._reader = reader
         self._shown: list[Step] = []
+        self._details: set[str] = set()
+
+    def detail(self, problem: Problem) -> str:
+        """Return the problem's detail, unless it has shown already."""
+        is_new = problem.detail not in self._details
+        self._details.add(problem.detail)
+        return problem.detail if is_new else ""
 
     def instructions(self, source: Summary | Problem, most_alternatives: int) -> tuple[Instructions, Instructions]:
         """Return the usual steps and the alternatives that have not shown yet, and remember them as shown.

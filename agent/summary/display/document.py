@@ -20,6 +20,7 @@ from typing import Any
 import msgspec
 
 from agent.model.aws.prerequisites import Attachments
+from agent.summary import wording
 from agent.summary.display.remote_wording import Reader
 from agent.summary.values import Summary
 
@@ -46,9 +47,14 @@ def beside_hazards(summary: Summary | None, hazards: Mapping[str, Any]) -> Summa
     A hazard is a setting in AWS that endangers the quorum. `/status` has the hazards outside the summary. A summary
     with problems stays unchanged, because its `todo` is about those problems.
     """
-    if summary is None or summary.problems or not hazards.get("found"):
+    if summary is None or summary.problems:
         return summary
-    return replace(summary, todo="Nothing is urgent. To prevent an outage, apply the fix of each hazard.")
+
+    # An older agent says "Nothing to do" also above a row that warns, so its sentence is not used.
+    todo = wording.without_problems(summary)
+    if hazards.get("found") and todo == wording.NOTHING_TO_DO:
+        todo = "Nothing is urgent. To prevent an outage, apply the fix of each hazard."
+    return replace(summary, todo=todo)
 
 
 def attachments_in(status: Mapping[str, Any]) -> dict[str, Attachments]:

@@ -72,7 +72,7 @@ def of_aws(cluster: str, url: str, summary: Summary, state: AwsState, why_no_age
     # does instead. A fleet that `stands_aside` is meant to have no member, so its first problem is kept.
     aws_proves_nothing = summary.health is Health.UNKNOWN and not summary.stands_aside
     notes = [why_no_agent.detail if aws_proves_nothing else overview.detail]
-    notes += [problem.what for problem in summary.problems[1:]]
+    notes += [problem.headline for problem in summary.problems[1:]]
 
     # The backups: a failed read of the newest record, the newest snapshot, and the newest chunk of the log archive.
     if isinstance(state.observed.head, Unknown):
@@ -92,7 +92,7 @@ def _of(cluster: str, url: str, summary: Summary) -> Overview:
     if summary.problems:
         first = summary.problems[0]
         # The text was written for the agent's own instance. `Reader` turns "this instance" into "that instance".
-        detail = Reader().text(f"{first.what}{wording.since(first.since, summary.at)}")
+        detail = Reader().text(f"{first.headline}{wording.since(first.since, summary.at)}")
 
     return Overview(
         cluster=cluster,

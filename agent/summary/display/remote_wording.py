@@ -44,9 +44,9 @@ _AWS_COMMAND = re.compile(r"(?<![^\s`])aws (?=(?:autoscaling|ec2|s3api) )")
 It matches only before these services, so that `aws` in another sense stays. Add a service here if advice names it.
 """
 
-_TEXTS = ("verdict", "todo", "what", "only_if")
-"""The keys that hold sentences: `verdict` and `todo` of a summary, `what` of a problem or a step, and a step's
-`only_if`."""
+_TEXTS = ("verdict", "todo", "what", "detail", "only_if")
+"""The keys that hold sentences: `verdict` and `todo` of a summary, `what` of a problem or a step, a problem's
+`detail`, and a step's `only_if`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,7 +11,7 @@ The agent keeps trying, so its rounds alternate between starts, reads and waits,
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 
 from agent.decide.failures.crash_loop import ALERTS
@@ -113,14 +113,14 @@ class Causes:
 
     @property
     def first(self) -> Cause | None:
-        """The cause to report, or None. One that blocks a repair comes before one that does not."""
+        """The cause to report, or None. One that blocks a repair comes first, and then one that stops the snapshots."""
         # A denial counts at once. Any other fault may be a passing one, and must be confirmed.
         confirmed = (
             series.cause
             for series in self.series.values()
             if series.cause.entry == DENIED_ENTRY or series.last_at - series.first_at >= CONFIRMED_AFTER
         )
-        return min(confirmed, key=lambda cause: not cause.blocks, default=None)
+        return min(confirmed, key=lambda cause: (not cause.blocks, not cause.stops_snapshots), default=None)
 
 
 def has_stayed_up(observed: Observation, memory: Memory) -> bool:
@@ -173,8 +173,9 @@ def _checks(round_: Round) -> Iterator[tuple[object, Cause | None]]:
     # stays in the observation long after it has ended, so only a recent one counts.
     if isinstance(observed.work, TaskEnded) and isinstance(observed.work.task, TakeSnapshot):
         is_recent = observed.now - observed.work.at <= LONGEST_GAP
-        was_denied = _is_denied_by_aws(observed.work.trouble)
-        yield TakeSnapshot, _of_failure(observed.work.trouble, blocks=False) if is_recent and was_denied else None
+        trouble = observed.work.trouble
+        denial = _of_failure(trouble, blocks=False) if is_recent and _is_denied_by_aws(trouble) else None
+        yield TakeSnapshot, None if denial is None else replace(denial, stops_snapshots=True)
 
     # 7. This round's action.
     yield type(round_.decision.action), _of_action(round_.decision.action, round_.result.trouble)

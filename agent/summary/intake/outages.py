@@ -6,11 +6,12 @@ the unbroken series of failed reads of each service. This module decides whether
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from datetime import timedelta
 
 from agent.model.known import UnknownReason
 from agent.model.memory import Memory
-from agent.model.memory.outages import LONGEST_GAP
+from agent.model.memory.outages import LONGEST_GAP, FailedReads
 from agent.model.observation import Observation
 from agent.summary.intake.causes import CONFIRMED_AFTER
 from agent.summary.views import Outage
@@ -31,24 +32,36 @@ NEEDED_TO = {
     BUCKET: "join, recover a lost quorum or store a backup",
     EC2: "join, recover a lost quorum or remove a terminated member",
 }
-"""What an agent cannot do without each service. It completes "which it needs to" in the problem's sentence."""
+"""What an agent cannot do without each service. It completes "an agent needs EC2 to" in the problem's detail."""
 
 
 def outages_in(observed: Observation, memory: Memory) -> tuple[Outage, ...]:
     """Return the services that this agent keeps failing to read."""
-    outages = []
-    for service, failed_reads in ((BUCKET, memory.outages.bucket), (EC2, memory.outages.ec2)):
-        if failed_reads is None:
+    return tuple(
+        Outage(service, reads.why.why.value, reads.why.detail, seconds=(observed.now - reads.first_at) // SECOND)
+        for service, reads in _failing(observed, memory)
+        if _has_lasted(reads)
+    )
+
+
+def retried_in(observed: Observation, memory: Memory) -> tuple[str, ...]:
+    """Return the services whose last read has failed, but which have not failed for long enough to be an outage."""
+    return tuple(service for service, reads in _failing(observed, memory) if not _has_lasted(reads))
+
+
+def _failing(observed: Observation, memory: Memory) -> Iterator[tuple[str, FailedReads]]:
+    """Yield each service whose last read has failed. `FailedReads.why` is that read's `Unknown`."""
+    for service, reads in ((BUCKET, memory.outages.bucket), (EC2, memory.outages.ec2)):
+        if reads is None:
             continue  # the last read has succeeded, or there was none
 
-        trouble = failed_reads.why  # the `Unknown` of the last read; its own `why` is the reason
         # An agent may not read a service for minutes. So an old failure says nothing about the present.
-        is_current = observed.now - failed_reads.last_at <= LONGEST_GAP
-        has_lasted = failed_reads.last_at - failed_reads.first_at >= SOONER.get(trouble.why, LASTING)
+        is_current = observed.now - reads.last_at <= LONGEST_GAP
         # A malformed answer of the bucket means that the newest record is invalid, which has an alert of its own.
-        is_invalid_record = (service, trouble.why) == (BUCKET, UnknownReason.MALFORMED)
-        if is_current and has_lasted and not is_invalid_record:
-            seconds = (observed.now - failed_reads.first_at) // SECOND
-            outages.append(Outage(service, trouble.why.value, trouble.detail, seconds))
+        is_invalid_record = (service, reads.why.why) == (BUCKET, UnknownReason.MALFORMED)
+        if is_current and not is_invalid_record:
+            yield service, reads
 
-    return tuple(outages)
+
+def _has_lasted(reads: FailedReads) -> bool:
+    return reads.last_at - reads.first_at >= SOONER.get(reads.why.why, LASTING)

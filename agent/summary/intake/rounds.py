@@ -55,7 +55,7 @@ from agent.summary import views
 from agent.summary.intake.causes import has_stayed_up
 from agent.summary.intake.last_known_members import last_known_members
 from agent.summary.intake.lost_writes import backup_at, began_empty, had_every_volume, outage_at, wholly_lost
-from agent.summary.intake.outages import outages_in
+from agent.summary.intake.outages import outages_in, retried_in
 from agent.summary.intake.restore_source import lacks_start, restorable_in
 from agent.summary.replays import passed_over_in, replay_in
 from agent.summary.values import ActiveHold, Activity, LastRestoreTest, Snapshot, Snapshots, WaitingDefragmentation
@@ -211,6 +211,7 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> vi
         volume=observed.disk.volume if isinstance(observed.disk, Disk) else None,
         risky_flags=_risky_flags(observed, memory, policy),
         outages=outages_in(observed, memory),
+        retried=retried_in(observed, memory),
         tls=_tls(observed, memory),
         always_fences=True,  # tells `recover` that this release always fences replaced data; older ones may not
         cannot_run=is_damaged or memory.etcd.unexplained_exits >= CRASH_LOOP_EXITS,

@@ -58,5 +58,5 @@ def of_alarm_metric(evidence: Evidence) -> Iterator[Problem]:
 
     for fault, names in by_fault.items():
         who = " and ".join(names) if len(names) <= 2 else counted(len(names), "agent")
-        problem = Kind.ALARM_UNSENT.problem(f"{who} cannot raise the CloudWatch alarm: {fault.why}", degrades=False)
+        problem = Kind.ALARM_UNSENT.problem(f"{who} cannot raise the CloudWatch alarm", fault.why, degrades=False)
         yield problem.advising(repair(f"{fault.fix}. The agents try again each minute", *names))

@@ -85,9 +85,10 @@ def of_clients(summary: Summary) -> Iterator[Problem]:
 
     # Either the whole read keeps failing, or single records are unreadable. The first case includes the second.
     if certificates.failing_since is not None and summary.at - certificates.failing_since >= FAILING_FOR:
-        what = f"the records of client certificates could not be read ({certificates.why_unknown})"
+        what = "the records of client certificates could not be read"
         fix = repair("restore access to clients/ in the bucket. Until then, an expiry may come without a warning")
-        problem = Kind.CLIENT_CERTIFICATES_UNKNOWN.problem(what, since=certificates.failing_since, degrades=False)
+        kind = Kind.CLIENT_CERTIFICATES_UNKNOWN
+        problem = kind.problem(what, certificates.why_unknown, since=certificates.failing_since, degrades=False)
         yield problem.advising(fix)
     elif unread := certificates.unread:
         what = f"the expiry of the client certificate of {unread[0].name} is unknown{_others(unread, 'unknown')}"

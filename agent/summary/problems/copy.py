@@ -69,11 +69,12 @@ def of_copy(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     # The first case that applies gives the problem. A gap comes first, because waiting does not end it. `step` is the
     # advice for a replication that does not work, and some cases replace it.
     step = repair("check the replication rule's role and keys, the copy's bucket policy, and the copy's region")
+    detail = "" if copy.gap is None else f"one is {copy.gap.key}"
     if copy.gap is not None and copy.gap.has_failed:
-        what = f"S3 has failed to copy needed objects, such as {copy.gap.key}, and bills them until they are copied"
+        what = "S3 has failed to copy needed objects, and bills them until they are copied"
         step = repair(f"{step.what}. Then {BATCH}, whose report gives S3's reasons")
     elif copy.gap is not None:
-        what = f"the copy lacks needed objects that predate the replication or its rule omits, such as {copy.gap.key}"
+        what = "the copy lacks needed objects that predate the replication or its rule omits"
         step = repair(BATCH)
     elif copy.is_empty and not is_new_generation:
         what = "none of the bucket's snapshots has reached the copy"
@@ -82,9 +83,10 @@ def of_copy(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     elif copy.why_unknown and summary.no_quorum_since is None and summary.backups.unsaved_seconds is not None:
         # An unknown lag is no problem of its own without a quorum, or while the bucket's own lag is unknown. It would
         # then only repeat a fault of the cluster or of its backups.
-        what = f"the copy's lag is unknown ({copy.why_unknown})"
+        what = "the copy's lag is unknown"
+        detail = copy.why_unknown
         step = steps.doctor(summary.instance)
     else:
         return
 
-    yield Kind.COPY_BEHIND.problem(what, degrades=False).advising(step)
+    yield Kind.COPY_BEHIND.problem(what, detail, degrades=False).advising(step)

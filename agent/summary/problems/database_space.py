@@ -76,7 +76,8 @@ def of_full(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     # room. So it is advised outright only if there is no other alarm, and all sizes are known.
     too_large = _over(ROOM, summary)
     unmeasured = [row.instance for row in summary.members if row.member and None in (row.db_bytes, row.quota_bytes)]
-    what = f"the database is full{_largest_prefix(summary, evidence)}"
+    what = "the database is full"
+    detail = _largest_prefix(summary, evidence)
     if too_large:
         by_hand = _to_shrink(too_large, summary, evidence)
     elif any(kind != "NOSPACE" for row in summary.members for kind in row.alarms):
@@ -96,12 +97,12 @@ def of_full(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
             advice = alert.advice if name in recent else unconfirmed(alert.advice, name)
             # `decide/upkeep/maintenance.py` words the reason as "… the database is full …; <why no room is made>".
             why_no_room = alert.because.partition("; ")[2]
-            yield Kind.DATABASE_FULL.problem(f"{what}; {why_no_room}").advising(*advice)
+            yield Kind.DATABASE_FULL.problem(what, "; ".join(filter(None, (detail, why_no_room)))).advising(*advice)
             return
 
     # 3. If the agents will make room, advise to wait for them. An alert says that they will not.
     by_agents = () if alerts else _wait_for_agents(summary, evidence)
-    yield Kind.DATABASE_FULL.problem(what).advising(*(by_agents or by_hand))
+    yield Kind.DATABASE_FULL.problem(what, detail).advising(*(by_agents or by_hand))
 
 
 def of_nearly_full(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
@@ -113,8 +114,8 @@ def of_nearly_full(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     nearly_full = _over(NEARLY_FULL, summary)
     share = NEARLY_FULL if nearly_full else FILLING
     name = (nearly_full or filling)[0].instance
-    what = f"the database on {name} is over {share:.0%} of its quota{_largest_prefix(summary, evidence)}"
-    problem = Kind.DATABASE_NEARLY_FULL.problem(what, degrades=bool(nearly_full))
+    what = f"the database on {name} is over {share:.0%} of its quota"
+    problem = Kind.DATABASE_NEARLY_FULL.problem(what, _largest_prefix(summary, evidence), degrades=bool(nearly_full))
     yield problem.advising(*_to_shrink(filling, summary, evidence))
 
 
@@ -203,7 +204,7 @@ def _defragment(voters: Sequence[Row], summary: Summary) -> Step:
 
 
 def _largest_prefix(summary: Summary, evidence: Evidence) -> str:
-    """Return a remark in brackets on the prefix that takes most space, or "" if no recent estimate applies."""
+    """Return a remark on the prefix that takes most space, or "" if no recent estimate applies."""
     estimate = evidence.facts.largest_prefix
     if estimate is None or estimate.prefix is None or summary.at - estimate.read_at > 2 * SAMPLE_EVERY:
         return ""
@@ -212,4 +213,4 @@ def _largest_prefix(summary: Summary, evidence: Evidence) -> str:
 
     age = summary.at - estimate.read_at
     when = f", {duration(age)} ago" if age >= timedelta(minutes=1) else ""
-    return f" (largest prefix: {estimate.prefix} with about {estimate.percent}% of it{when})"
+    return f"its largest prefix is {estimate.prefix} with about {estimate.percent}% of it{when}"

@@ -18,6 +18,7 @@ from agent.summary.evidence import Evidence
 from agent.summary.problem_kinds import Kind
 from agent.summary.values import AgentState, Problem, Summary
 from agent.summary.views import AgentView
+from agent.summary.wording import listed
 
 
 def fenced(evidence: Evidence) -> frozenset[tuple[int, str]]:
@@ -72,8 +73,8 @@ def of_excluded(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     # An agent is `DOWN` if its instance refuses connections to the agent's port. So the network to that instance works,
     # and it is enough to start the agent, which fences the data. Any other instance may be cut off, and has to be
     # stopped.
-    what = f"{' and '.join(names)} {'is' if len(names) == 1 else 'are'} excluded, but may still serve the replaced data"
+    what = f"{listed(names)} {'is' if len(names) == 1 else 'are'} excluded, but may still serve the replaced data"
     only_agents_are_down = {row.instance for row in summary.members if row.agent is AgentState.DOWN}.issuperset(names)
     start_agents = (steps.start_agent(*names),) if only_agents_are_down else ()
     stop = stop_excluded(*names, only_if="that is impossible" if start_agents else "")
-    yield Kind.EXCLUDED_UNFENCED.problem(what).advising(*start_agents, stop)
+    yield Kind.EXCLUDED_UNFENCED.problem(what, instances=names).advising(*start_agents, stop)

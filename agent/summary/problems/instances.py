@@ -25,6 +25,7 @@ from agent.summary.evidence import Evidence
 from agent.summary.problem_kinds import Kind
 from agent.summary.values import EtcdState, Problem, Summary
 from agent.summary.views import CLOCK_SKEW
+from agent.summary.wording import listed
 
 ABOUT_THE_SETUP = frozenset(
     {Reason.DISK_FAILS, Reason.WRONG_ETCD, Reason.RESTORE_TOOL, Reason.RECOVERY_STUCK, Reason.UNFIT_INSTANCE}
@@ -40,10 +41,10 @@ def of_disks(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
 
     least = min(low.values())
     is_urgent = least < MIN_FREE_BYTES  # too little for the next segment of etcd's raft log
-    where = " and ".join(f"{name} ({size(free)} free)" for name, free in low.items())
-    what = f"disk space is low on {where}{', so etcd may stop at any write' if is_urgent else ''}"
+    what = f"disk space is low on {listed(list(low))}{', so etcd may stop at any write' if is_urgent else ''}"
+    detail = ", ".join(f"{size(free)} free{f' on {name}' if len(low) > 1 else ''}" for name, free in low.items())
     todo = "make room on the disk of etcd.data_root: enlarge it, or remove other files. Delete nothing in data/"
-    yield Kind.DISK_LOW.problem(what, degrades=is_urgent).advising(repair(todo, *low))
+    yield Kind.DISK_LOW.problem(what, detail, degrades=is_urgent).advising(repair(todo, *low))
 
 
 def is_down_for_space(summary: Summary, evidence: Evidence) -> bool:
@@ -89,18 +90,19 @@ def of_setups(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
 
     for (fault, stops_any_start), names in by_fault.items():
         fails = "a rejoin or a recovery" if stops_any_start else "a recovery"
-        what = f"{fails} would fail on {' and '.join(sorted(names))} ({fault})"
+        what = f"{fails} would fail on {listed(sorted(names))}"
         fix = (
             "correct that there, and in the image or the user data. Change no mount under a running etcd: "
             "replace such instances instead, one at a time"
         )
-        yield Kind.CANNOT_HEAL.problem(what, degrades=False).advising(repair(fix, *sorted(names)))
+        problem = Kind.CANNOT_HEAL.problem(what, fault, instances=sorted(names), degrades=False)
+        yield problem.advising(repair(fix, *sorted(names)))
 
 
 def of_sizes(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """Yield what is too small for a recovery or a restore test today. The cluster serves, so it is not degraded."""
-    for what, need, names in _unmet_needs(summary, evidence, at_quota=False):
-        yield Kind.INSTANCE_TOO_SMALL.problem(what, degrades=False).advising(repair(need.remedy, *names))
+    for what, others, need, names in _unmet_needs(summary, evidence, at_quota=False):
+        yield Kind.INSTANCE_TOO_SMALL.problem(what, others, degrades=False).advising(repair(need.remedy, *names))
 
 
 def lacks_at_quota(summary: Summary, evidence: Evidence) -> tuple[str, ...]:
@@ -108,13 +110,14 @@ def lacks_at_quota(summary: Summary, evidence: Evidence) -> tuple[str, ...]:
 
     That is only a remark in the summary, and no problem: most databases never reach their quota.
     """
-    return tuple(what for what, _, _ in _unmet_needs(summary, evidence, at_quota=True))
+    lacks = _unmet_needs(summary, evidence, at_quota=True)
+    return tuple(f"{what} ({others})" if others else what for what, others, _, _ in lacks)
 
 
-def _unmet_needs(summary: Summary, evidence: Evidence, *, at_quota: bool) -> Iterator[tuple[str, Need, list[str]]]:
+def _unmet_needs(summary: Summary, evidence: Evidence, *, at_quota: bool) -> Iterator[tuple[str, str, Need, list[str]]]:
     """Yield the largest lack of disk space, then that of memory, if there is any.
 
-    Each is a triple: the lack in words, the worst instance's unmet need, and all instances that lack that resource.
+    Each has the worst instance's lack in words, a remark on the others, that unmet need, and all those instances.
     With `at_quota` the needs are those of a database that has grown to its quota, and otherwise those of today's size.
     """
     installations = _installations(evidence)
@@ -134,8 +137,8 @@ def _unmet_needs(summary: Summary, evidence: Evidence, *, at_quota: bool) -> Ite
     for lacking in filter(None, (lack_disk, lack_memory)):
         worst, need = min(lacking.items(), key=lambda pair: pair[1].has_bytes - pair[1].needed_bytes)
         others = [name for name in lacking if name != worst]
-        remark = f" (also too small: {', '.join(others)})" if others else ""
-        yield need.describe(worst) + remark, need, list(lacking)
+        remark = f"also too small: {', '.join(others)}" if others else ""
+        yield need.describe(worst), remark, need, list(lacking)
 
 
 def of_clocks(evidence: Evidence) -> Iterator[Problem]:
@@ -164,4 +167,6 @@ def of_clocks(evidence: Evidence) -> Iterator[Problem]:
         f"on {name} is {duration(abs(by))} {'ahead of' if by > timedelta(0) else 'behind'} {whose}'s"
         for name, by in errors.items()
     )
-    yield Kind.CLOCK_DRIFT.problem(f"the clock {', and '.join(phrases)}", degrades=False).advising(fix)
+    offsets = f"the clock {', and '.join(phrases)}"
+    what, detail = (offsets, "") if len(errors) == 1 else (f"{len(errors)} clocks are off", offsets)
+    yield Kind.CLOCK_DRIFT.problem(what, detail, degrades=False).advising(fix)

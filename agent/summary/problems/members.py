@@ -94,8 +94,9 @@ def of_lockout(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     own_activities = (row.activity for row in summary.members if row.instance == summary.instance)
     is_alerted = any(activity and activity.entry == Reason.LOCKED_OUT for activity in own_activities)
     if (refusals := lockouts(evidence)) and not is_alerted:
-        what = f"etcd's authentication locks the agent on {summary.instance} out ({refusals[0].detail})"
-        yield Kind.LOCKED_OUT.problem(what).advising(repair(remedy_for_lockout(evidence.policy), summary.instance))
+        what = f"etcd's authentication locks the agent on {summary.instance} out"
+        problem = Kind.LOCKED_OUT.problem(what, refusals[0].detail)
+        yield problem.advising(repair(remedy_for_lockout(evidence.policy), summary.instance))
 
 
 def _look_at(row: Row, and_then: str) -> Advice:

@@ -25,6 +25,7 @@ from agent.summary.evidence import Evidence
 from agent.summary.problem_kinds import Kind
 from agent.summary.values import EtcdState, Problem, Summary
 from agent.summary.views import NewClientFault
+from agent.summary.wording import listed
 
 LASTING = timedelta(seconds=10)
 """Every request must have failed for this long to be a fault."""
@@ -148,5 +149,6 @@ def of_new_clients(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
         causes = [faults[name].why for name in names]
         # The text gives only the first instance's cause. If the causes differ, it says whose that is.
         example = "" if len(set(causes)) == 1 else f" (on {names[0]})"
-        what = f"new clients cannot connect to {', '.join(names)}: {causes[0]}{example}"
-        yield Kind.NEW_CLIENTS_FAIL.problem(what).advising(repair(fix, *names))
+        what = f"new clients cannot connect to {listed(names)}"
+        problem = Kind.NEW_CLIENTS_FAIL.problem(what, f"{causes[0]}{example}", instances=names)
+        yield problem.advising(repair(fix, *names))

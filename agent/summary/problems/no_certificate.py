@@ -30,6 +30,7 @@ from agent.summary.intake.causes import ALLOW, CORRECT
 from agent.summary.problem_kinds import Kind
 from agent.summary.problems.tls import REPLACE_AUTHORITY
 from agent.summary.values import Problem
+from agent.summary.wording import listed
 
 # The remedy for each reason why a call has failed. Any other reason gets `Remedy.OTHER`.
 _REMEDIES = {
@@ -157,8 +158,9 @@ def of_notices(notices: Iterable[Notice]) -> Iterator[Problem]:
         causes = [_cause(notice) for notice in alike]
         # The text gives only the first instance's cause. If the causes differ, it says whose that is.
         example = "" if len(set(causes)) == 1 else f" (on {names[0]})"
-        what = f"{' and '.join(names)} {'has' if len(names) == 1 else 'have'} no usable certificate"
-        yield Kind.NO_CERTIFICATE.problem(f"{what}: {causes[0]}{example}").advising(*_advice(remedy, names))
+        what = f"{listed(names)} {'has' if len(names) == 1 else 'have'} no usable certificate"
+        problem = Kind.NO_CERTIFICATE.problem(what, f"{causes[0]}{example}", instances=names)
+        yield problem.advising(*_advice(remedy, names))
 
 
 def _cause(notice: Notice) -> str:

@@ -161,8 +161,8 @@ def _of_countdown(counting_down: AgentView, summary: Summary, evidence: Evidence
     ends = replace(ends, may_lose_writes=not keeps_all_voters(summary))
 
     stop = run("etcd-asg-agent hold on --why hung-instances", only_if="you can bring them back")
-    what = f"{answering(summary)}; {counting_down.activity.because}; no leader"
-    problem = Kind.HUNG_INSTANCES.problem(what, since=lost_at)
+    what = f"{answering(summary)}, and a recovery waits for hung instances; no leader"
+    problem = Kind.HUNG_INSTANCES.problem(what, counting_down.activity.because, since=lost_at)
     return problem.advising(ends, stop, *_skip_countdown(counting_down, summary, evidence))
 
 
@@ -246,12 +246,11 @@ def _with_timer(problem: Problem, evidence: Evidence, lost_at: datetime) -> Prob
     if until is None or not names:
         return None
 
-    what = (
-        f"the recovery waits until {timestamp(until, evidence.now)} for {' and '.join(names)}, which EC2 does not know"
-    )
+    what = f"the recovery waits until {timestamp(until, evidence.now)}; {problem.headline}"
+    detail = "; ".join(filter(None, (f"it waits for {' and '.join(names)}, which EC2 does not know", problem.detail)))
     recovers = wait(AGENTS, "recover after that time", evidence.policy, plus=max(until - lost_at, timedelta(0)))
     certain = f"you know that {'it is' if len(names) == 1 else 'they are'} terminated, and cannot wait"
-    return replace(problem, what=f"{what}; {problem.what}").advising(recovers, exclusion(names, only_if=certain))
+    return problem.reworded(what, detail).advising(recovers, exclusion(names, only_if=certain))
 
 
 def _damage(evidence: Evidence) -> str:
@@ -277,7 +276,8 @@ def _of_volumes(summary: Summary, evidence: Evidence, awaited: Sequence[Volume],
     # An agent that has looked for the volumes knows best where they are, and what brings them back.
     advising = next((proof for proof in evidence.proofs if proof.advice), None)
     places = [f"{volume.volume} in {volume.zone}" for volume in awaited] if advising is None else advising.places
-    problem = Kind.VOLUME_MOVES.problem(f"the recovery waits for {', '.join(places)}; no leader", since=lost_at)
+    what = f"the recovery waits for {'a kept volume' if len(places) == 1 else 'kept volumes'}; no leader"
+    problem = Kind.VOLUME_MOVES.problem(what, ", ".join(places), since=lost_at)
     if advising is not None:
         return problem.advising(*advising.advice)
 

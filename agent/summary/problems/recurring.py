@@ -24,6 +24,7 @@ from agent.summary.evidence import Evidence
 from agent.summary.problem_kinds import Kind
 from agent.summary.values import Problem, Summary
 from agent.summary.views import CLOCK_SKEW
+from agent.summary.wording import listed
 
 # `TIMES` exits within `EXITS_WITHIN` are a problem, and so are as many losses of the leadership within `LOSSES_WITHIN`.
 TIMES = 3
@@ -89,7 +90,7 @@ def of_exits(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     how_often = f"{len(exits)} times within {duration(EXITS_WITHIN)}"
     last = (for_memory or exits)[-1]
     ago = duration(max(summary.at - last.at, timedelta(0)))
-    what = f"etcd keeps exiting on {' and '.join(names)} ({how_often}); {ago} ago, {last.text}"
+    what = f"etcd keeps exiting on {listed(names)} ({how_often})"
 
     kind = Kind.ETCD_EXITS
     todo = f"find the cause in etcd's log and the system's journal on {last.instance}"
@@ -97,7 +98,8 @@ def of_exits(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
         kind = Kind.OUT_OF_MEMORY
         todo = "let clients read large ranges in pages, or give the instances more memory"
 
-    yield kind.problem(what, degrades=False).advising(repair(todo, *names))
+    problem = kind.problem(what, f"{ago} ago, {last.text}", instances=names, degrades=False)
+    yield problem.advising(repair(todo, *names))
 
 
 def of_leadership(summary: Summary, evidence: Evidence) -> Iterator[Problem]:

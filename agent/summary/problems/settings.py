@@ -17,6 +17,7 @@ from agent.model.decision.advice import Step, repair, run
 from agent.summary.evidence import Evidence
 from agent.summary.problem_kinds import Kind
 from agent.summary.values import Problem, Summary
+from agent.summary.wording import listed
 
 CHECK = "`etcd-asg-agent config check`"
 MOST_NAMED = 3
@@ -30,24 +31,27 @@ def of_invalid_files(evidence: Evidence) -> Iterator[Problem]:
     """
     faults = {view.instance: view.settings_file.fault for view in evidence.views if view.settings_file.fault}
     if names := sorted(faults):
-        what = f"{' and '.join(names)} would not return from a reboot: the settings do not load ({faults[names[0]]})"
+        what = f"{listed(names)} would not return from a reboot: the settings do not load"
         fix = f"correct the settings file there until {CHECK} passes. Until then, restart no such agent or instance"
-        yield Kind.SETTINGS_INVALID.problem(what, degrades=False).advising(repair(fix, *names))
+        problem = Kind.SETTINGS_INVALID.problem(what, faults[names[0]], instances=names, degrades=False)
+        yield problem.advising(repair(fix, *names))
 
 
 def of_pending_restarts(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """Yield the restarts that are due. The agents' come first, so that one restart of etcd then applies everything."""
     unloaded = {view.instance: view.settings_file.changed for view in evidence.views if view.settings_file.changed}
     if names := sorted(unloaded):
-        what = f"the agent on {' and '.join(names)} needs a restart to load the changed {_changes(unloaded)}"
+        what = f"the agent on {listed(names)} needs a restart to load changed settings"
         load = f"run {CHECK} there, then `systemctl restart etcd-asg-agent`: etcd keeps running"
         undo = repair("undo it: a reboot would apply it too", *names, only_if="the change is a mistake")
-        yield Kind.AGENT_RESTART_DUE.problem(what, degrades=False).advising(repair(load, *names), undo)
+        problem = Kind.AGENT_RESTART_DUE.problem(what, _changes(unloaded), instances=names, degrades=False)
+        yield problem.advising(repair(load, *names), undo)
 
     outdated = _outdated(summary, evidence)
     if names := sorted(outdated):
-        what = f"etcd on {' and '.join(names)} needs a restart to apply the changed {_changes(outdated)}"
-        yield Kind.ETCD_RESTART_DUE.problem(what, degrades=False).advising(_restart(names, summary))
+        what = f"etcd on {listed(names)} needs a restart to apply changes"
+        problem = Kind.ETCD_RESTART_DUE.problem(what, _changes(outdated), instances=names, degrades=False)
+        yield problem.advising(_restart(names, summary))
 
 
 def step_to_raised_quota(instance: str, summary: Summary, evidence: Evidence) -> Step | None:

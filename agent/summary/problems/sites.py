@@ -21,6 +21,7 @@ from agent.summary.evidence import Evidence
 from agent.summary.problem_kinds import Kind
 from agent.summary.values import Problem, Summary
 from agent.summary.views import Facts
+from agent.summary.wording import listed
 
 
 def moved_to(facts: Facts) -> str | None:
@@ -34,8 +35,8 @@ def move(summary: Summary, evidence: Evidence) -> Problem:
     """Return the problem of the old site, whose `summary.moved_to` is set. Nothing there is to be repaired."""
     # The fence is only a record, so members may still serve. They can do so only while they have a quorum.
     serving = [row.instance for row in summary.members if row.works] if summary.no_quorum_since is None else []
-    still = f", but {' and '.join(serving)} still {'serves' if len(serving) == 1 else 'serve'}" if serving else ""
-    problem = Kind.MOVED.problem(f"the cluster has moved to {summary.moved_to}{still}")
+    still = f", but {listed(serving)} still {'serves' if len(serving) == 1 else 'serve'}" if serving else ""
+    problem = Kind.MOVED.problem(f"the cluster has moved to {summary.moved_to}{still}", instances=serving)
     return problem.advising(*after_a_move(evidence.policy))
 
 
@@ -50,12 +51,14 @@ def unfenced(evidence: Evidence) -> Iterator[Problem]:
         return
 
     what = "the old site is NOT fenced, so both sites may serve"
+    detail = ""
     if isinstance(evidence.settlement, Unknown):
-        what = f"both sites may serve: whether the old site is fenced is unknown ({evidence.settlement.cause})"
+        what = "both sites may serve: whether the old site is fenced is unknown"
+        detail = evidence.settlement.cause
 
     # `old_site.command` is the same `recover --from-copy` that has restored the cluster.
     fence = run(
         evidence.old_site.command, effect=f"it only fences the old site now; {steps.AS_OPERATOR}, {OTHER_ACCOUNT}"
     )
     exclude = run(f"{evidence.old_site.command} --exclude {OLD_SITE}", only_if="that site is gone for good")
-    yield Kind.OLD_SITE_UNFENCED.problem(what, degrades=False).advising(fence, exclude)
+    yield Kind.OLD_SITE_UNFENCED.problem(what, detail, degrades=False).advising(fence, exclude)

@@ -22,6 +22,7 @@ from agent.summary.problem_kinds import Kind
 from agent.summary.steps import AGENTS, AS_OPERATOR
 from agent.summary.values import Problem, Summary
 from agent.summary.views import Expiry, TlsView
+from agent.summary.wording import listed
 
 RELOADS_WITHIN = timedelta(hours=1)
 """The time that the agents get to restart every etcd for changed CAs, as in the alert EtcdReloadWaits."""
@@ -51,7 +52,7 @@ class _Affected:
 
     @property
     def listed(self) -> str:
-        return ", ".join(self.names)
+        return listed(self.names)
 
 
 def failing_connections(evidence: Evidence) -> Iterator[Problem]:
@@ -59,25 +60,29 @@ def failing_connections(evidence: Evidence) -> Iterator[Problem]:
     # `client_fault` says why a new connection to the client port fails. It has three kinds of cause: the agent's own
     # certificate (the last case below), a handshake without an answer (`new_clients.py`), and all others (this case).
     if clients := _affected(evidence, lambda tls: "" if tls.is_agents_fault or tls.is_unanswered else tls.client_fault):
-        what = f"new clients cannot connect to {clients.listed}: {clients.why}"
-        yield Kind.CLIENT_TLS_FAILS.problem(what).advising(_repair(evidence, clients.names))
+        what = f"new clients cannot connect to {clients.listed}"
+        problem = Kind.CLIENT_TLS_FAILS.problem(what, clients.why, instances=clients.names)
+        yield problem.advising(_repair(evidence, clients.names))
 
     if peers := _affected(evidence, lambda tls: tls.peer_fault):
-        what = f"members cannot reconnect to {peers.listed}: {peers.why}"
-        yield Kind.PEER_TLS_FAILS.problem(what).advising(_repair(evidence, peers.names))
+        what = f"members cannot reconnect to {peers.listed}"
+        problem = Kind.PEER_TLS_FAILS.problem(what, peers.why, instances=peers.names)
+        yield problem.advising(_repair(evidence, peers.names))
 
     if agents := _affected(evidence, lambda tls: tls.client_fault if tls.is_agents_fault else ""):
-        what = f"on {agents.listed}, the agent cannot connect to its etcd: {agents.why}"
+        what = f"on {agents.listed}, the agent cannot connect to its etcd"
         # If etcd rejects a certificate that is valid by the files, it still trusts the CAs that it started with.
         has_outdated_cas = evidence.tls[agents.names[0]].rejects_valid
         todo = _load_cas(evidence) if has_outdated_cas else f"{_renew(evidence, INSTALL_FOR_AGENT)} {RESTART_NONE}"
-        yield Kind.AGENT_TLS_FAILS.problem(what).advising(repair(todo, *agents.names))
+        problem = Kind.AGENT_TLS_FAILS.problem(what, agents.why, instances=agents.names)
+        yield problem.advising(repair(todo, *agents.names))
 
 
 def tls_warnings(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """Yield what will break connections unless an operator acts: an unusable file, and the first expiries."""
     if unusable := _affected(evidence, lambda tls: tls.unusable):
-        problem = Kind.TLS_FILE_UNUSABLE.problem(f"on {unusable.listed}, {unusable.why}", degrades=False)
+        what = f"a TLS file on {unusable.listed} is unusable"
+        problem = Kind.TLS_FILE_UNUSABLE.problem(what, unusable.why, instances=unusable.names, degrades=False)
         yield problem.advising(repair("repair the file before etcd restarts", *unusable.names))
 
     # An instance whose handshakes already fail has that problem instead of a warning.
@@ -116,18 +121,18 @@ def due_restarts(evidence: Evidence) -> Iterator[Problem]:
         return
 
     # The agents restart etcd by themselves, unless it could not reconnect, or would start as another minor version.
-    what = f"etcd must restart on {', '.join(due)} to load the changed CAs"
+    what = f"etcd must restart on {listed(due)} to load the changed CAs"
     if blocked := _affected(evidence, lambda tls: tls.reload_obstacle):
-        what += f", but could not reconnect from {blocked.names[0]}: {blocked.why}"
+        detail = f"it could not reconnect from {blocked.names[0]}: {blocked.why}"
         step = repair(f"{KEEP_EVERY_CA} {RESTART_NONE}", *due)
     elif upgrading := _affected(evidence, lambda tls: tls.reload_changes_to):
-        what += f", but would start as another version on {upgrading.listed}: {upgrading.why}"
+        detail = f"it would start as another version on {', '.join(upgrading.names)}: {upgrading.why}"
         step = repair(FINISH_UPGRADE, *due)
     else:
-        what += ", before new certificates are installed"
+        detail = "new certificates wait for that"
         step = replace(wait(AGENTS, "restart one etcd at a time", RELOADS_WITHIN), instances=tuple(due))
 
-    yield Kind.RELOAD_WAITS.problem(what, degrades=False).advising(step)
+    yield Kind.RELOAD_WAITS.problem(what, detail, instances=due, degrades=False).advising(step)
 
 
 def _affected(evidence: Evidence, text: Callable[[TlsView], str]) -> _Affected | None:

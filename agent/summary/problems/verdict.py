@@ -18,17 +18,27 @@ from datetime import datetime, timedelta
 from agent.model.aws.fleet import UP
 from agent.model.bucket.generation import ADOPTED, REWRITTEN
 from agent.model.bucket.notice import Notice
-from agent.model.decision.advice import Do, Step, repair, run
+from agent.model.decision.advice import Do, Step, repair
 from agent.model.etcd.risky_flags import RISKS
+from agent.model.known import UnknownReason
 from agent.model.settings.combinations import Feature, clash
-from agent.model.units import counted, time_argument, timestamp
+from agent.model.units import counted, timestamp
 from agent.summary import steps
 from agent.summary.evidence import Evidence
 from agent.summary.foreign_advice import unconfirmed
 from agent.summary.intake.causes import of_waiting_agent
-from agent.summary.intake.outages import NEEDED_TO
-from agent.summary.problem_kinds import Kind
-from agent.summary.problems import database_space, instances, members, recurring, restore_tests, settings, sites
+from agent.summary.intake.outages import BUCKET, NEEDED_TO
+from agent.summary.problem_kinds import LONGEST_VERDICT, Kind, first_clause
+from agent.summary.problems import (
+    backups,
+    database_space,
+    instances,
+    members,
+    recurring,
+    restore_tests,
+    settings,
+    sites,
+)
 from agent.summary.problems.alarm_metric import of_alarm_metric
 from agent.summary.problems.client_certificates import of_clients
 from agent.summary.problems.copy import of_copy
@@ -54,17 +64,14 @@ from agent.summary.values import (
     Summary,
 )
 from agent.summary.views import Cause, Generation
-from agent.summary.wording import LABELS, answering, label, since
+from agent.summary.wording import LABELS, answering, label, listed, since, without_problems
 
-NO_SNAPSHOT_FOR = timedelta(minutes=30)
-SNAPSHOT_OLD_AFTER = timedelta(hours=1)
 NEW_FOR = timedelta(hours=1)
-"""These three times are those of the alerts EtcdNoSnapshot, EtcdSnapshotOld and EtcdNewGeneration."""
+"""The time of the alert EtcdNewGeneration."""
 
 A_YEAR = 365 * 86400
 """In seconds. It bounds a duration that another agent states, so that subtracting it from a time cannot overflow."""
 
-NOTHING_TO_DO = "Nothing to do."
 NOTHING_LOST = "No acknowledged write was lost: the recovery had the kept volume of every voter."
 
 
@@ -82,8 +89,8 @@ def with_verdict(summary: Summary, evidence: Evidence, before: Summary | None) -
         return _standing_aside(summary, evidence, next_step(summary.handover, summary.backups.snapshots))
 
     # What a full database would lack is shown with the backups, and is no problem yet.
-    backups = replace(summary.backups, lacks_at_quota=instances.lacks_at_quota(summary, evidence))
-    summary = replace(summary, backups=backups)
+    lacks_at_quota = instances.lacks_at_quota(summary, evidence)
+    summary = replace(summary, backups=replace(summary.backups, lacks_at_quota=lacks_at_quota))
 
     # 1. What needs an operator now, and a lost quorum. Without a quorum, AWS may soon delete the disks with the last
     # writes, so the advice gets that deadline.
@@ -149,10 +156,11 @@ def with_verdict(summary: Summary, evidence: Evidence, before: Summary | None) -
     others = (
         *postponed,
         *of_differences(summary),
+        *filter(None, [backups.denial(summary, evidence)]),
         *database_space.of_nearly_full(summary, evidence),
-        *_backups(summary, evidence),
+        *backups.of_snapshots(summary, evidence),
         *tls_warnings(summary, evidence),
-        *_log_archive(summary, evidence),
+        *backups.of_log_archive(summary, evidence),
         *_unread_services(summary, evidence),
     )
 
@@ -174,7 +182,7 @@ def with_verdict(summary: Summary, evidence: Evidence, before: Summary | None) -
         *of_clients(summary),
         *restore_tests.overdue(summary, evidence),
         *settings.of_pending_restarts(summary, evidence),
-        *_vanished(summary),  # it lasts for a day, and must not hide a hold or a recovery for so long
+        *backups.of_vanished(summary),  # it lasts for a day, and must not hide a hold or a recovery for so long
         *_flags(evidence),
         *of_untested_etcd(summary),
         *of_alarm_metric(evidence),
@@ -183,7 +191,8 @@ def with_verdict(summary: Summary, evidence: Evidence, before: Summary | None) -
     # 7. The problems that degrade the cluster move to the front, in the order above.
     problems = tuple(sorted((*of_repair, *others, *notes), key=lambda problem: not problem.degrades))
     if not problems:
-        return replace(summary, verdict=f"{LABELS[summary.health]}: {answering(summary)}.", todo=NOTHING_TO_DO)
+        verdict = f"{LABELS[summary.health]}: {answering(summary)}."
+        return replace(summary, verdict=verdict, todo=without_problems(summary))
 
     return _with_health(replace(summary, awaited=awaited), problems, no_quorum)
 
@@ -209,7 +218,7 @@ def with_verdict_from_aws(summary: Summary, evidence: Evidence, *first: Problem)
     problems = (
         *first,
         *members.of_groups(summary, evidence),
-        *_backups(summary, evidence),
+        *backups.of_snapshots(summary, evidence),
         *notes,
         *restore_tests.overdue(summary, evidence),
     )
@@ -254,9 +263,19 @@ def _with_sentence(
     summary: Summary, start: str, problems: tuple[Problem, ...], no_quorum: Sequence[Problem] = ()
 ) -> Summary:
     """Return the summary with a verdict that begins with `start`, and states the first of the `problems`."""
-    first = with_ways_back(problems[0], no_quorum)
-    verdict = f"{start} {first.what}{since(first.since, summary.at)}."
-    return replace(summary, verdict=verdict, todo=first.todo, advice=first.advice, problems=problems)
+
+    def verdict_for(problem: Problem) -> str:
+        return f"{start} {problem.headline}{since(problem.since, summary.at)}."
+
+    # A headline may still be too long, because it has a name or a text that an operator or another agent has chosen.
+    first, *further = problems
+    if len(verdict_for(first)) > LONGEST_VERDICT:
+        first = Kind.in_general(first)
+
+    advised = with_ways_back(first, no_quorum)
+    return replace(
+        summary, verdict=verdict_for(first), todo=advised.todo, advice=advised.advice, problems=(first, *further)
+    )
 
 
 def _standing_aside(summary: Summary, evidence: Evidence, step: Problem) -> Summary:
@@ -292,8 +311,8 @@ def _moved(summary: Summary, evidence: Evidence) -> Summary:
     A hold is stated too, because it keeps the agents from completing the hooks when the site is scaled down.
     """
     health = Health.DEGRADED if summary.health is Health.HEALTHY else summary.health
-    backups = replace(summary.backups, unsaved_seconds=None, saved_until=None, copy=None)
-    summary = replace(summary, health=health, backups=backups, client_certificates=None)
+    without_risk = replace(summary.backups, unsaved_seconds=None, saved_until=None, copy=None)
+    summary = replace(summary, health=health, backups=without_risk, client_certificates=None)
     return _with_sentence(summary, f"{LABELS[health]}:", (sites.move(summary, evidence), *_holds(summary)))
 
 
@@ -316,9 +335,9 @@ def _agent_alerts(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
 
     # The alerts with steps come first. One without, such as an older agent's, has only its hint in words.
     for alert, names in sorted(alerting.items(), key=lambda pair: not pair[0].advice):
-        what = _needing_an_operator(names, alert.because)
+        what, detail = _needing_an_operator(names, alert.because)
         advice = unconfirmed(alert.advice, names[0]) if current.isdisjoint(names) else alert.advice
-        problem = Kind.AGENT_ALERTS.problem(what, cause_entry=alert.entry)
+        problem = Kind.AGENT_ALERTS.problem(what, detail, instances=names, cause_entry=alert.entry)
         yield problem.advising(*(advice or [repair(alert.hint or "", *names)]))
 
 
@@ -351,18 +370,20 @@ def _without_certificate(summary: Summary, notices: Iterable[Notice]) -> Iterato
     # that still answers does so on a connection that was already open, so new clients cannot connect to it.
     answering_voters = {row.instance for row in summary.members if row.votes and row.etcd is EtcdState.ANSWERS}
     if names := sorted(notice.instance for notice in concerned if notice.fault and notice.instance in answering_voters):
-        what = f"new clients cannot connect to {', '.join(names)}: etcd has the same certificate as the agent"
-        yield Kind.CLIENT_TLS_FAILS.problem(what).advising(repair(RESTART_NONE, *names))
+        what = f"new clients cannot connect to {listed(names)}"
+        problem = Kind.CLIENT_TLS_FAILS.problem(what, "etcd has the same certificate as the agent", instances=names)
+        yield problem.advising(repair(RESTART_NONE, *names))
 
 
 def _causes(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """Yield one problem for all agents that meet the same `Cause`: a fault of files, settings or permissions.
 
-    The cause of an agent that raises an alert (it has a `hint`) is left out, because the alert says more.
+    The cause of an agent that raises an alert (it has a `hint`) is left out, because the alert says more. So is a
+    denied snapshot, which `backups.denial` states.
     """
     by_cause: dict[Cause, list[str]] = {}
     for view in evidence.views:
-        if view.cause is not None and view.activity.hint is None:
+        if view.cause is not None and view.activity.hint is None and not view.cause.stops_snapshots:
             by_cause.setdefault(view.cause, []).append(view.instance)
 
     # An agent that cannot begin its first round has no view. Its answer says only what it waits for.
@@ -371,19 +392,23 @@ def _causes(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
             by_cause.setdefault(of_waiting_agent(agent.waits_for), []).append(name)
 
     for cause, names in by_cause.items():
-        what = _needing_an_operator(names, cause.what)
+        what, detail = _needing_an_operator(names, cause.what)
         # A cause that `blocks` keeps the agent from repairing the cluster. That matters only while a repair is needed.
         degrades = cause.blocks and _needs_repair(summary)
-        problem = Kind.NEEDS_OPERATOR.problem(what, degrades=degrades, cause_entry=cause.entry)
+        problem = Kind.NEEDS_OPERATOR.problem(what, detail, instances=names, degrades=degrades, cause_entry=cause.entry)
         yield problem.advising(repair(cause.fix, *names))
 
 
-def _needing_an_operator(names: Sequence[str], why: str) -> str:
-    return f"{' and '.join(names)} {'needs' if len(names) == 1 else 'need'} an operator: {why}"
+def _needing_an_operator(names: Sequence[str], why: str) -> tuple[str, str]:
+    """Return the headline and the detail of a problem whose reason an agent has worded."""
+    return first_clause(f"{listed(names)} {'needs' if len(names) == 1 else 'need'} an operator", why)
 
 
 def _outages(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
-    """Yield a problem for each service that agents cannot read. It degrades a cluster that needs a repair."""
+    """Yield a problem for each service that agents cannot read.
+
+    It degrades a cluster that needs a repair, or in which no agent can read the service.
+    """
     for service, needed_to in NEEDED_TO.items():
         outages = {
             view.instance: outage for view in evidence.views for outage in view.outages if outage.service == service
@@ -394,13 +419,29 @@ def _outages(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
         # The longest outage gives the cause and the time.
         name = max(outages, key=lambda instance: outages[instance].seconds)
         longest = outages[name]
-        cause = f" ({longest.detail})" if longest.detail else ""
-        needs = "it needs" if len(outages) == 1 else "they need"
-        what = f"{' and '.join(outages)} cannot read {service}{cause}, which {needs} to {needed_to}"
+        began = summary.at - timedelta(seconds=min(longest.seconds, A_YEAR))
+
+        # A denial of the whole bucket is one fault. Unless it also stops a repair, the backups' problem states it.
+        is_denied_bucket = (service, longest.reason) == (BUCKET, UnknownReason.DENIED)
+        if is_denied_bucket and backups.denial(summary, evidence) and not _needs_repair(summary):
+            continue
+
+        # A fault of one instance (`OURS`) says nothing about the other agents, which may not have tried since.
+        stops_all_agents = longest.reason != UnknownReason.OURS and not _was_read_since(began, service, evidence)
+        degrades = _needs_repair(summary) or stops_all_agents
+
+        what = f"{listed(list(outages))} cannot read {service}"
+        detail = "; ".join(filter(None, (longest.detail, f"an agent needs {service} to {needed_to}")))
         fix = repair(f"run `etcd-asg-agent doctor` on {name}, and terminate no member until this is fixed", *outages)
         kind = Kind.of_failed_read(longest.reason)
-        began = summary.at - timedelta(seconds=min(longest.seconds, A_YEAR))
-        yield kind.problem(what, since=began, degrades=_needs_repair(summary)).advising(fix)
+        yield kind.problem(what, detail, instances=outages, since=began, degrades=degrades).advising(fix)
+
+
+def _was_read_since(moment: datetime, service: str, evidence: Evidence) -> bool:
+    """Return whether any agent has read the service after this moment."""
+    known = evidence.facts
+    facts = (known.generation, known.hold) if service == BUCKET else (known.machines,)
+    return any(fact is not None and fact.read_at > moment for fact in facts)
 
 
 def _etcd_alarms(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
@@ -413,67 +454,6 @@ def _etcd_alarms(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
         problem = Kind.WRITES_STOPPED.problem("`recover` has stopped writes")
         yield problem.advising(steps.END_STOP)
     yield from database_space.of_full(summary, evidence)
-
-
-def _backups(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
-    """Yield a failed restore test and, while there is a quorum, a snapshot that is stray, missing or overdue."""
-    snapshots = summary.backups.snapshots
-    head = evidence.facts.generation
-    take = steps.take_snapshot(summary)
-    yield from restore_tests.failed(summary)
-    if snapshots is None or summary.no_quorum_since is not None:
-        return
-
-    # `later` names a snapshot of a generation that has no record here yet.
-    if snapshots.later is not None:
-        what = f"{snapshots.later} is of a later generation, so the agents would not recover this one"
-        move = repair("move it out of snapshots/", only_if="it is another cluster's")
-        restore = f"etcd-asg-agent recover --from {snapshots.later}"
-        replaces = run(restore, only_if="its generation is to replace this one", may_lose_writes=True)
-        yield Kind.STRAY_SNAPSHOT.problem(what).advising(move, replaces)
-
-    # Ages count up to `read_at`, the time of the listing, because a snapshot may have been stored since.
-    if snapshots.newest is None:
-        if head is not None and head.created_at is not None and snapshots.read_at - head.created_at > NO_SNAPSHOT_FOR:
-            what = f"generation {head.number} has had no snapshot"
-            yield Kind.NO_SNAPSHOT.problem(what, since=head.created_at).advising(take)
-        return
-
-    # The snapshot of an idle cluster may be of any age. It is overdue only if writes have long been waiting for one.
-    limit = max(SNAPSHOT_OLD_AFTER, 3 * evidence.policy.snapshot_interval)
-    unsaved_for_long = any(
-        view.unsaved_since is not None and summary.at - view.unsaved_since > limit for view in evidence.views
-    )
-    is_old = snapshots.read_at - snapshots.newest.stored_at > limit
-    if summary.backups.unsaved_revisions and unsaved_for_long and is_old:
-        problem = Kind.SNAPSHOT_OLD.problem("no snapshot has saved the writes", since=snapshots.newest.stored_at)
-        yield problem.advising(take)
-
-
-def _vanished(summary: Summary) -> Iterator[Problem]:
-    """Yield the backups that have vanished. That does not degrade the cluster, because no step ends the problem."""
-    vanished = summary.backups.vanished
-    if vanished is not None:
-        what = f"backups that retention keeps were deleted, overwritten or marked as bad, such as {vanished.example}"
-        look = run(
-            f"etcd-asg-agent snapshot list --as-of {time_argument(vanished.whole_at)}",
-            effect=f"it shows the backups before that; {steps.AS_OPERATOR} and a versioned bucket, whose old versions "
-            "expire within days",
-        )
-        yield Kind.BACKUPS_VANISHED.problem(what, degrades=False).advising(look)
-
-
-def _log_archive(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
-    """Yield the problem of a log archive that has stayed behind. A short delay is none."""
-    archive = summary.backups.log_archive
-    if (
-        archive is not None
-        and archive.behind_since
-        and summary.at - archive.behind_since > evidence.policy.archive_overdue_after
-    ):
-        fix = repair("fix the cause that the line `log archive` gives. Until then, new writes may have no backup")
-        problem = Kind.ARCHIVE_BEHIND.problem("the log archive has not kept up", since=archive.behind_since)
-        yield problem.advising(fix)
 
 
 def _unread_services(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
@@ -499,8 +479,8 @@ def _flags(evidence: Evidence) -> Iterator[Problem]:
     for flag, risk in RISKS.items():
         if names := [view.instance for view in evidence.views if flag in view.risky_flags]:
             where = names[0] if len(names) == 1 else counted(len(names), "instance")
-            what = f"{flag} is set on {where}: {risk.impact}"
-            yield Kind.RISKY_FLAG.problem(what, degrades=False).advising(repair(risk.fix, *names))
+            problem = Kind.RISKY_FLAG.problem(f"{flag} is set on {where}", risk.impact, degrades=False)
+            yield problem.advising(repair(risk.fix, *names))
 
 
 def _handover(summary: Summary) -> Iterator[Problem]:
@@ -509,8 +489,8 @@ def _handover(summary: Summary) -> Iterator[Problem]:
         older = [row.instance for row in summary.members if row.agent is AgentState.OLDER]
         # The table of features that do not work together has the words for that warning.
         if older and (pair := clash({Feature.HANDOVER}, {Feature.OLDER_AGENT})):
-            what = f"an older agent runs on {' and '.join(older)}, and {pair.why}"
-            problem = Kind.HANDOVER_OLDER_AGENT.problem(what, degrades=False)
+            what = f"an older agent runs on {listed(older)}"
+            problem = Kind.HANDOVER_OLDER_AGENT.problem(what, pair.why, instances=older, degrades=False)
             yield problem.advising(repair(pair.fix, *older))
         yield next_step(summary.handover, summary.backups.snapshots)
 
@@ -545,7 +525,7 @@ def _after_recovery(head: Generation, now: datetime) -> Step | str:
     if head.had_every_volume:
         return NOTHING_LOST
     if head.chosen_revision is not None:
-        return f"Nothing to do: `recover --at` went back to revision {head.chosen_revision}, and undid later writes."
+        return f"As requested, `recover --at` went back to revision {head.chosen_revision}, and undid later writes."
     if head.replay is not None and head.replay.ended_early:
         return repair(
             "check which writes were lost: the log archive was not replayed to its end, and `history` says why"

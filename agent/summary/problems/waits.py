@@ -128,7 +128,9 @@ def _with_end(problem: Problem, wait: Step, awaited: Awaited, summary: Summary, 
     suspects = _suspects(wait, summary)
     others = [step for step in problem.advice if step is not wait and step.only_if != steps.LATE]
     overdue = f"after {duration(limit)}, {wait.who} did not {wait.what}{_still_awaited(suspects, evidence)}"
-    return replace(problem, what=f"{overdue}; {problem.what}").advising(*(late or [steps.doctor(*suspects)]), *others)
+    detail = "; ".join(filter(None, (overdue, problem.detail)))
+    problem = problem.reworded(f"the wait is overdue; {problem.headline}", detail)
+    return problem.advising(*(late or [steps.doctor(*suspects)]), *others)
 
 
 def _suspects(wait: Step, summary: Summary) -> list[str]:
@@ -156,6 +158,7 @@ def _failures(evidence: Evidence, most_urgent: Problem) -> Iterator[Problem]:
     """
     for view in evidence.views:
         if (failure := view.failure) is not None:
-            what = f"the agent on {view.instance} keeps failing: {failure.error} ({failure.because})"
-            problem = Kind.AGENT_KEEPS_FAILING.problem(what, cause_entry=most_urgent.entry)
+            what = f"the agent on {view.instance} keeps failing"
+            detail = f"{failure.error} ({failure.because})"
+            problem = Kind.AGENT_KEEPS_FAILING.problem(what, detail, cause_entry=most_urgent.entry)
             yield problem.advising(steps.doctor(view.instance, and_then="repair the cause"))

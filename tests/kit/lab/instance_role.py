@@ -30,7 +30,7 @@ class RolePolicy:
 
     def add_the_one_named_in(self, error: str) -> None:
         """Follow the advice of a denied command."""
-        (statement,) = re.findall(r"was denied: add (\{.*?\}) to the instance role", error)
+        (statement,) = re.findall(r"was denied: .*?add (\{.*?\}) to the instance role", error)
         self.put([*self.statements(), json.loads(statement)])
 
     def without(self, sid: str) -> None:

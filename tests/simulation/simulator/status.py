@@ -24,6 +24,7 @@ from agent.telemetry.recovery import judge
 from tests.simulation.simulator.fakes.fake_archive import SimChunks
 from tests.simulation.simulator.fakes.fake_bucket import S3Session
 from tests.simulation.simulator.fakes.fake_services import SimCloud
+from tests.simulation.simulator.promises import consistent_status
 
 if TYPE_CHECKING:
     from tests.simulation.simulator.agents import Agent
@@ -52,6 +53,8 @@ class Status:
         )
         chunks = clients.archive and SimChunks(self.agent.sim, S3Session(self.agent), "watch")
         summary = self.summariser.refresh(replace(ask, chunks=chunks, copy=self.copy), watched=watched)
+        if summary is not None:
+            consistent_status.check(summary)
         if summary is not None and summary.backups.vanished is not None:
             self.agent.sim.promises.said_vanished.add(summary.backups.vanished.example)
         return summary

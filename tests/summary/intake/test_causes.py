@@ -30,7 +30,7 @@ from agent.model.known import NOT_ASKED, Denial, Unknown, UnknownReason
 from agent.model.memory import remember_result
 from agent.model.memory.local_etcd import LocalEtcdMemory
 from agent.summary.problems.quorum import with_ways_back
-from agent.summary.values import AgentState, Health, Problem
+from agent.summary.values import AgentState, Problem
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import NOW, A, B, C, D
 from tests.kit.examples.memories import FILE_REPORT, START_ETCD
@@ -73,7 +73,7 @@ def assert_named(scene: Scene) -> None:
     for each in (A, B):
         s = scene.summary(each)
         assert s.verdict.startswith(f"Degraded: {C} ")
-        assert EXACT in s.verdict
+        assert EXACT in s.problems[0].what
         assert [(step.do, step.instances) for step in s.advice] == [("repair", (C,))]
         assert "Wait" not in "".join(problem.todo for problem in s.problems)
 
@@ -224,13 +224,17 @@ def test_a_denial_that_no_repair_depends_on_leaves_the_wait(scene: Scene) -> Non
 
 
 @pytest.mark.parametrize(
-    "seen", [{"dns": DENIED}, {"work": TaskEnded(TakeSnapshot(1, Origin.SCHEDULE), NOW, NOW, DENIED)}]
+    ("seen", "verdict"),
+    [
+        ({"dns": DENIED}, f"Healthy, but {A} and {C} need an operator"),
+        ({"work": TaskEnded(TakeSnapshot(1, Origin.SCHEDULE), NOW, NOW, DENIED)}, "Degraded: S3 denies the snapshots"),
+    ],
 )
-def test_a_denial_in_a_whole_cluster_is_a_note_that_ends_by_itself(scene: Scene, seen: dict[str, object]) -> None:
+def test_a_denial_in_a_whole_cluster_is_one_problem_that_ends_by_itself(scene: Scene, seen, verdict: str) -> None:
     for each in (A, C):
         scene.quiet_round(each, **seen)
     s = scene.summary()
-    assert (s.health, s.verdict) == (Health.HEALTHY, f"Healthy, but {A} and {C} need an operator: {EXACT}.")
+    assert (s.verdict, len(s.problems)) == (f"{verdict}: {EXACT}.", 1)
     scene.passes(100)
     for each in (A, B, C):
         scene.quiet_round(each)

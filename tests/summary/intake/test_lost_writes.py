@@ -22,7 +22,7 @@ REPORTS = {A: UsedReport(member_id="a", leaderless_since=EARLIER)}
         ("snapshot", Provenance(replayed_until=EARLIER), "the restored backup is of 11:58:00 UTC."),
         ("survivor i-a", Provenance(reports=REPORTS), "the last writes before 11:58:00 UTC were lost."),
         ("operator", Provenance(), "the last writes before 12:00:00 UTC were lost."),
-        ("operator", Provenance(point={"revision": 7}), "Nothing to do: `recover --at` went back to revision 7"),
+        ("operator", Provenance(point={"revision": 7}), "As requested, `recover --at` went back to revision 7"),
     ],
 )
 def test_the_advice_follows_the_source(scene, source, noted, said):

@@ -30,7 +30,8 @@ def test_a_replacement_that_cannot_read_the_bucket_is_not_said_to_be_joining() -
         scene.plays(ex.a_healthy_three(name).seeing(membership=members, fleet=scene.listing, answers=ex.answers(A, B)))
     scene.plays(failing(ex.a_new_instance(D), "bucket"))
     summary = scene.summary(B)
-    assert summary.verdict.startswith(f"Degraded: {D} cannot read the bucket (no answer), which it needs to join")
+    assert summary.verdict.startswith(f"Degraded: {D} cannot read the bucket since")
+    assert summary.problems[0].detail.startswith("no answer; an agent needs the bucket to join")
     assert summary.problems[0].since == NOW - timedelta(hours=2)
     assert summary.problems[1].todo == summary.todo, "no wait is promised"
 
@@ -40,7 +41,7 @@ def test_a_member_with_a_wrong_clock_is_named_and_does_not_degrade_a_whole_clust
     scene.plays(failing(ex.a_healthy_three(C), "ec2", Unknown(UnknownReason.OURS, "its clock is 10 min ahead")))
     summary = scene.summary(B)
     assert (summary.health, summary.problems[0].entry) == (Health.HEALTHY, "unknown-ours")
-    assert f"{C} cannot read EC2 (its clock is 10 min ahead)" in summary.verdict
+    assert f"{C} cannot read EC2: its clock is 10 min ahead" in summary.problems[0].what
 
 
 @pytest.mark.parametrize(
@@ -50,3 +51,19 @@ def test_other_failures_are_not_shown(how: dict[str, object]) -> None:
     scene = Scene()
     scene.plays(failing(ex.a_healthy_three(C), "bucket", **how))
     assert scene.summary(B).problems == ()
+
+
+def test_a_brief_failure_says_that_the_agent_retries() -> None:
+    scene = Scene()
+    scene.plays(failing(ex.a_healthy_three(C), "ec2", first=30))
+    summary = scene.summary(B)
+    assert (summary.health, summary.todo) == (Health.HEALTHY, "Wait: a read of EC2 has failed, and the agent retries.")
+
+
+@pytest.mark.parametrize(("another_reads", "health"), [(False, Health.DEGRADED), (True, Health.HEALTHY)])
+def test_an_outage_degrades_a_whole_cluster_if_no_agent_reads_the_service(another_reads: bool, health: Health) -> None:
+    scene = Scene()
+    scene.passes(100)
+    scene.plays(failing(ex.a_healthy_three(A), "ec2", first=-30, last=-95))
+    summary = scene.summary(B, watched=another_reads)
+    assert (summary.health, summary.problems[0].entry) == (health, "unknown-timeout")

@@ -226,7 +226,7 @@ def test_the_quick_way_is_not_offered_while_the_silent_members_store_backups() -
     example = two_hang()
     just_stored = tuple(replace(each, age_seconds=1) for each in example.observed.snapshots)
     s = summary(example.seeing(snapshots=just_stored), counts_down=True)
-    assert "lets its group terminate" in s.verdict
+    assert "lets its group terminate" in s.problems[0].detail
     assert Do.TERMINATE not in [each.do for each in s.advice]
 
 

@@ -43,7 +43,7 @@ def test_low_disk_space_is_a_warning(scene, found, database_mib, is_low):
 def test_a_disk_without_room_for_the_log_degrades_the_cluster_until_it_has_room(scene):
     scene.quiet_round(C, installation=replace(disk(10), scratch_bytes=2000 << 20))
     s = scene.summary()
-    assert s.verdict == "Degraded: disk space is low on i-c (10 MiB free), so etcd may stop at any write."
+    assert s.verdict == "Degraded: disk space is low on i-c, so etcd may stop at any write: 10 MiB free."
     assert s.advice[0].instances == (C,)
     scene.quiet_round(C, Decision(AlertOperator("make room", Reason.DISK_FULL), "full", "heal"), installation=disk(0))
     assert [each.entry for each in scene.summary().problems] == ["disk-full"]
@@ -68,8 +68,8 @@ def test_what_would_stop_a_recovery_is_a_warning_until_it_is_corrected(scene):
     scene.quiet_round(C, installation=MOUNTED)
     summary = scene.summary()
     assert {problem.what for problem in summary.problems} == {
-        "a rejoin or a recovery would fail on i-a and i-c (data is a mount point: mount it above)",
-        "a recovery would fail on i-b (there is no etcdutl)",
+        "a rejoin or a recovery would fail on i-a and i-c: data is a mount point: mount it above",
+        "a recovery would fail on i-b: there is no etcdutl",
     }
     assert summary.health is Health.HEALTHY, "scripts wait for `status --check`"
     assert scene.exported() == {"EtcdCannotHeal"}
@@ -92,14 +92,17 @@ def test_an_alert_about_something_else_does_not_hide_the_forecast(scene):
     assert any(f"would fail on {C}" in each.what for each in scene.summary().problems)
 
 
+TWO = "2 clocks are off: the clock"
+
+
 @pytest.mark.parametrize(
     ("ahead", "s3_ahead", "what", "suspects"),
     [
         ({A: 4, C: -4}, None, None, None),
-        ({C: 40}, None, "on i-c is 40 s ahead of i-b's", (C,)),
-        ({A: 40, C: 40}, None, "on i-b is 40 s behind i-a's", (B,)),
-        ({A: 40, C: -40}, None, "on i-a is 40 s ahead of i-b's, and on i-c is 40 s behind i-b's", (A, B, C)),
-        ({C: 40}, 40, "on i-a is 40 s behind S3's, and on i-b is 40 s behind S3's", (A, B)),
+        ({C: 40}, None, "the clock on i-c is 40 s ahead of i-b's", (C,)),
+        ({A: 40, C: 40}, None, "the clock on i-b is 40 s behind i-a's", (B,)),
+        ({A: 40, C: -40}, None, f"{TWO} on i-a is 40 s ahead of i-b's, and on i-c is 40 s behind i-b's", (A, B, C)),
+        ({C: 40}, 40, f"{TWO} on i-a is 40 s behind S3's, and on i-b is 40 s behind S3's", (A, B)),
     ],
     ids=["close", "another", "its own", "no majority", "the majority is wrong"],
 )
@@ -108,7 +111,7 @@ def test_a_drifting_clock_is_named(scene, ahead, s3_ahead, what, suspects):
     ask = replace(scene.witnesses, s3_time=lambda: s3_ahead and scene.now + timedelta(seconds=s3_ahead))
     s = scene.agents[B].refresh(ask, watched=False)
     found = [(each.what, each.advice[0].instances) for each in s.problems]
-    assert (s.health, found) == (Health.HEALTHY, [(f"the clock {what}", suspects)] if what else [])
+    assert (s.health, found) == (Health.HEALTHY, [(what, suspects)] if what else [])
 
 
 def test_a_late_answer_is_no_drift(scene):

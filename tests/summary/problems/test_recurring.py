@@ -49,7 +49,7 @@ def test_the_third_exit_is_named_for_an_hour(scene, ended, how, label):
         assert not scene.exported()
         exits(scene, C, ended=ended)
     assert scene.summary().verdict == (
-        f"Healthy, but etcd keeps exiting on i-c (3 times within 60 min); 40 s ago, etcd on i-c {how}."
+        f"Healthy, but etcd keeps exiting on i-c (3 times within 60 min): 40 s ago, etcd on i-c {how}."
     )
     assert scene.exported() == {label}
     scene.passes(3600)

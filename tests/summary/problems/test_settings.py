@@ -24,7 +24,7 @@ def test_a_file_that_would_not_load_is_named_on_every_instance(scene: Scene) -> 
     assert scene.quiet_round(C), "it is news"
     assert (
         scene.summary(B).verdict
-        == f"Healthy, but {C} would not return from a reboot: the settings do not load (a typo)."
+        == f"Healthy, but {C} would not return from a reboot: the settings do not load: a typo."
     )
     assert scene.exported() == {"settings-invalid"}
     scene.agents[C].settings_file = SettingsFile()
@@ -36,8 +36,8 @@ def test_the_agent_restarts_before_etcd(scene: Scene) -> None:
     scene.agents[C].settings_file = SettingsFile(changed=tuple("abcde"))
     scene.quiet_round(C, process=OLD_QUOTA)
     s = scene.summary()
-    assert s.verdict == f"Healthy, but the agent on {C} needs a restart to load the changed a, b, c and 2 more."
-    assert s.problems[1].what == f"etcd on {C} needs a restart to apply the changed quota-backend-bytes"
+    assert s.verdict == f"Healthy, but the agent on {C} needs a restart to load changed settings: a, b, c and 2 more."
+    assert s.problems[1].what == f"etcd on {C} needs a restart to apply changes: quota-backend-bytes"
     assert s.problems[1].advice[0].command == ("etcd-asg-agent", "restart", C)
 
 
@@ -60,8 +60,8 @@ def test_a_removed_flag_is_a_risk_until_etcd_restarts(scene: Scene) -> None:
 @pytest.mark.parametrize(
     ("seen", "ending"),
     [
-        ({"process": replace(CURRENT, peer_urls=(ex.peer(D),))}, "the changed listen-peer-urls."),
-        ({"etcd_version": "3.5.37"}, "the changed version (3.5.37)."),
+        ({"process": replace(CURRENT, peer_urls=(ex.peer(D),))}, "changes: listen-peer-urls."),
+        ({"etcd_version": "3.5.37"}, "changes: version (3.5.37)."),
         ({"etcd_version": "3.6.18"}, "3 of 3 voters answer."),  # an upgrade has steps of its own
         ({"etcd_version": "3.5.2"}, "3 of 3 voters answer."),  # it would not start
     ],

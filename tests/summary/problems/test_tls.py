@@ -80,16 +80,16 @@ def test_a_restart_that_is_due_is_shown_with_what_prevents_it(scene: Scene) -> N
     scene.quiet_round(C, tls=local_tls(bundles_changed=True))
     s = scene.summary()
     due = f"etcd must restart on {C} to load the changed CAs"
-    assert s.verdict == f"Healthy, but {due}, before new certificates are installed."
+    assert s.verdict == f"Healthy, but {due}: new certificates wait for that."
     assert (s.advice[0].do, s.advice[0].until) == ("wait", scene.now + timedelta(hours=1))
     assert s.advice[0].instances == (C,), "a hold of that instance ends the wait"
     scene.quiet_round(C, tls=local_tls(bundles_changed=True), etcd_version="3.6.18")
     s = scene.summary()
-    assert s.verdict.endswith(f"but would start as another version on {C}: 3.6.18.")
+    assert s.verdict.endswith(f"it would start as another version on {C}: 3.6.18.")
     assert s.todo.startswith("Finish that change of version")
     scene.quiet_round(C, tls=local_tls(bundles_changed=True), peers_tls={MEMBERS[A]: PeerTls(Refusal("it expired"))})
     s = scene.summary()
-    assert s.verdict.endswith(f"on the peer port of member {MEMBERS[A]}, it expired.")
+    assert s.problems[0].what.endswith(f"on the peer port of member {MEMBERS[A]}, it expired")
     assert s.todo.startswith("Keep every CA")
     scene.quiet_round(C, tls=local_tls(bundles_changed=True, client_refusal=Refusal("rejected", by_etcd=True)))
     assert "Put the old certificates back" in scene.summary().todo
@@ -111,7 +111,7 @@ def test_an_etcd_that_rejects_the_clusters_new_ca_is_to_be_restarted(refusal: st
 
 def test_a_file_that_would_keep_etcd_from_starting_is_named(scene: Scene) -> None:
     scene.quiet_round(C, tls=local_tls(unusable="/ca.pem cannot be used"))
-    assert scene.summary().verdict == f"Healthy, but on {C}, /ca.pem cannot be used."
+    assert scene.summary().verdict == f"Healthy, but a TLS file on {C} is unusable: /ca.pem cannot be used."
 
 
 def test_the_log_has_each_warning_once(caplog: pytest.LogCaptureFixture) -> None:

@@ -140,7 +140,7 @@ def test_status_names_a_time_at_which_they_were_whole(whole: Scene) -> None:
     lists(whole, NEW)
     s = whole.summary(watched=False)
     assert (s.health, s.problems[0].entry) == (Health.HEALTHY, "EtcdBackupsVanished")
-    assert s.verdict.endswith(f"were deleted, overwritten or marked as bad, such as {OLD.name}.")
+    assert s.verdict.endswith(f"were deleted, overwritten or marked as bad: one is {OLD.name}.")
     assert s.advice[0].command == ("etcd-asg-agent", "snapshot", "list", "--as-of", f"{before:%FT%TZ}")
 
 

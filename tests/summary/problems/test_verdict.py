@@ -245,7 +245,7 @@ def test_no_quorum_counts_down_to_the_end_of_hung_instances() -> None:
     scene.plays(waiting, waiting.checked)
     scene.plays(waiting, Decision(HeartbeatHook(), "it interrupts the wait"))
     s = scene.summary(D, watched=False)
-    assert "in 300 s i-d lets its group terminate i-b and i-c" in s.verdict
+    assert "in 300 s i-d lets its group terminate i-b and i-c" in s.problems[0].detail
     stop = "etcd-asg-agent hold on --why hung-instances"
     assert "and recover. Writes may be lost." in s.todo
     assert f"If you can bring them back, run `{stop}`." in s.todo

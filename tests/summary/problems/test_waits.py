@@ -60,7 +60,8 @@ def test_past_its_end_every_instance_says_so(waiting: Scene) -> None:
     goes_on(waiting, 630)
     for each in (B, A):  # A has made no summary so far, as after a restart
         s = waiting.summary(each)
-        assert s.verdict.startswith("Degraded: after 10 min, the agents did not remove the member of i-c; i-c is")
+        assert s.verdict.startswith("Degraded: the wait is overdue; i-c is")
+        assert s.problems[0].detail == "after 10 min, the agents did not remove the member of i-c"
         assert [step.do for step in s.advice] == ["repair"]
 
 

@@ -1,0 +1,92 @@
+"""A denial of the backups is a problem at once. Any other failure shows in the second line until it has lasted."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from agent.cli.status.screen import screen
+from agent.model.bucket.log_archive import Shipping
+from agent.model.bucket.log_archive import ShippingState as State
+from agent.model.known import Denial, Unknown, UnknownReason
+from agent.summary.alarm import alarming
+from agent.summary.values import Health
+from agent.telemetry.json_values import plain
+from agent.telemetry.page import page
+from tests.kit.examples import cluster as ex
+from tests.kit.examples.cluster import A, B, C
+from tests.kit.examples.log_archive import header
+from tests.summary.scene import Scene
+
+ERROR = f"s3:PutObject on s3://{'bucket' * 10}/{'prefix/' * 20}log/ was denied"
+DENIED = Unknown(UnknownReason.DENIED, ERROR, denial=Denial(role_can_help=False))
+
+
+def ships(scene: Scene, state: State, trouble: Unknown | None, *, has_worked: bool = True, **seen: object) -> None:
+    newest = header(990 if trouble is not None else 1000)  # the members have applied 1000 entries
+    shipping = Shipping(state, newest if has_worked else None, scene.now, trouble)
+    for name in (A, B, C):
+        scene.quiet_round(name, shipping=shipping, manifest=ex.manifest(), **seen)
+
+
+def lines_of(scene: Scene) -> list[str]:
+    return [line.text for line in screen({"summary": plain(scene.summary())})]
+
+
+@pytest.mark.parametrize("seen", [{}, {"head": DENIED}], ids=["the log archive", "the whole bucket"])
+def test_a_denial_is_one_problem_at_once_with_its_error_below_the_advice(scene: Scene, seen: dict) -> None:
+    ships(scene, State.DENIED, DENIED, **seen)
+    lines = lines_of(scene)
+    assert lines[:8] == [
+        "Degraded: S3 denies the backups since 12:01:00 UTC (0 s).",
+        "Restore the access to the bucket, and terminate no member until then.",
+        "Clients are served, but new writes are only on the members' disks.",
+        "",
+        f"    {ERROR}",
+        "",
+        "More: etcd-asg-agent runbook unknown-denied",
+        "",
+    ]
+    assert "\n".join(lines).count(ERROR) == 1
+
+
+def test_the_page_has_the_error_below_the_verdict(scene: Scene) -> None:
+    ships(scene, State.DENIED, DENIED)
+    html = page((True, ""), (True, ""), {"summary": plain(scene.summary())}, paused=True)
+    assert f'<p class="detail">{ERROR}</p>' in html
+
+
+def test_a_denial_stays_one_problem_and_ends_with_the_next_chunk(scene: Scene) -> None:
+    for seconds in (0, 70):
+        scene.passes(seconds)
+        ships(scene, State.DENIED, DENIED)
+        assert scene.exported() == {"backups-denied"}
+
+    ships(scene, State.SHIPPING, None)
+    assert lines_of(scene)[:2] == ["Healthy: 3 of 3 voters answer.", "Nothing to do."]
+
+
+def test_a_log_archive_that_was_never_allowed_is_no_problem(scene: Scene) -> None:
+    ships(scene, State.DENIED, DENIED, has_worked=False)
+    assert lines_of(scene)[:2] == ["Healthy: 3 of 3 voters answer.", "Nothing to do."]
+
+
+def test_a_passing_error_keeps_its_grace(scene: Scene) -> None:
+    ships(scene, State.FAILING, Unknown(UnknownReason.THROTTLED, "slow down"))
+    summary = scene.summary()
+    assert summary.todo == "Wait: a backup has failed, and the agent retries."
+    assert (summary.health, alarming(summary)) == (Health.HEALTHY, [])
+
+
+def test_a_new_cluster_says_that_its_first_backup_is_under_way() -> None:
+    scene = Scene(first_rounds=False)
+    scene.has_snapshots()
+    for name in (A, B, C):
+        example = ex.a_healthy_three(name)
+        head = replace(example.observed.head, created_at=scene.now)
+        scene.plays(example.seeing(hold=None, snapshots=(), head=head))
+
+    summary = scene.summary()
+    assert summary.todo.endswith("the first backup is under way.")
+    assert summary.health is Health.HEALTHY
