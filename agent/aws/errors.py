@@ -498,10 +498,11 @@ def _remedy(error: aws.ClientError, request: ApiCall) -> tuple[str, Denial | Non
     # The cause may then be a Deny, which no Allow overrides.
     if explicit_deny is None:
         allow = _allow(request, statement)
-        if LACKS_AN_ALLOW not in message:
+        may_be_a_deny = LACKS_AN_ALLOW not in message
+        if may_be_a_deny:
             where = "the bucket's policy or a VPC endpoint's" if request.service == "s3" else "any policy"
             allow = f"look for a Deny in {where}, because AWS gave no reason; without one, {allow}"
-        return allow, None if request.by_a_person else Denial(role_can_help=True, sid=sid)
+        return allow, None if request.by_a_person else Denial(role_can_help=True, sid=sid, may_be_a_deny=may_be_a_deny)
 
     # 4. A policy has an explicit Deny, which overrides every Allow.
     who = "your identity" if request.by_a_person else "the role"

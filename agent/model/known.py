@@ -33,6 +33,7 @@ class Denial:
 
     role_can_help: bool  # False: an explicit Deny, or a policy other than the role's, has denied it
     sid: str = ""  # the statement of `etcd-asg-agent iam-policy` that the role lacks, if there is exactly one
+    may_be_a_deny: bool = False  # AWS has given no reason, so `role_can_help` is only a guess
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,6 +22,7 @@ from collections.abc import Collection
 from dataclasses import dataclass, replace
 from datetime import datetime
 from enum import Enum, auto, unique
+from typing import Literal
 
 from agent.summary.values import Problem
 
@@ -270,6 +271,7 @@ class Kind(Enum):
         what: str,
         detail: str = "",
         *,
+        joined_by: Literal[": ", ", so "] = ": ",
         instances: Collection[str] = (),
         since: datetime | None = None,
         degrades: bool = True,
@@ -287,7 +289,7 @@ class Kind(Enum):
             detail = ": ".join(filter(None, (f"on {', '.join(instances)}", detail)))
 
         # A detail of a few words stays in the verdict, unless it would come between the phrase and its time.
-        whole = f"{what}: {detail}" if detail else what
+        whole = f"{what}{joined_by}{detail}" if detail else what
         is_short = since is None and len(whole) <= _LONGEST_HEADLINE
         return Problem(
             whole,
@@ -323,7 +325,7 @@ def first_clause(subject: str, reason: str) -> tuple[str, str]:
 
     Such a reason begins with what has happened. If that clause is short enough, it stays in the headline.
     """
-    clause, *rest = re.split(r"(?<=[^ ]): |; ", reason, maxsplit=1)
+    clause, *rest = re.split(r": |; ", reason, maxsplit=1)
     what = f"{subject}: {clause}"
     is_whole = clause.count("(") == clause.count(")") and clause.count("`") % 2 == 0
     return (what, "".join(rest)) if is_whole and len(what) <= _LONGEST_HEADLINE else (subject, reason)

@@ -408,7 +408,7 @@ class Problem:
     @property
     def headline(self) -> str:
         """`what` without its detail. The verdict adds the time `since` to it."""
-        return self.what.removesuffix(self.detail).rstrip(":; ")
+        return self.what.removesuffix(self.detail).removesuffix(": ").removesuffix(", so ")
 
     @property
     def label(self) -> str | None:
@@ -416,6 +416,7 @@ class Problem:
         return self.kind or self.entry
 
     def reworded(self, headline: str, detail: str) -> Problem:
+        """Return the problem with other words. Use this to change `what`, which must end with the detail."""
         return replace(self, what=f"{headline}: {detail}" if detail else headline, detail=detail)
 
     def advising(self, *steps: Step) -> Problem:

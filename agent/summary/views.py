@@ -340,7 +340,7 @@ class Cause:
     fix: str
     entry: str  # in the runbook
     blocks: bool = True  # False: the agents can repair the cluster in spite of it
-    stops_snapshots: bool = False  # AWS has denied the agent's last snapshot
+    stops_snapshots: bool = False  # AWS denies the agent to store or to read snapshots
 
 
 @dataclass(frozen=True, slots=True)

@@ -29,8 +29,6 @@ LABELS = {
 }
 COLUMNS = ("instance", "zone", "EC2", "role", "behind", "database", "etcd", "agent")
 
-NOTHING_TO_DO = "Nothing to do."
-
 MOST_NAMED = 3
 """The most instances that a headline names."""
 
@@ -98,20 +96,24 @@ def listed(instances: Sequence[str]) -> str:
     return " and ".join(instances) if len(instances) <= MOST_NAMED else counted(len(instances), "instance")
 
 
-def without_problems(summary: values.Summary) -> str:
-    """Return the second line of a summary that has no problem: what the most urgent warning of a row means."""
-    warnings = [(f"the line `{label}`", text) for label, text in facts(summary) if text.warns]
-    warnings += [
-        (f"the row of {row.instance}", cell) for row in summary.members for cell in cells(row, summary) if cell.warns
-    ]
-    if summary.retried:
-        retries = f"Wait: a read of {' and '.join(summary.retried)} has failed, and the agent retries."
-        warnings.append(("", Text("", todo=retries)))
-    if not warnings:
-        return NOTHING_TO_DO
+def without_problems(summary: values.Summary, *, has_hazards: bool = False) -> str:
+    """Return the second line of a summary that has no problem: what its most urgent warning means.
 
-    where, warning = min(warnings, key=lambda pair: pair[1].is_lasting)
-    return warning.todo or f"Nothing is urgent, but see {where}."
+    `has_hazards` says that the screen also shows hazards, which are not part of the summary.
+    """
+    rows = [(f"the line `{label}`", line) for label, line in facts(summary)]
+    rows += [(f"the row of {row.instance}", cell) for row in summary.members for cell in cells(row, summary)]
+    warnings = [(text, text.todo or f"Nothing is urgent, but see {where}.") for where, text in rows if text.warns]
+
+    # What happens right now comes before what is wrong with the setup.
+    todos = [todo for text, todo in warnings if not text.is_lasting]
+    if summary.retried:
+        todos.append(f"Wait: a read of {' and '.join(summary.retried)} has failed, and the agent retries.")
+    if has_hazards:
+        todos.append("Nothing is urgent. To prevent an outage, apply the fix of each hazard.")
+    todos += [todo for text, todo in warnings if text.is_lasting]
+
+    return todos[0] if todos else "Nothing to do."
 
 
 def answering(summary: values.Summary) -> str:
@@ -194,7 +196,13 @@ def cells(row: values.Row, summary: values.Summary) -> tuple[Text, ...]:
     # `Grade.GOES` means "about to stop". Without a termination, the cause is a reboot that replaces the root volume.
     if ec2 == "running" and row.standing.grade is Grade.GOES:
         ec2 = "rebooting"
-    without_ec2 = Text("-") if row.unmanaged else UNKNOWN  # an unmanaged member has no instance in the fleet
+
+    if ec2 is None:
+        in_ec2 = Text("-") if row.unmanaged else UNKNOWN  # an unmanaged member has no instance in the fleet
+    elif ec2 in ("running", "pending"):
+        in_ec2 = Text(ec2)
+    else:
+        in_ec2 = Text(ec2, Tone.BAD, todo=f"Nothing is urgent, but {row.instance} is {ec2}.")
 
     if row.role is values.Role.NONE:
         of_member = (Text("-"), Text("-"), Text("-"))
@@ -204,7 +212,7 @@ def cells(row: values.Row, summary: values.Summary) -> tuple[Text, ...]:
     return (
         Text(row.instance),
         Text(row.zone or "?"),
-        without_ec2 if ec2 is None else Text(ec2, Tone.PLAIN if ec2 in ("running", "pending") else Tone.BAD),
+        in_ec2,
         Text(f"{row.role.value}, moving", Tone.WARNING) if row.moving else Text(row.role.value),
         *of_member,
         _agent(row),

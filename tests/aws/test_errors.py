@@ -41,13 +41,15 @@ def test_only_a_missing_allow_of_the_role_is_added_to_the_role() -> None:
 
 def test_a_denial_without_a_reason_may_be_a_deny() -> None:
     assert "was denied: look for a Deny in the bucket's policy" in advice("")
+    assert "rule out a Deny first" in advice("")
     assert "Deny" not in advice("because no identity-based policy allows the s3:PutObject action")
 
 
 @pytest.mark.parametrize(
     ("message", "denial"),
     [
-        ("no", Denial(role_can_help=True, sid="WriteLogArchive")),
+        ("no", Denial(role_can_help=True, sid="WriteLogArchive", may_be_a_deny=True)),
+        ("because no identity-based policy allows it", Denial(role_can_help=True, sid="WriteLogArchive")),
         ("because no permissions boundary allows it", Denial(role_can_help=False)),
     ],
 )

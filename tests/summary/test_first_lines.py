@@ -45,6 +45,11 @@ def test_many_instances_are_counted_in_the_headline_and_named_in_the_detail() ->
     assert problem.detail == f"on {', '.join(SEVEN)}: an error"
 
 
+def test_a_long_consequence_leaves_its_fact_as_the_headline() -> None:
+    problem = Kind.CANNOT_HEAL.problem("a hook is gone", LONG, joined_by=", so ")
+    assert (problem.headline, problem.what) == ("a hook is gone", f"a hook is gone, so {LONG}")
+
+
 @pytest.mark.parametrize(
     ("reason", "parts"),
     [

@@ -25,6 +25,8 @@ def remedy_for(failed: Unknown, *services: str, if_denied: str = ADD_THE_STATEME
     match failed.why:
         case UnknownReason.DENIED if failed.denial and not failed.denial.role_can_help:
             return "change the policy that the finding names, or meet its condition (docs/how-it-works/security.md)"
+        case UnknownReason.DENIED if failed.denial and failed.denial.may_be_a_deny:
+            return f"rule out a Deny first, which no Allow overrides. Then {if_denied}"
         case UnknownReason.DENIED:
             return if_denied
         case UnknownReason.THROTTLED:

@@ -38,6 +38,11 @@ def check(summary: Summary | None) -> Iterator[Finding]:
 
     # The summary's problems concern the whole cluster. Take only those whose advice names this instance.
     for problem in summary.problems:
-        if Kind.NEEDS_OPERATOR.matches(problem) and any(summary.instance in step.instances for step in problem.advice):
+        if not any(summary.instance in step.instances for step in problem.advice):
+            continue
+
+        if Kind.NEEDS_OPERATOR.matches(problem):
             finding = failure if problem.degrades else warning
             yield finding(CHECK, problem.what, IMPACT, problem.todo)
+        elif Kind.BACKUPS_DENIED.matches(problem):
+            yield warning(CHECK, problem.what, IMPACT, problem.todo)

@@ -51,10 +51,7 @@ def beside_hazards(summary: Summary | None, hazards: Mapping[str, Any]) -> Summa
         return summary
 
     # An older agent says "Nothing to do" also above a row that warns, so its sentence is not used.
-    todo = wording.without_problems(summary)
-    if hazards.get("found") and todo == wording.NOTHING_TO_DO:
-        todo = "Nothing is urgent. To prevent an outage, apply the fix of each hazard."
-    return replace(summary, todo=todo)
+    return replace(summary, todo=wording.without_problems(summary, has_hazards=bool(hazards.get("found"))))
 
 
 def attachments_in(status: Mapping[str, Any]) -> dict[str, Attachments]:

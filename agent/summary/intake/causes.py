@@ -167,7 +167,9 @@ def _checks(round_: Round) -> Iterator[tuple[object, Cause | None]]:
         if FACTS[name] == "s3" and memory.outages.bucket is not None:
             yield name, None  # `outages.py` reports the bucket's outage once, in place of all its reads
         elif (fact := getattr(observed, name)) != NOT_ASKED:
-            yield name, _of_failure(fact, blocks=name in NEEDED_READS)
+            cause = _of_failure(fact, blocks=name in NEEDED_READS)
+            is_denied_snapshot = name in ("snapshots", "manifest") and _is_denied_by_aws(fact)
+            yield name, _stopping_snapshots(cause) if is_denied_snapshot else cause
 
     # 6. Has AWS denied the last snapshot? No repair needs that snapshot, so the cause does not block. The last task
     # stays in the observation long after it has ended, so only a recent one counts.
@@ -175,7 +177,7 @@ def _checks(round_: Round) -> Iterator[tuple[object, Cause | None]]:
         is_recent = observed.now - observed.work.at <= LONGEST_GAP
         trouble = observed.work.trouble
         denial = _of_failure(trouble, blocks=False) if is_recent and _is_denied_by_aws(trouble) else None
-        yield TakeSnapshot, None if denial is None else replace(denial, stops_snapshots=True)
+        yield TakeSnapshot, _stopping_snapshots(denial)
 
     # 7. This round's action.
     yield type(round_.decision.action), _of_action(round_.decision.action, round_.result.trouble)
@@ -293,8 +295,12 @@ def _of_action(action: actions.Action, trouble: Unknown | None) -> Cause | None:
     return _of_failure(trouble, blocks=not isinstance(action, NO_REPAIR)) if lasts else None
 
 
-def _is_denied_by_aws(trouble: Unknown | None) -> bool:
-    return trouble is not None and trouble.denial is not None
+def _is_denied_by_aws(fact: object) -> bool:
+    return isinstance(fact, Unknown) and fact.denial is not None
+
+
+def _stopping_snapshots(cause: Cause | None) -> Cause | None:
+    return None if cause is None else replace(cause, stops_snapshots=True)
 
 
 def _of_failure(fact: object, *further_reasons: UnknownReason, blocks: bool = True) -> Cause | None:

@@ -22,7 +22,7 @@ NO_SNAPSHOT_FOR = timedelta(minutes=30)
 SNAPSHOT_OLD_AFTER = timedelta(hours=1)
 """These two times are those of the alerts EtcdNoSnapshot and EtcdSnapshotOld."""
 
-RESTORE_ACCESS = repair("restore the access to the bucket, and terminate no member until then")
+RESTORE_ACCESS = "restore the access to the bucket, and terminate no member until then"
 
 
 def denial(summary: Summary, evidence: Evidence) -> Problem | None:
@@ -33,14 +33,16 @@ def denial(summary: Summary, evidence: Evidence) -> Problem | None:
     archive = summary.backups.log_archive
     if archive is not None and archive.has_lost_access:
         problem = Kind.BACKUPS_DENIED.problem("S3 denies the backups", archive.why, since=archive.behind_since)
-        return problem.advising(RESTORE_ACCESS)
+        return problem.advising(repair(RESTORE_ACCESS))
 
     # No cluster is meant to do without snapshots, so their denial counts also if none has ever been stored.
-    for view in evidence.views:
-        if view.cause is not None and view.cause.stops_snapshots:
-            return Kind.BACKUPS_DENIED.problem("S3 denies the snapshots", view.cause.what).advising(RESTORE_ACCESS)
+    errors = {view.instance: view.cause.what for view in evidence.views if view.cause and view.cause.stops_snapshots}
+    if not errors:
+        return None
 
-    return None
+    # The step names the instances, so that `doctor` reports the denial there.
+    problem = Kind.BACKUPS_DENIED.problem("S3 denies the snapshots", next(iter(errors.values())))
+    return problem.advising(repair(RESTORE_ACCESS, *errors))
 
 
 def of_snapshots(summary: Summary, evidence: Evidence) -> Iterator[Problem]:

@@ -26,7 +26,8 @@ def of_healing(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """Yield a warning for each finding, with its fix."""
     for finding in findings_beside(summary, evidence.prerequisites):
         kind = Kind.TARGET_GROUP_DETACHED if finding.need is Need.TARGET_GROUPS else Kind.CANNOT_HEAL
-        yield kind.problem(str(finding), degrades=False).advising(repair(finding.fix))
+        problem = kind.problem(finding.fact, finding.consequence, joined_by=", so ", degrades=False)
+        yield problem.advising(repair(finding.fix))
 
 
 def findings_beside(summary: Summary, prerequisites: Prerequisites) -> tuple[HealingFinding, ...]:

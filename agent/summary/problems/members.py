@@ -38,6 +38,7 @@ from agent.summary.steps import AGENTS, BEYOND_REPAIR, GROUP, doctor, if_late, w
 from agent.summary.values import AgentState, EtcdState, HandoverPhase, OpenHandover, Problem, Role, Row, Summary
 from agent.summary.views import CLOCK_SKEW
 from agent.summary.volumes import is_booting
+from agent.summary.wording import listed
 
 TOO_FAR_BEHIND = 5000
 """Raft entries. etcd refuses writes on a member that has this many left to apply, so that voter is a problem."""
@@ -337,8 +338,8 @@ def of_stopped_instances(summary: Summary, evidence: Evidence) -> Iterator[Probl
     ]
     # A machine is `expected` if it is up and should run an agent. The stopped ones matter only if those are too few.
     if stopped and sum(machine.expected for machine in staying) < (summary.voters.wanted or 0):
-        what = f"{' and '.join(stopped)} cannot join while stopped"
-        yield Kind.LACKS_VOTERS.problem(what).advising(*_start_safely(stopped, unfenced(evidence)))
+        what = f"{listed(stopped)} cannot join while stopped"
+        yield Kind.LACKS_VOTERS.problem(what, instances=stopped).advising(*_start_safely(stopped, unfenced(evidence)))
 
 
 def _start_safely(stopped: list[str], excluded: set[str]) -> Iterator[Step]:

@@ -378,12 +378,11 @@ def _without_certificate(summary: Summary, notices: Iterable[Notice]) -> Iterato
 def _causes(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """Yield one problem for all agents that meet the same `Cause`: a fault of files, settings or permissions.
 
-    The cause of an agent that raises an alert (it has a `hint`) is left out, because the alert says more. So is a
-    denied snapshot, which `backups.denial` states.
+    The cause of an agent that raises an alert (it has a `hint`) is left out, because the alert says more.
     """
     by_cause: dict[Cause, list[str]] = {}
     for view in evidence.views:
-        if view.cause is not None and view.activity.hint is None and not view.cause.stops_snapshots:
+        if view.cause is not None and view.activity.hint is None:
             by_cause.setdefault(view.cause, []).append(view.instance)
 
     # An agent that cannot begin its first round has no view. Its answer says only what it waits for.
@@ -392,9 +391,12 @@ def _causes(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
             by_cause.setdefault(of_waiting_agent(agent.waits_for), []).append(name)
 
     for cause, names in by_cause.items():
-        what, detail = _needing_an_operator(names, cause.what)
         # A cause that `blocks` keeps the agent from repairing the cluster. That matters only while a repair is needed.
         degrades = cause.blocks and _needs_repair(summary)
+        if cause.stops_snapshots and not degrades:
+            continue  # `backups.denial` states it
+
+        what, detail = _needing_an_operator(names, cause.what)
         problem = Kind.NEEDS_OPERATOR.problem(what, detail, instances=names, degrades=degrades, cause_entry=cause.entry)
         yield problem.advising(repair(cause.fix, *names))
 

@@ -227,6 +227,7 @@ def test_a_denial_that_no_repair_depends_on_leaves_the_wait(scene: Scene) -> Non
     ("seen", "verdict"),
     [
         ({"dns": DENIED}, f"Healthy, but {A} and {C} need an operator"),
+        ({"snapshots": DENIED}, "Degraded: S3 denies the snapshots"),
         ({"work": TaskEnded(TakeSnapshot(1, Origin.SCHEDULE), NOW, NOW, DENIED)}, "Degraded: S3 denies the snapshots"),
     ],
 )
