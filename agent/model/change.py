@@ -31,6 +31,7 @@ IN_THE_RECORD = (GENERATION, REPLAY, UNUSED_DATA)
 """The subjects whose changes `history` reads from the generations' records. Agents do not upload these changes."""
 
 # Aspects of an instance
+ALERT = "alert"  # its agent began or ceased to need an operator
 REMOVAL = "removal"  # its agent removed its own failed member
 REPLACEMENT = "replacement"  # an agent asked Auto Scaling to replace it
 LAST_ERROR = "error"  # the last error of its etcd before such a removal or request

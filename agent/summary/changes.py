@@ -23,6 +23,7 @@ from datetime import timedelta
 
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, SnapshotName
 from agent.model.change import (
+    ALERT,
     CAUSES,
     GENERATION,
     HOLD,
@@ -400,12 +401,17 @@ def _of_agent(was: Row, row: Row) -> Iterator[tuple[str, str]]:
         yield "agent", f"the agent on {name} runs again"
 
     # `activity` is None if the agent has shared no view. Its alert is then unknown, and has not changed.
-    alert = _alert(row)
-    if was.activity is not None and row.activity is not None and alert != _alert(was):
-        needs = f"needs an operator: see `etcd-asg-agent runbook {alert}`" if alert else "no longer needs an operator"
-        yield "alert", f"{name} {needs}"
+    if was.activity is not None and row.activity is not None and alert_of(row) != alert_of(was):
+        yield ALERT, of_alert(name, alert_of(row))
 
 
-def _alert(row: Row) -> str | None:
+def of_alert(instance: str, alert: str | None) -> str:
+    """Return the text for an agent that raises this alert, or with None for one that raises none any more."""
+    if alert is None:
+        return f"{instance} no longer needs an operator"
+    return f"{instance} needs an operator: see `etcd-asg-agent runbook {alert}`"
+
+
+def alert_of(row: Row) -> str | None:
     """Return the runbook entry of the alert that the row's agent raises, or None. Only an alert has a `hint`."""
     return row.activity.entry if row.activity is not None and row.activity.hint is not None else None

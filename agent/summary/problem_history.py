@@ -18,8 +18,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
-from agent.model.change import PROBLEM, Change, Turn
-from agent.summary.changes import SAME_WITHIN, shows_a_quorum, shows_no_quorum
+from agent.model.change import ALERT, PROBLEM, Change, Turn
+from agent.summary.changes import SAME_WITHIN, alert_of, of_alert, shows_a_quorum, shows_no_quorum
 from agent.summary.problem_kinds import Kind
 from agent.summary.values import EtcdState, Problem, Summary
 from agent.summary.views import AgentView
@@ -30,7 +30,6 @@ TOLD_OTHERWISE = {
     Kind.GENERATION_LOST: "the agents proved that generation 7 had lost its quorum",
     Kind.MOVED: "generation 7 was created to fence this site",
     Kind.WRITES_STOPPED: "on hold by anna: `recover --at` stops the cluster",
-    Kind.VOLUME_MOVES: "vol-0abc is now on i-0abc",
     Kind.MEMBER_DIFFERS: "i-0abc has other data than the majority",
     Kind.AGENT_DOWN: "the agent on i-0abc is down",
     Kind.AGENT_ALERTS: "i-0abc needs an operator",
@@ -59,7 +58,7 @@ _KINDS = {kind.label: kind for kind in Kind if kind.label is not None}
 
 def line(kind: Kind, turn: Turn, at: datetime) -> Change:
     """Return the change that records this turn of a problem."""
-    return Change(at, f"{PROBLEM} {kind.label}", f"{turn}: {kind.value.meaning}")
+    return Change(at, f"{PROBLEM} {kind.label}", f"{turn}: {kind.phrase}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +88,7 @@ class ProblemHistory:
         may_find_more = now - started_at < FOUND_AGAIN_WITHIN and not inherited <= ever_shown
         shown = None if may_find_more else tuple(label for label, kind in _KINDS.items() if kind in own)
 
-        # 2. The beginnings.
+        # 2. The beginnings, and this agent's alert if its line is missing.
         degrading_since = {
             kind: self.degrading_since.get(kind) or _began_at(problem, now)
             for kind, problem in _untold(summary, history).items()
@@ -99,6 +98,7 @@ class ProblemHistory:
             for kind, since in degrading_since.items()
             if kind not in open_kinds and (kind not in OFTEN_BRIEF or now - since >= BRIEF)
         ]
+        found += _own_alert(summary, history, started_at)
 
         # 3. What no agent shows any more. A problem that has become a mere warning is still shown. Without a quorum,
         # most problems are not looked for, so their absence proves nothing.
@@ -142,13 +142,36 @@ def _untold(summary: Summary, history: Sequence[Change]) -> dict[Kind, Problem]:
 def _told_this_time(summary: Summary, history: Sequence[Change]) -> Iterator[Kind]:
     """Yield the kinds of which other lines tell only in some cases, if this is such a case."""
     # A member that "fell silent" has its line. One that is far behind, or sees no leader, has none.
-    if any(row.etcd is EtcdState.SILENT for row in summary.members):
-        yield Kind.MEMBER_MISSING
+    if summary.no_quorum_since is None and any(row.etcd is EtcdState.SILENT for row in summary.members):
+        yield from (Kind.MEMBER_MISSING, Kind.VOLUME_MOVES)
 
     # A member's agent "sees no quorum" only if it has seen one before. None does after all have stopped at once.
     of_the_quorum = [change for change in history if shows_a_quorum(change) or shows_no_quorum(change)]
     if of_the_quorum and shows_no_quorum(of_the_quorum[-1]):
-        yield Kind.NO_QUORUM
+        yield from (Kind.NO_QUORUM, Kind.VOLUME_MOVES)
+
+
+def _own_alert(summary: Summary, history: Sequence[Change], started_at: datetime) -> Iterator[Change]:
+    """Yield the line for an alert that this agent has raised since its start, or that its restart has ended.
+
+    `changes.between` misses both, because no summary has this agent's view from just before its start.
+    """
+    me = summary.instance
+    row = next((row for row in summary.members if row.instance == me and row.activity is not None), None)
+    if row is None:
+        return
+
+    alert = alert_of(row)
+    subject = f"{me} {ALERT}"
+    text = of_alert(me, alert)
+    last = next((change for change in reversed(history) if change.subject == subject), None)
+    if last is not None and last.text == text:
+        return
+
+    if alert is not None:
+        yield Change(summary.at, subject, text)
+    elif last is not None and summary.at - started_at >= FOUND_AGAIN_WITHIN:
+        yield Change(_after(last, started_at), subject, text)
 
 
 def _began_at(problem: Problem, now: datetime) -> datetime:

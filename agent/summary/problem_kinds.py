@@ -259,6 +259,11 @@ class Kind(Enum):
         return self.value.label
 
     @property
+    def phrase(self) -> str:
+        """Its meaning, as the end of another sentence. A name in capitals, such as "AWS" or "S3", keeps them."""
+        return re.sub(r"^[A-Z](?=[a-z ])", lambda letter: letter[0].lower(), self.value.meaning.removesuffix("."))
+
+    @property
     def entry(self) -> str | None:
         """The entry in the runbook. None: this kind has no entry, or each of its problems has that of its cause."""
         entry = self.value.entry
@@ -303,9 +308,7 @@ class Kind(Enum):
     @classmethod
     def in_general(cls, problem: Problem) -> Problem:
         """Return the problem with the meaning of its kind as the headline, and all its own words as the detail."""
-        meaning = next((kind.value.meaning for kind in cls if kind.matches(problem)), "There is a problem.")
-        # The meaning continues a sentence. A name in capitals, such as "AWS" or "S3", keeps them.
-        headline = re.sub(r"^[A-Z](?=[a-z ])", lambda letter: letter[0].lower(), meaning.removesuffix("."))
+        headline = next((kind.phrase for kind in cls if kind.matches(problem)), "there is a problem")
         return problem.reworded(headline, problem.what)
 
     def explaining(self, problem: Problem) -> Problem:

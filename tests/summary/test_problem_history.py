@@ -11,6 +11,8 @@ import pytest
 from agent.daemon.summary.summariser import Summariser
 from agent.model.bucket.recorded_changes import for_viewers
 from agent.model.change import MOST_KEPT, Change, Turn
+from agent.model.decision.actions import AlertOperator, Decision
+from agent.model.decision.reasons import Reason
 from agent.model.known import Unknown, UnknownReason
 from agent.summary import changes
 from agent.summary.problem_history import ProblemHistory, line
@@ -21,9 +23,9 @@ from tests.kit.examples.cluster import NOW, A, B, C
 from tests.summary.scene import Scene
 
 START = NOW + timedelta(minutes=1)  # of the fixture `scene`
-BEGAN = "problem began: etcd has found corrupt data."
-RECURS = "problem keeps returning: etcd has found corrupt data."
-ENDED = "problem ended: etcd has found corrupt data."
+BEGAN = "problem began: etcd has found corrupt data"
+RECURS = "problem keeps returning: etcd has found corrupt data"
+ENDED = "problem ended: etcd has found corrupt data"
 
 
 def all_look(scene: Scene, after: float = 10) -> None:
@@ -56,7 +58,7 @@ def restarts(scene: Scene, name: str, *, with_its_file: bool = True) -> None:
 
 @pytest.mark.parametrize("kind", [kind for kind in Kind if kind.label])
 def test_every_kind_has_a_fixed_sentence_that_no_agent_changes_or_mistakes(kind: Kind) -> None:
-    assert re.fullmatch(r"[^{}]{15,100}\.", kind.value.meaning)
+    assert re.fullmatch(r"[^{}]{15,100}[^.]", kind.phrase)
     for turn in Turn:
         change = line(kind, turn, NOW)
         assert (change.turn, change.aspect) == (turn, kind.label)
@@ -79,7 +81,7 @@ def test_a_line_has_the_time_that_status_gives_and_nothing_of_the_problems_text(
         return ProblemHistory().after(summary, [], []).found
 
     since = START - timedelta(seconds=70)
-    text = "problem began: A database has reached its quota."
+    text = "problem began: a database has reached its quota"
     assert lines(since=since) == (Change(since, "problem database-full", text),)
     assert lines(since=NOW - timedelta(days=2))[0].at == START, "that is the time of a cause"
     assert lines(degrades=False) == ()
@@ -165,6 +167,23 @@ def test_what_other_lines_tell_gets_none(scene: Scene) -> None:
     assert story(scene) == []
 
 
+def test_an_alert_is_told_although_it_begins_and_ends_with_a_start_of_its_agent(scene: Scene) -> None:
+    for _ in range(2):
+        restarts(scene, B)
+        scene.quiet_round(B, Decision(AlertOperator("mend it", Reason.LOCKED_OUT), "why", "alert"))
+        scene.summary(B)
+        scene.passes(700)
+
+    restarts(scene, B)
+    all_look(scene)
+    all_look(scene, 90)
+    told = [change for change in scene.agents[A].history if change.aspect == "alert"]
+    assert [((change.at - START).total_seconds(), change.text) for change in told] == [
+        (0, "i-b needs an operator: see `etcd-asg-agent runbook locked-out`"),
+        (1410, "i-b no longer needs an operator"),
+    ]
+
+
 @pytest.mark.parametrize("saw_a_quorum", [True, False])
 def test_a_lost_quorum_is_told_once_also_if_no_agent_saw_it_go(scene: Scene, saw_a_quorum: bool) -> None:
     if saw_a_quorum:
@@ -176,7 +195,7 @@ def test_a_lost_quorum_is_told_once_also_if_no_agent_saw_it_go(scene: Scene, saw
         scene.passes(10)
         scene.quiet_round(A, local=scene.answers[A], membership=ex.TIMEOUT)
         told = [text for text in scene.history(A) if "quorum" in text or "problem" in text]
-    assert told == ["i-a sees no quorum" if saw_a_quorum else "problem began: No member has a leader."]
+    assert told == ["i-a sees no quorum" if saw_a_quorum else "problem began: no member has a leader"]
 
 
 def test_a_member_without_a_leader_gets_a_line_unless_that_passes_at_once(scene: Scene) -> None:
@@ -214,7 +233,7 @@ def test_the_bounds_hold_for_any_number_of_forged_problems() -> None:
 
 def test_another_releases_sentence_for_a_problem_is_no_second_beginning() -> None:
     first = line(Kind.DISK_LOW, Turn.BEGAN, NOW)
-    reworded = Change(NOW + timedelta(seconds=1), first.subject, "problem began: A disk is nearly full.")
+    reworded = Change(NOW + timedelta(seconds=1), first.subject, "problem began: a disk is nearly full")
     assert changes.merged([first, reworded]) == (first,)
 
 

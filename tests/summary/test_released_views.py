@@ -61,7 +61,7 @@ def test_no_value_or_required_field_differs(released):
 def test_each_passes_on_and_reads_the_others_history(tmp_path, writer_is_released):
     next(release for release in RELEASES if release.name == "0.6.0").check_out(tmp_path)
     writer, other = (tmp_path, CHECKOUT) if writer_is_released else (CHECKOUT, tmp_path)
-    problem = [f"problem {turn}: etcd has found corrupt data." for turn in ("began", "ended")]
+    problem = [f"problem {turn}: etcd has found corrupt data" for turn in ("began", "ended")]
     story = ["i-c fell silent"] if writer_is_released else [*problem, "i-c fell silent"]
 
     written = run(writer, "write", program=HISTORY)
