@@ -23,14 +23,17 @@ from agent.model.aws.standing import Grade
 from agent.model.etcd.cluster import MemberStatus, quorum_of
 from agent.model.hold import Hold, in_force
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
+from agent.summary.booting import booting_until
 from agent.summary.evidence import Evidence, Target, targets
 from agent.summary.intake.rounds import KnownMember
 from agent.summary.loss import loss
+from agent.summary.outage_start import outage_start
 from agent.summary.problems.copy import copy_in
 from agent.summary.problems.differences import with_difference
 from agent.summary.problems.handover import open_handover
 from agent.summary.problems.replaced_members import is_replaced
 from agent.summary.problems.sites import moved_to
+from agent.summary.problems.terminations import without_unwanted_terminations
 from agent.summary.problems.verdict import with_verdict
 from agent.summary.values import (
     ActiveHold,
@@ -67,12 +70,16 @@ def summarise(evidence: Evidence, before: Summary | None) -> Summary:
     rows = tuple(
         _row(evidence, target, leader, before) for target in targets(evidence.roster, evidence.facts, evidence.instance)
     )
+    rows = tuple(replace(row, booting_until=booting_until(row, evidence, before)) for row in rows)
     kept_volumes = volumes(evidence, rows, serves=has_leader)
     rows = tuple(with_volume(row, kept_volumes) for row in rows)
     voters = [row for row in rows if row.votes]
 
     no_quorum_since = None if has_leader else _leaderless_since(before, evidence.now)
     quorum_health = Health.HEALTHY if no_quorum_since is None else _health_in_doubt(evidence, voters, no_quorum_since)
+    outage = None
+    if no_quorum_since is not None and quorum_health is Health.NO_QUORUM:
+        outage = outage_start(evidence, no_quorum_since, before)
 
     # Problems are found in the finished summary. `with_verdict` fills them in, and may lower the health.
     summary = Summary(
@@ -98,8 +105,9 @@ def summarise(evidence: Evidence, before: Summary | None) -> Summary:
         client_certificates=evidence.client_certificates,
         defragmentation=_waiting_defragmentation(evidence, leader),
         retried=tuple(sorted(evidence.failed_reads.union(*(view.retried for view in evidence.recent_views)))),
+        outage=outage,
     )
-    return with_verdict(summary, evidence, before)
+    return without_unwanted_terminations(with_verdict(summary, evidence, before), evidence)
 
 
 def _waiting_defragmentation(evidence: Evidence, leader: KnownMember | None) -> WaitingDefragmentation | None:

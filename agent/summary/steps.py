@@ -27,6 +27,9 @@ LATE = "that does not happen"
 BEYOND_REPAIR = "it is beyond repair"
 """The condition of a step that gives a member up."""
 
+TERMINATE_NONE = "terminate no member"
+"""Warns against any termination. `problems/terminations.py` looks for these words."""
+
 AS_OPERATOR = "it needs an operator's credentials"
 """Ends the effect of a command that the instance role may not run. `display/briefing.py` looks for these words."""
 

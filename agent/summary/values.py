@@ -149,6 +149,7 @@ class Row:
     differs_since: Time | None = None  # since when its data is known to differ from the majority's
     differs_by: int | None = None  # it is at least this many revisions above the majority; negative: below
     db_in_use_bytes: Count | None = None  # what a defragmentation would leave of `db_bytes`
+    booting_until: Time | None = None  # its instance is booting, and its agent is due by then; None: not known to boot
 
     @property
     def votes(self) -> bool:
@@ -444,6 +445,19 @@ class Awaited:
 
 
 @dataclass(frozen=True, slots=True)
+class OutageStart:
+    """When the quorum was lost, as far as any agent knows. `outage_start.py` finds it."""
+
+    at: Time  # when an agent first had no quorum
+    served_at: Time | None = None  # when a quorum last answered an agent; None: unknown
+
+    @property
+    def was_seen(self) -> bool:
+        """Whether an agent had a quorum shortly before. Otherwise the outage may have begun long before `at`."""
+        return self.served_at is not None and self.at - self.served_at <= timedelta(minutes=1)
+
+
+@dataclass(frozen=True, slots=True)
 class Summary:
     """The cluster as one instance sees it."""
 
@@ -473,6 +487,7 @@ class Summary:
     """None: the cluster has no CA of its own, or it has moved to another site, or was handed over."""
     retried: tuple[str, ...] = ()  # the services of AWS whose last read has failed, but not for long
     defragmentation: WaitingDefragmentation | None = None  # None: none is known to wait for the maintenance window
+    outage: OutageStart | None = None  # None: the members are not known to have lost their quorum
 
     @property
     def moving(self) -> list[Volume]:

@@ -33,6 +33,7 @@ from agent.summary.values import (
     Copy,
     Count,
     LastRestoreTest,
+    OutageStart,
     Snapshots,
     Time,
     Vanished,
@@ -137,6 +138,7 @@ class Generation:
     chosen_revision: int | None = None  # to which `recover --at` went back
     backup_at: Time | None = None  # the time of the backup that it began with; None: unknown, or it began with a disk
     outage_at: Time | None = None  # when the generation before lost its leader
+    archived_at: Time | None = None  # of the log archive's last chunk, if it began with a disk that had that chunk
 
 
 @dataclass(frozen=True, slots=True)
@@ -480,6 +482,7 @@ class AgentView:
     alarm_fault: AlarmFault | None = None  # None: none is known, or its version does not tell
     defragmentation: WaitingDefragmentation | None = None  # only the leader's agent knows of any
     problems: tuple[str, ...] | None = None  # the labels in its last summary; None: it does not tell, or not yet
+    outage: OutageStart | None = None  # of its last summary; None also if its version does not tell
 
 
 # ---- Receiving a view

@@ -14,15 +14,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from datetime import timedelta
 
 from agent.model.aws.fleet import SHUTTING_DOWN_OR_TERMINATED
+from agent.summary.booting import BOOTS_WITHIN
 from agent.summary.evidence import Evidence
 from agent.summary.values import AgentState, EtcdState, Role, Row, Summary, Volume, Volumes, VolumeState
 from agent.summary.views import Machine, UsedVolume
-
-BOOTS_WITHIN = timedelta(minutes=5)
-"""For so long after its launch, an instance is not expected to have a running agent."""
 
 _AT_WORK = (AgentState.RUNNING, AgentState.OLDER)
 """The states of an agent that can complete its terminating hook, and so let its volume move."""
@@ -46,10 +43,13 @@ def with_volume(row: Row, kept: Volumes | None) -> Row:
 
 
 def is_booting(machine: Machine, row: Row, summary: Summary, evidence: Evidence) -> bool:
-    """Return whether an instance without a member may still be booting, so that its missing agent is no problem yet.
+    """Return whether an instance may still be booting, so that its missing agent is no problem yet.
 
     `machine` and `row` describe the same instance. The function also serves clusters without kept volumes.
     """
+    if row.member is not None:
+        return row.booting_until is not None
+
     # An agent enters its volume in the ledger. So an instance that the ledger names has finished its boot.
     ledger = evidence.facts.volumes
     if ledger is not None and any(used.instance == machine.instance for used in ledger.used):
@@ -62,7 +62,7 @@ def is_booting(machine: Machine, row: Row, summary: Summary, evidence: Evidence)
     )
     awaits_volume = any(awaits_hook_timeout(volume, summary) for volume in in_its_zone)
     is_new = machine.launched_at is not None and evidence.now - machine.launched_at < BOOTS_WITHIN
-    return (is_new or awaits_volume) and machine.expected and row.member is None
+    return (is_new or awaits_volume) and machine.expected
 
 
 def awaits_hook_timeout(volume: Volume, summary: Summary) -> bool:

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 from agent.model.aws.fleet import UP, Fleet, InstanceState
 from agent.model.aws.prerequisites import Prerequisites
@@ -29,6 +29,7 @@ from agent.model.policy import Policy
 from agent.model.units import counted, duration
 from agent.summary import views
 from agent.summary.assembly import holds_in
+from agent.summary.booting import BOOTS_WITHIN, wait_until_booted
 from agent.summary.evidence import Evidence
 from agent.summary.intake import rounds
 from agent.summary.problem_kinds import Kind
@@ -81,7 +82,10 @@ def summary_from_aws(state: AwsState, policy: Policy) -> Summary:
     # In a handover, unmanaged members may have a quorum, and neither EC2 nor the reports would show them.
     may_be_in_handover = summary.handover is not None or isinstance(observed.handover, Unknown)
     lost = None if may_be_in_handover else _no_quorum(observed)
-    problem = lost or Kind.NO_AGENT_ANSWERS.problem("no agent answers, and AWS does not show whether there is a quorum")
+    booting = _booting(state, facts)
+    boots = f"; {counted(len(booting), 'instance')} may still be booting" if booting else ""
+    unknown = f"no agent answers, and AWS does not show whether there is a quorum{boots}"
+    problem = lost or Kind.NO_AGENT_ANSWERS.problem(unknown)
     health = Health.UNKNOWN if lost is None else Health.NO_QUORUM
     summary = replace(summary, health=health, no_quorum_since=problem.since)
 
@@ -103,7 +107,7 @@ def summary_from_aws(state: AwsState, policy: Policy) -> Summary:
     # hooks, so it passes empty `Prerequisites`, and `with_deadline` assumes its default timeout.
     stopped = (machine for machine in evidence.machines if machine.state not in UP)
     advice = with_deadline(
-        _advice(observed.fleet), stopped, observed.wall, Prerequisites(), caveat=", except for kept volumes"
+        _advice(observed.fleet, booting), stopped, observed.wall, Prerequisites(), caveat=", except for kept volumes"
     )
 
     # Reports without a leader are worth stating even if they prove nothing.
@@ -205,8 +209,35 @@ def _has_unmanaged(report: Report) -> bool:
     return any(is_foreign_name(member.name) for member in report.members)
 
 
-def _advice(fleet: Fleet | Unknown) -> Advice:
-    """Return the advice: start the stopped instances, and ask the oldest running one. With neither, check the group."""
+def _booting(state: AwsState, facts: views.Facts) -> dict[str, datetime]:
+    """Return the instances that may still be booting, each with the time by which its agent should run."""
+    observed = state.observed
+    now = observed.wall
+
+    # This command may just have no route to the agents. So an instance counts only if the cluster has stored nothing
+    # since its start, and its own agent has not reported.
+    ages = [snapshot.age_seconds for snapshot in known_or(observed.snapshots, ())]
+    ages += [state.chunk.age_seconds] if isinstance(state.chunk, ListedChunk) else []
+    stored_at = [now - timedelta(seconds=age) for age in ages]
+    stored_at += [facts.generation.created_at] if facts.generation and facts.generation.created_at else []
+    reports = known_or(observed.reports, ())
+
+    booting = {}
+    for instance in () if isinstance(observed.fleet, Unknown) else observed.fleet.up_with_agent:
+        own_reports = (filed for filed in reports if filed.report.instance == instance.id)
+        signs_of_life = (*stored_at, *(now - timedelta(seconds=filed.age_seconds) for filed in own_reports))
+        limit = instance.launched_at + BOOTS_WITHIN
+        if limit > now and all(at < instance.launched_at for at in signs_of_life):
+            booting[str(instance.id)] = limit
+
+    return booting
+
+
+def _advice(fleet: Fleet | Unknown, booting: dict[str, datetime]) -> Advice:
+    """Return the advice: start the stopped instances, and ask the oldest one that has booted.
+
+    With neither, wait for those that boot, or else check the group.
+    """
     if isinstance(fleet, Unknown):
         return (repair("fix what keeps this command from listing the instances"),)
 
@@ -216,7 +247,7 @@ def _advice(fleet: Fleet | Unknown) -> Advice:
     ]
     stopped = [instance.id for instance in startable if instance.state is InstanceState.STOPPED]
     running = sorted(
-        (instance for instance in fleet.up if instance.state is InstanceState.RUNNING),
+        (instance for instance in fleet.up if instance.state is InstanceState.RUNNING and instance.id not in booting),
         key=lambda instance: instance.launched_at,
     )
 
@@ -224,6 +255,8 @@ def _advice(fleet: Fleet | Unknown) -> Advice:
     if running:
         effect = "it shows the members, and what the agents wait for"
         return *steps, run("etcd-asg-agent status", running[0].id, effect=effect)
+    if booting:
+        return steps or (wait_until_booted(booting),)
     if not fleet.groups:
         return steps or (repair("check the cluster's tags: no Auto Scaling group has them"),)
 

@@ -226,7 +226,7 @@ def without_quorum(*others: Example, c_state: Any = ENDED, **seen: Any) -> Summa
 def test_a_lost_quorum_names_the_volume_that_it_waits_for() -> None:
     s = without_quorum()
     assert [each.what for each in s.problems] == [
-        "the recovery waits for a kept volume; no leader: vol-0000000c in zone-c"
+        "the recovery waits for a kept volume; no leader at least: vol-0000000c in zone-c"
     ]
     assert s.todo.startswith("Wait: the Auto Scaling group will launch an instance for each volume")
     assert "`etcd-asg-agent recover --exclude vol-0000000c`. Writes may be lost" in s.todo

@@ -1,6 +1,7 @@
 """What EC2 and the bucket alone show of a cluster's health."""
 
 from dataclasses import replace
+from datetime import timedelta
 
 import pytest
 
@@ -72,6 +73,29 @@ def test_stopped_instances_are_started() -> None:
     found = summary(fleet=fleet("stopped", "stopped", "terminated"))
     assert found.verdict == "No quorum: no instance runs."
     assert found.todo.startswith("Start i-a and i-b, or AWS deletes their disks in about 10 min, except for kept")
+
+
+def started(minutes_ago, *names):
+    launched_at = NOW - timedelta(minutes=minutes_ago)
+    return ex.fleet(*(replace(ex.instance(name), launched_at=launched_at) for name in names))
+
+
+def test_started_instances_boot_until_their_limit() -> None:
+    found = summary(fleet=started(1, A, B, C))
+    assert found.verdict.endswith("; 3 instances may still be booting.")
+    assert [(step.do, step.until) for step in found.advice] == [("wait", NOW + timedelta(minutes=4))]
+    assert summary(fleet=started(5, A, B, C)).todo.startswith("Run `etcd-asg-agent status` on i-a")
+
+
+def test_an_instance_that_has_reported_has_booted() -> None:
+    found = summary(OF_B, fleet=started(1, A, B, C))
+    assert found.verdict.endswith("; 2 instances may still be booting.")
+    assert found.todo.startswith("Run `etcd-asg-agent status` on i-b")
+
+
+def test_a_new_cluster_that_stores_backups_is_only_out_of_reach() -> None:
+    snapshot = ex.a_snapshot(ex.snapshot_name(minutes_ago=1))
+    assert "booting" not in summary(fleet=started(3, A, B, C), snapshots=(snapshot,)).verdict
 
 
 def test_a_lone_report_is_stated() -> None:

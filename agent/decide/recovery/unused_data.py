@@ -19,6 +19,7 @@ the proof of its loss with the surviving members' reports, and `source` is the m
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Any
 
 from agent.decide.recovery.loss import Lost
@@ -50,12 +51,16 @@ def evidence(s: Situation, record: GenerationRecord, lost: Lost, source: Manifes
     of_lost_generation = source if source is not None and source.name.generation == record.generation else None
     doubt = None if of_lost_generation is None else of_lost_generation.doubt or None
 
+    # The time in a rescue's name is that of the rescue, and says nothing about its last write.
+    from_a_rescue = True if source is not None and source.rescued else None
+    of_source = Provenance(from_a_rescue=from_a_rescue, replay_doubt=doubt)
+
     # Without a log archive, the record notes only whether the operator had switched it off (an interval of 0).
     # If not, the field is None instead of False, so that it is left out.
     archive = s.observed.log_archive
     if not isinstance(archive, ArchiveEnd):
         was_off = None if s.policy.archive_interval else True
-        return Provenance(passed_over=passed_over or None, archive_was_off=was_off, replay_doubt=doubt).added_to({})
+        return replace(of_source, passed_over=passed_over or None, archive_was_off=was_off).added_to({})
 
     # With one, it notes how far the archive reached, how far it was replayed, and why the replay ended early.
     stopped = "" if no_write_is_lost else _why_the_replay_stopped(s, archive, record, source)
@@ -63,11 +68,11 @@ def evidence(s: Situation, record: GenerationRecord, lost: Lost, source: Manifes
         passed_over = [f"the log archive: {stopped}", *passed_over]
 
     replayed = None if of_lost_generation is None else of_lost_generation.replayed
-    provenance = Provenance(
+    provenance = replace(
+        of_source,
         passed_over=passed_over or None,
         replayed_until=None if replayed is None else replayed.at,
         replay_stopped=stopped,
-        replay_doubt=doubt,
     )
     return provenance.added_to({"log_archive": _reach(archive)})
 

@@ -25,8 +25,10 @@ from collections.abc import Iterator
 
 from agent.model.aws.fleet import FleetDescription
 from agent.model.bucket.generation import GenerationRecord
+from agent.model.copying import replace
 from agent.model.decision import plain_names
-from agent.model.decision.actions import Decision, NoAction, StartEtcd, Wait
+from agent.model.decision.actions import AlertOperator, Decision, NoAction, StartEtcd, Wait
+from agent.model.decision.advice import Do
 from agent.model.decision.names import external_name
 from agent.model.decision.reasons import Blocker
 from agent.model.hold import Hold, in_force
@@ -116,6 +118,18 @@ def _hold_from_tags(
     return TAGS_UNREAD if is_undescribed else None
 
 
+def _with_warning_of_hold(decision: Decision) -> Decision:
+    """Return the decision with a warning before its hint, if it is an alert that advises a termination.
+
+    `plan`, `doctor` and the log show that hint. The steps stay, because `status` puts the hold's end in their place.
+    """
+    alert = decision.action
+    if not isinstance(alert, AlertOperator) or all(step.do is not Do.TERMINATE for step in alert.advice):
+        return decision
+    hint = f"Terminate no instance while the hold lasts. Without the hold: {alert.hint}"
+    return replace(decision, action=replace(alert, hint=hint))
+
+
 def first_allowed(hold: Hold | Unknown, decisions: Iterator[Decision], disk: Disk, exempt: str | None) -> Decision:
     """Return the first decision that the hold allows.
 
@@ -123,6 +137,9 @@ def first_allowed(hold: Hold | Unknown, decisions: Iterator[Decision], disk: Dis
     `decisions` are those of the rules that apply, in order. `exempt` names a rule whose decision is allowed if it comes
     first. The caller passes the rule that starts an initial member, if `may_start_unread`.
     """
+    if isinstance(hold, Hold):
+        decisions = map(_with_warning_of_hold, decisions)
+
     first = next(decisions)
     if not first.action.is_held_back(disk) or first.rule == exempt:
         return first

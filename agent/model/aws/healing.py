@@ -105,15 +105,33 @@ def _suspensions(group: GroupLaunch, members_are_well: bool) -> Iterator[Healing
     if group.suspended.isdisjoint(_REPLACING):
         consequence = "a new instance would get no clients"
 
-    # `unwell` must have been read, and be empty. An Unknown is not equal to `()`, and so gets the cautious advice.
-    if members_are_well and group.unwell == ():
-        resume = _command("resume-processes", group, "--scaling-processes", *suspended)
-        fix = f"once the suspension is not needed, run {resume} with an operator's credentials"
-    else:  # an operator may have suspended the processes, as the runbook advises, to keep a failed member's disk
-        which = " or ".join(known_or(group.unwell, ())) or "a member"
-        fix = f"leave it so while {which} may be stopped or unhealthy: the group could terminate it, with its disk"
-
+    fix = _way_to_resume(group, suspended, members_are_well)
     yield HealingFinding(Need.PROCESSES, f"group {group.name} has suspended {', '.join(suspended)}", consequence, fix)
+
+
+def _way_to_resume(group: GroupLaunch, suspended: list[str], members_are_well: bool) -> str:
+    """Return the command that resumes the processes if that is safe, and otherwise what makes it safe.
+
+    An operator may have suspended them, as the runbook advises, to keep a failed member's disk.
+    """
+    danger = "or the group could terminate it, with its disk"
+    then = "`status` then prints the command that resumes"
+    if not members_are_well:
+        return f"do not resume while a member may be down, {danger}. Bring it back or replace it first: {then}"
+
+    resume = (
+        f"run {_command('resume-processes', group, '--scaling-processes', *suspended)} with an operator's credentials"
+    )
+    if isinstance(group.unwell, Unknown):
+        return f"check first that no instance of the group is stopped or unhealthy, {danger}. Then resume them"
+    if not group.unwell:
+        return f"once the suspension is not needed, {resume}"
+
+    # Every member works. So the instance has no member, or has recovered: a group never takes its mark back by itself.
+    name = group.unwell[0]
+    mark = f"`aws autoscaling set-instance-health --instance-id {name} --health-status Healthy`"
+    mend = f"Start it if it is stopped, and, {_as_administrator(f'run {mark}')}"
+    return f"do not resume while {name} is stopped or marked as unhealthy, {danger}. {mend}: {then}"
 
 
 def _templates(group: GroupLaunch) -> Iterator[HealingFinding]:

@@ -124,6 +124,12 @@ class Provenance(_Stored):
     replay_stopped: str | None = _at("log_archive.stopped", Document.text)  # why it ended early; "": it did not
     replay_doubt: str | None = _at("log_archive.doubt", Document.text)  # why its result may differ from the cluster's
 
+    # How far the data reaches.
+    from_a_rescue: bool | None = _at("from_a_rescue", Document.flag)  # a rescue had made the source snapshot
+    archive_term: int | None = _at("log_archive.term", Document.integer)  # of the newest chunk's last entry
+    archive_index: int | None = _at("log_archive.index", Document.integer)
+    archived_at: datetime | None = _at("log_archive.at", Document.time)  # the time of that chunk
+
     # An operator's `recover`.
     by: str | None = _at("by", Document.text)
     why: str | None = _at("why", Document.text)

@@ -156,10 +156,11 @@ def repair(what: str, *instances: str, only_if: str = "") -> Step:
     return Step(Do.REPAIR, what.rstrip("."), instances, only_if=only_if)
 
 
-def stop_excluded(*instances: str, only_if: str = "") -> Step:
+def stop_excluded(*instances: str, only_if: str = "", is_held: bool = False) -> Step:
     """Return the step for excluded instances that may still run. Only the operator knows whether a disk is needed."""
+    end = "stop" if is_held else "stop or terminate"
     what = (
-        f"stop or terminate {' and '.join(instances)}: an excluded member can accept writes until its agent reads the "
+        f"{end} {' and '.join(instances)}: an excluded member can accept writes until its agent reads the "
         "new record. Its disk may hold later writes, which the new generation lacks: to keep them, copy it first"
     )
     return repair(what, *instances, only_if=only_if)

@@ -1,6 +1,6 @@
 """Reads from a generation's record which acknowledged writes its recovery can have lost.
 
-After a recovery, `status` uses these facts to say what the operator should check (`problems/verdict.py`).
+After a recovery, `status` uses these facts to say what the operator should check (`problems/lost_writes.py`).
 
 The record's `seed` is its source snapshot, and its `provenance` is the evidence that its writer had. Any field of that
 evidence may be None. The cause "quorum-lost" marks a recovery by the agents, as opposed to one by an operator.
@@ -12,6 +12,7 @@ from datetime import datetime
 
 from agent.model.bucket.catalogue import source_snapshot_of
 from agent.model.bucket.generation import GenerationRecord, ReportedData
+from agent.model.etcd.members import LogEnd
 
 EMPTY_DIGEST = "f6fc8ab6357abf85003a56c5c62683fc0d7b8be6a3ac371f05e11f43bb853268"
 """The SHA-256 of the empty snapshot that `agent.etcd.files.empty_database` makes."""
@@ -64,14 +65,33 @@ def backup_at(record: GenerationRecord) -> datetime | None:
     of the stored snapshot that the agents chose (`seed.source` is "snapshot"). A rescue or an operator's source gives
     no time: it may have been made for the recovery, long after its last write.
     """
-    source = source_snapshot_of(record) if record.seed is not None and record.seed.source == "snapshot" else None
+    # The agents may also have chosen a stored snapshot that an earlier rescue had made.
+    is_a_backup = record.seed is not None and record.seed.source == "snapshot" and not record.provenance.from_a_rescue
+    source = source_snapshot_of(record) if is_a_backup else None
     return record.provenance.replayed_until or (None if source is None else source.taken_at)
+
+
+def archived_at(record: GenerationRecord) -> datetime | None:
+    """Return the time of the log archive's last chunk, if the restored raft log is known to reach that chunk's end."""
+    provenance = record.provenance
+    if record.seed is None or provenance.archive_index is None:
+        return None
+
+    # A surviving member's rescue has the source "survivor i-0abc".
+    survivor = (provenance.reports or {}).get(record.seed.source.removeprefix("survivor "))
+    if survivor is None or survivor.position is None:
+        return None
+
+    # Only committed entries are archived. A log with an older term may have other entries at the same indexes.
+    archive_end = LogEnd(provenance.archive_term or 0, provenance.archive_index)
+    has_the_archive = survivor.position.end >= archive_end and survivor.position.last_index >= archive_end.index
+    return provenance.archived_at if has_the_archive else None
 
 
 def outage_at(record: GenerationRecord) -> datetime | None:
     """Return the time at which the last of the surviving members lost its leader, or None if no report says.
 
-    `status` advises to check the writes just before that time. A report without a member ID is not of a member.
+    A report without a member ID is not of a member.
     """
     reports = (record.provenance.reports or {}).values()
     return max(

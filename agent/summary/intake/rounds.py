@@ -54,7 +54,14 @@ from agent.model.round import Round
 from agent.summary import views
 from agent.summary.intake.causes import has_stayed_up
 from agent.summary.intake.last_known_members import last_known_members
-from agent.summary.intake.lost_writes import backup_at, began_empty, had_every_volume, outage_at, wholly_lost
+from agent.summary.intake.lost_writes import (
+    archived_at,
+    backup_at,
+    began_empty,
+    had_every_volume,
+    outage_at,
+    wholly_lost,
+)
 from agent.summary.intake.outages import outages_in, retried_in
 from agent.summary.intake.restore_source import lacks_start, restorable_in
 from agent.summary.replays import passed_over_in, replay_in
@@ -553,6 +560,7 @@ def generation_fact(head: GenerationRecord, formed: Formed | None, now: datetime
         chosen_revision=head.provenance.point_revision,
         backup_at=backup_at(head),
         outage_at=outage_at(head),
+        archived_at=archived_at(head),
     )
 
 

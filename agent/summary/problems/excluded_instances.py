@@ -16,6 +16,7 @@ from agent.model.decision.advice import stop_excluded
 from agent.summary import steps
 from agent.summary.evidence import Evidence
 from agent.summary.problem_kinds import Kind
+from agent.summary.problems.terminations import holds_on
 from agent.summary.values import AgentState, Problem, Summary
 from agent.summary.views import AgentView
 from agent.summary.wording import listed
@@ -76,5 +77,6 @@ def of_excluded(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     what = f"{listed(names)} {'is' if len(names) == 1 else 'are'} excluded, but may still serve the replaced data"
     only_agents_are_down = {row.instance for row in summary.members if row.agent is AgentState.DOWN}.issuperset(names)
     start_agents = (steps.start_agent(*names),) if only_agents_are_down else ()
-    stop = stop_excluded(*names, only_if="that is impossible" if start_agents else "")
+    is_held = bool(holds_on(names, summary, evidence))
+    stop = stop_excluded(*names, only_if="that is impossible" if start_agents else "", is_held=is_held)
     yield Kind.EXCLUDED_UNFENCED.problem(what, instances=names).advising(*start_agents, stop)

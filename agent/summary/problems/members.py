@@ -27,12 +27,14 @@ from agent.model.etcd.cluster import MOST_VOTERS, quorum_of
 from agent.model.settings.lockout import LockedOut, remedy_for_lockout
 from agent.model.units import counted, duration
 from agent.summary import steps
+from agent.summary.booting import SYSTEMD, are_booting, wait_for_boots
 from agent.summary.evidence import Evidence
 from agent.summary.problem_kinds import Kind
 from agent.summary.problems.ending_disks import longest_hook, when_it_ends, with_end_of_disk
 from agent.summary.problems.excluded_instances import unfenced
 from agent.summary.problems.handover import next_step, stays_out
 from agent.summary.problems.healing import awaiting_a_launch, may_get_no_successor
+from agent.summary.problems.terminations import holds_on
 from agent.summary.problems.volume_moves import of_move
 from agent.summary.steps import AGENTS, BEYOND_REPAIR, GROUP, doctor, if_late, wait
 from agent.summary.values import AgentState, EtcdState, HandoverPhase, OpenHandover, Problem, Role, Row, Summary
@@ -118,14 +120,14 @@ def _if_stalled(row: Row, summary: Summary, evidence: Evidence) -> Advice:
         return (repair(f"{check}. Do not terminate the instance: the quorum may rest on its vote", name),)
     if row.terminating:
         return _leaves(row, summary, evidence)
-    if any(hold.instance in (None, name) for hold in summary.holds or ()):
-        return (repair(f"{check}: the agents replace no member on hold", name),)
+    if holds := holds_on([name], summary, evidence):
+        return repair(f"{check}: the agents replace no member on hold", name), *map(steps.release, holds)
     if evidence.policy.replace_unhealthy and summary.handover is None:
         after = duration(evidence.policy.join_timeout)
         return (repair(f"{check}. After {after} the agents have it replaced, if no instance is launching", name),)
 
     # The agents will not have the instance replaced, so giving it up is left to the operator.
-    return repair(check, name), *_or_give_up(row, summary, evidence)
+    return repair(check, name), *_or_give_up(row, evidence)
 
 
 def _leaves(row: Row, summary: Summary, evidence: Evidence) -> Advice:
@@ -136,7 +138,7 @@ def _leaves(row: Row, summary: Summary, evidence: Evidence) -> Advice:
         return (wait(AGENTS, f"remove the member of {name}", evidence.policy, name),)
     # A group with a retention policy keeps an instance whose hook times out. So waiting for its end could be in vain.
     if evidence.may_be_retained(name):
-        return *steps.bring_back([row]), *_or_give_up(row, summary, evidence)
+        return *steps.bring_back([row]), *_or_give_up(row, evidence)
 
     # The instance's own agent does not run, and so does not complete the hook. The instance lasts until the hook times
     # out. With `replace_unhealthy` another agent may complete the hook earlier, unless the volume is kept.
@@ -146,9 +148,8 @@ def _leaves(row: Row, summary: Summary, evidence: Evidence) -> Advice:
 
     ends = wait(GROUP, f"terminate {name} {when}".rstrip(), evidence.policy, name, plus=longest_hook(name, evidence))
     # A group takes a terminating instance out of the load balancer. If all working voters are terminating too, clients
-    # have no target until a replacement joins. So offer to skip the hook, provided that the other voters are a quorum,
-    # and that no hold would keep the replacement from joining.
-    if summary.only_terminating_voters_work and _has_a_working_quorum(summary) and not steps.cluster_holds(summary):
+    # have no target until a replacement joins. So offer to skip the hook, provided that the other voters are a quorum.
+    if summary.only_terminating_voters_work and _has_a_working_quorum(summary):
         effect = "the other voters have every write, and a replacement can then join"
         return ends, terminate_hung(name, effect=effect, only_if="you cannot wait")
 
@@ -161,13 +162,11 @@ def _has_a_working_quorum(summary: Summary) -> bool:
     return sum(row.works for row in voters) >= quorum_of(len(voters))
 
 
-def _or_give_up(row: Row, summary: Summary, evidence: Evidence) -> Advice:
+def _or_give_up(row: Row, evidence: Evidence) -> Advice:
     """Return the last resort for a member that is beyond repair, to follow the steps that would repair it."""
     if row.unmanaged:
         remove = f"remove it with `etcd-asg-agent etcdctl member remove {row.member}`"
         return (repair(remove, row.instance, only_if=BEYOND_REPAIR),)
-    if steps.cluster_holds(summary):
-        return ()  # during a hold, the agents would not replace the member of a terminated instance
     # The effect promises a replacement only if nothing is known that could prevent one.
     effect = "" if may_get_no_successor(evidence) else "the group then replaces it"
     if evidence.may_be_retained(row.instance):
@@ -178,12 +177,12 @@ def _or_give_up(row: Row, summary: Summary, evidence: Evidence) -> Advice:
 def _silent(row: Row, summary: Summary, evidence: Evidence) -> tuple[str, Advice]:
     """Return the state of a member whose etcd does not answer, as the words that follow its name, and the advice."""
     name = row.instance
-    bring_back_or_give_up = (*steps.bring_back([row]), *_or_give_up(row, summary, evidence))
+    bring_back_or_give_up = (*steps.bring_back([row]), *_or_give_up(row, evidence))
 
     # An unmanaged member has no instance in the fleet, and no agent.
     if row.unmanaged and not row.started:
         begin = repair(f"start etcd on {name}, with the flags that `release` prints", name)
-        return "is unmanaged, and has not started", (begin, *_or_give_up(row, summary, evidence))
+        return "is unmanaged, and has not started", (begin, *_or_give_up(row, evidence))
     if row.unmanaged:
         return "is unmanaged, and silent", bring_back_or_give_up
 
@@ -193,6 +192,8 @@ def _silent(row: Row, summary: Summary, evidence: Evidence) -> tuple[str, Advice
         return state, _leaves(row, summary, evidence)
     if row.ec2 in _STOPPED:
         return f"is {row.ec2}, silent", bring_back_or_give_up
+    if row.booting_until is not None:
+        return "is booting, silent", (wait_for_boots([row]),)
     if not row.started:
         return _joining(row, evidence)  # the member has been added, but its etcd has never started
 
@@ -202,8 +203,7 @@ def _silent(row: Row, summary: Summary, evidence: Evidence) -> tuple[str, Advice
     # An older agent shares no view, so it is unknown what it waits for. A hold may be all that keeps it from repairing
     # its member, so the advice includes the end of each hold.
     if row.agent is AgentState.OLDER:
-        holds = (hold for hold in summary.holds or () if hold.instance in (None, name))
-        return "is silent", (*bring_back_or_give_up, *map(steps.release, holds))
+        return "is silent", (*bring_back_or_give_up, *map(steps.release, holds_on([name], summary, evidence)))
     # The agent is stuck or does not answer, so it cannot be relied on to repair its member.
     if row.agent not in (AgentState.STARTING, AgentState.RUNNING):
         return "is silent", bring_back_or_give_up
@@ -243,7 +243,7 @@ def _silent_beside_its_agent(
     surely_after_silence = (row.silent_since or summary.at) + CLOCK_SKEW + evidence.agents[name].clock_ahead
     if view is not None and view.etcd_answers and name != summary.instance and view.at > surely_after_silence:
         network = f"check the security groups, firewalls and routes between {name} and the others, for etcd's ports"
-        advice = (repair(network, name), *_or_give_up(row, summary, evidence))
+        advice = (repair(network, name), *_or_give_up(row, evidence))
         return f"runs etcd, but is cut off from {summary.instance}", advice
 
     # While the fleet hands the cluster over, an agent that has lost its data does not join again. Its member stays
@@ -282,20 +282,24 @@ def of_size(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     staying = [row for row in summary.members if not row.terminating and not row.unmanaged]
     excluded = unfenced(evidence)
     non_voters = [row for row in staying if row.role in (Role.LEARNER, Role.NONE) and row.instance not in excluded]
-    joining = [row for row in non_voters if row.agent is not AgentState.DOWN]
+    booting = [row for row in non_voters if row.booting_until is not None]
+    joining = [row for row in non_voters if row.agent is not AgentState.DOWN and row not in booting]
 
-    # Advise by the most promising instance: one whose agent will join, or else one whose agent is down. If there is no
-    # such instance, the advice stays empty here, and `awaiting_a_launch` fills it in at the end.
+    # Advise by the most promising instance: one whose agent will join, one that boots, or else one whose agent is down.
+    # If there is no such instance, the advice stays empty here, and `awaiting_a_launch` fills it in at the end.
     advice: Advice = ()
     if joining:
         advice = (wait(AGENTS, "add the missing voters", evidence.policy),)
+    elif booting and not summary.moving:
+        advice = (wait_for_boots(booting),)
     elif non_voters:
         first = non_voters[0].instance
-        # An agent may be down only because its instance still boots, or waits for a kept volume that is moving.
+        # An agent may be down only because its instance waits for a kept volume that is moving, which can take longer
+        # than a boot. An older agent's listing does not even say when an instance was launched.
         if _has_booted(non_voters[0], summary, evidence) and not summary.moving:
             advice = (steps.start_agent(first),)  # systemd does not restart an agent that refuses its settings
         else:
-            starts = wait("systemd", f"start the agent on {first}", evidence.policy, first)
+            starts = wait(SYSTEMD, f"start the agent on {first}", evidence.policy, first)
             advice = (starts, if_late(steps.start_agent(first)))
 
     # etcd allows one learner at a time. While `release` has added an unmanaged learner, no agent can join until that
@@ -310,7 +314,10 @@ def of_size(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     whose = "group" if summary.voters.unmanaged else "cluster"
     wanted = counted(summary.voters.wanted or 0, "wanted voter")
     what = f"the {whose} has {summary.voters.present - summary.voters.unmanaged} of {wanted}"
-    what += f", and {joining[0].instance} is joining" if joining and not _keeps_exiting(joining[0], evidence) else ""
+    if joining and not _keeps_exiting(joining[0], evidence):
+        what += f", and {joining[0].instance} is joining"
+    elif booting:
+        what += f", and {are_booting([row.instance for row in booting])}"
     problem = Kind.LACKS_VOTERS.problem(what)
     yield problem.advising(*advice) if advice else awaiting_a_launch(problem, evidence)
 
@@ -352,9 +359,10 @@ def _start_safely(stopped: list[str], excluded: set[str]) -> Iterator[Step]:
     if names := [name for name in stopped if name in excluded]:
         yield repair(
             f"keep {' and '.join(names)} stopped until the bucket can be reached from there, or an excluded member "
-            "may serve the replaced data again. Then start each to let it rejoin, or terminate it for a replacement",
+            "may serve the replaced data again. Then start each to let it rejoin",
             *names,
         )
+        yield terminate(*names, only_if="you want a replacement instead")
 
 
 def of_groups(summary: Summary, evidence: Evidence) -> Iterator[Problem]:

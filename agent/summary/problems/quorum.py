@@ -6,7 +6,8 @@ If the members have lost their quorum, the advice is the first of these that app
 2. The recovery waits for kept volumes: wait for their instances, or help them along.
 3. The loss is proven: wait for the recovery.
 4. Only an operator can go on: bring the missing instances back, or give them up as a last resort.
-5. Otherwise wait: the agents restart etcd, form the cluster, or prove the loss.
+5. Members are booting: wait for their agents.
+6. Otherwise wait: the agents restart etcd, form the cluster, or prove the loss.
 
 The module uses these words:
 
@@ -33,12 +34,14 @@ from agent.model.decision.reasons import Reason
 from agent.model.etcd.cluster import MemberStatus, quorum_of
 from agent.model.units import timestamp
 from agent.summary import steps
+from agent.summary.booting import are_booting, wait_for_boots
 from agent.summary.evidence import Evidence
 from agent.summary.problem_kinds import Kind
 from agent.summary.problems.ending_disks import longest_hook, when_it_ends
 from agent.summary.problems.excluded_instances import unfenced
 from agent.summary.problems.members import lockouts
 from agent.summary.problems.replaced_members import is_replaced
+from agent.summary.problems.terminations import holds_on
 from agent.summary.steps import AGENTS, GROUP, wait
 from agent.summary.values import AgentState, EtcdState, Health, Problem, Role, Row, Summary, Volume
 from agent.summary.views import AgentView
@@ -74,17 +77,15 @@ def of_quorum(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
         what = f"the members have a quorum, but {summary.instance} has not reached it"
         problem = Kind.READ_UNREACHABLE.problem(what, since=summary.no_quorum_since)
         yield problem.advising(steps.doctor(summary.instance))
-    elif summary.health is Health.UNKNOWN:
+    elif summary.outage is None:  # the health is UNKNOWN
         what = f"{summary.instance} cannot tell whether the members have a quorum"
         ask = repair(f"ask another instance, and run `etcd-asg-agent doctor` on {summary.instance}", summary.instance)
         yield Kind.QUORUM_UNKNOWN.problem(what).advising(ask)
     else:
-        # The outage dates from when the first agent noticed it. Leave out a time from before a quorum last answered
-        # this instance: that agent may only have been cut off.
-        confirmed_at = summary.members_confirmed_at
-        noticed = (view.no_quorum_since for view in evidence.views if view.no_quorum_since is not None)
-        of_this_outage = (at for at in noticed if confirmed_at is None or at >= confirmed_at)
-        yield from _without_quorum(summary, evidence, lost_at=min([summary.no_quorum_since, *of_this_outage]))
+        # If no agent is left that saw the loss, the sentence ends in "no leader at least since 10:00 UTC".
+        for problem in _without_quorum(summary, evidence, lost_at=summary.outage.at):
+            is_exact = summary.outage.was_seen or problem.since is None
+            yield problem if is_exact else problem.reworded(f"{problem.headline} at least", problem.detail)
 
 
 # ---- Completing the verdict's advice
@@ -204,21 +205,33 @@ def _why_no_leader(summary: Summary, evidence: Evidence, lost_at: datetime) -> P
     # The problem, and what the agents do about it by themselves.
     head = evidence.facts.generation
     policy = evidence.policy
+    booting = _booting(summary, evidence)
+    boots = f", and {are_booting([row.instance for row in booting])}" if booting else ""
     if head is None or head.formed:
-        problem = Kind.NO_QUORUM.problem(f"{_damage(evidence)}{answering(summary)}; no leader", since=lost_at)
+        problem = Kind.NO_QUORUM.problem(f"{_damage(evidence)}{answering(summary)}{boots}; no leader", since=lost_at)
         by_agents = wait(AGENTS, "restart etcd, or recover once the loss is proven", policy)
     elif head.number <= 1:
         kind = Kind.FORMING if head.number else Kind.ASSEMBLING  # 0: there is no record yet
-        problem = kind.problem("the cluster has not formed yet")
+        problem = kind.problem(f"the cluster has not formed yet{boots}")
         by_agents = wait(AGENTS, "form it once the group's instances are up", policy, plus=policy.founding_grace)
     else:
-        problem = Kind.FORMING.problem(f"recovering into generation {head.number}; no leader", since=lost_at)
+        problem = Kind.FORMING.problem(f"recovering into generation {head.number}{boots}; no leader", since=lost_at)
         by_agents = wait(AGENTS, f"restore the data on most members of generation {head.number}", policy)
 
     # Advise the wait only if no operator is needed.
     if for_an_operator := _for_an_operator(summary, evidence):
         return problem.advising(*for_an_operator)
+
+    # The agents' wait allows for the boot of a new instance. A member's boot may end the outage without them.
+    if members := [row for row in booting if row.member is not None]:
+        return problem.advising(wait_for_boots(members))
     return _with_timer(problem, evidence, lost_at) or problem.advising(by_agents)
+
+
+def _booting(summary: Summary, evidence: Evidence) -> list[Row]:
+    """Return the instances that are booting. An excluded one is left out, because it is not meant to come back."""
+    excluded = unfenced(evidence) | evidence.excluded
+    return [row for row in summary.members if row.booting_until is not None and row.instance not in excluded]
 
 
 def _for_older_agents(evidence: Evidence) -> Advice:
@@ -400,7 +413,7 @@ def _for_an_operator(summary: Summary, evidence: Evidence) -> Advice:
     if not missing and not _in_handover(summary, evidence):
         return _way_out(evidence)
 
-    ways_back = _steps_to_revive(missing, unfenced(evidence))
+    ways_back = _steps_to_revive(missing, summary, evidence)
 
     # The others may have a quorum without this instance. Terminating them would then destroy a working cluster.
     if _may_be_cut_off(summary):
@@ -412,9 +425,6 @@ def _for_an_operator(summary: Summary, evidence: Evidence) -> Advice:
 
     if _in_handover(summary, evidence):
         return _steps_in_handover(ways_back, summary, evidence)
-    if steps.cluster_holds(summary):
-        return ways_back  # no agent would recover after a termination
-
     return *ways_back, _termination(missing, summary, evidence)
 
 
@@ -469,17 +479,20 @@ def _termination(missing: Sequence[Row], summary: Summary, evidence: Evidence) -
     return terminate(*names, effect="the agents then recover", only_if=broken, may_lose_writes=True)
 
 
-def _steps_to_revive(missing: Sequence[Row], excluded: set[str]) -> Advice:
+def _steps_to_revive(missing: Sequence[Row], summary: Summary, evidence: Evidence) -> Advice:
     """Return the steps that bring the missing instances back.
 
-    The instances in `excluded` get a step that gives them up again instead.
+    An instance that was excluded earlier gets a step that gives it up again instead.
     """
+    excluded = unfenced(evidence)
     ways_back = steps.bring_back(row for row in missing if row.instance not in excluded)
 
     # An instance that was excluded from the replaced generation is not started: it might serve that generation again.
     if names := [row.instance for row in missing if row.instance in excluded]:
-        again = f"terminate {' and '.join(names)}, or run `recover --exclude` again: an exclusion holds for one loss"
-        return *ways_back, repair(again, *names)
+        again = f"run `recover --exclude` again for {' and '.join(names)}"
+        if not holds_on(names, summary, evidence):
+            again = f"terminate {' and '.join(names)}, or run `recover --exclude` again"
+        return *ways_back, repair(f"{again}: an exclusion holds for one loss", *names)
     return ways_back
 
 
@@ -529,4 +542,5 @@ def _may_be_cut_off(summary: Summary) -> bool:
     """
     voters = [row for row in summary.members if row.votes]
     silent = [voter for voter in voters if voter.etcd is EtcdState.SILENT and voter.agent is AgentState.UNKNOWN]
-    return sum(row.ec2 in (None, InstanceState.RUNNING) for row in silent) >= quorum_of(len(voters))
+    unexplained = [row for row in silent if row.ec2 in (None, InstanceState.RUNNING) and row.booting_until is None]
+    return len(unexplained) >= quorum_of(len(voters))

@@ -18,11 +18,11 @@ from datetime import datetime, timedelta
 from agent.model.aws.fleet import UP
 from agent.model.bucket.generation import ADOPTED, REWRITTEN
 from agent.model.bucket.notice import Notice
-from agent.model.decision.advice import Do, Step, repair
+from agent.model.decision.advice import Do, repair
 from agent.model.etcd.risky_flags import RISKS
 from agent.model.known import UnknownReason
 from agent.model.settings.combinations import Feature, clash
-from agent.model.units import counted, timestamp
+from agent.model.units import counted
 from agent.summary import steps
 from agent.summary.evidence import Evidence
 from agent.summary.foreign_advice import unconfirmed
@@ -48,6 +48,7 @@ from agent.summary.problems.etcd_version import of_untested_etcd
 from agent.summary.problems.excluded_instances import of_excluded
 from agent.summary.problems.handover import next_step
 from agent.summary.problems.healing import of_healing, with_repairs_first
+from agent.summary.problems.lost_writes import after_recovery
 from agent.summary.problems.new_clients import of_new_clients
 from agent.summary.problems.no_certificate import of_notices
 from agent.summary.problems.quorum import of_quorum, with_ways_back
@@ -63,7 +64,7 @@ from agent.summary.values import (
     Problem,
     Summary,
 )
-from agent.summary.views import Cause, Generation
+from agent.summary.views import Cause
 from agent.summary.wording import LABELS, answering, label, listed, since, without_problems
 
 NEW_FOR = timedelta(hours=1)
@@ -71,8 +72,6 @@ NEW_FOR = timedelta(hours=1)
 
 A_YEAR = 365 * 86400
 """In seconds. It bounds a duration that another agent states, so that subtracting it from a time cannot overflow."""
-
-NOTHING_LOST = "No acknowledged write was lost: the recovery had the kept volume of every voter."
 
 
 def with_verdict(summary: Summary, evidence: Evidence, before: Summary | None) -> Summary:
@@ -434,7 +433,7 @@ def _outages(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
 
         what = f"{listed(list(outages))} cannot read {service}"
         detail = "; ".join(filter(None, (longest.detail, f"an agent needs {service} to {needed_to}")))
-        fix = repair(f"run `etcd-asg-agent doctor` on {name}, and terminate no member until this is fixed", *outages)
+        fix = repair(f"run `etcd-asg-agent doctor` on {name}, and {steps.TERMINATE_NONE} until this is fixed", *outages)
         kind = Kind.of_failed_read(longest.reason)
         yield kind.problem(what, detail, instances=outages, since=began, degrades=degrades).advising(fix)
 
@@ -508,35 +507,5 @@ def _new_generation(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
         if head.began_empty:
             what = f"generation {head.number} began empty"
         problem = Kind.NEW_GENERATION.problem(what, since=head.created_at, degrades=False)
-        step = _after_recovery(head, summary.at)
+        step = after_recovery(head, summary.at)
         yield replace(problem, todo=step) if isinstance(step, str) else problem.advising(step)
-
-
-def _after_recovery(head: Generation, now: datetime) -> Step | str:
-    """Return the step in which the operator checks for lost writes, or a sentence on why there is nothing to check.
-
-    Only a step makes the problem raise the CloudWatch alarm. The first case that applies decides.
-    """
-    if head.began_empty:
-        restore = "restore one of `etcd-asg-agent snapshot list` with `etcd-asg-agent recover --from NAME`"
-        return repair(f"write it again, or {restore}", only_if="clients had stored data")
-    if head.wholly_lost:
-        # This is the number of the previous generation, of which the agents found no data. They restored older data.
-        took_writes = f"generation {head.wholly_lost} took writes"
-        return repair("all are lost: it left no usable snapshot or disk", only_if=took_writes)
-    if head.had_every_volume:
-        return NOTHING_LOST
-    if head.chosen_revision is not None:
-        return f"As requested, `recover --at` went back to revision {head.chosen_revision}, and undid later writes."
-    if head.replay is not None and head.replay.ended_early:
-        return repair(
-            "check which writes were lost: the log archive was not replayed to its end, and `history` says why"
-        )
-    if head.passed_over:
-        return repair("check which writes were lost: some data was skipped, and `history` says which and why")
-    if head.backup_at is not None:
-        return repair(f"check whether writes were lost: the restored backup is of {timestamp(head.backup_at, now)}")
-
-    # The generation began with a surviving member's disk, or the time of its backup is unknown.
-    outage_at = head.outage_at or head.created_at or now
-    return repair(f"check whether the last writes before {timestamp(outage_at, now)} were lost")

@@ -48,19 +48,17 @@ def of_move(row: Row, volume: Volume, summary: Summary, evidence: Evidence) -> P
     # `awaits_hook_timeout`: the volume is on a terminating instance whose agent does not complete the hook. At the
     # timeout, a group may retain that instance instead of terminating it, and the volume would then never move.
     if awaits_hook_timeout(volume, summary) and evidence.may_be_retained(row.instance):
-        advice = _if_retained(advice, row, summary)
+        advice = _if_retained(advice, row)
     what = f"the member of {row.instance} is moving with {volume.volume} {state}"
     return Kind.VOLUME_MOVES.problem(what, since=row.silent_since).advising(*advice)
 
 
-def _if_retained(advice: Advice, row: Row, summary: Summary) -> Advice:
+def _if_retained(advice: Advice, row: Row) -> Advice:
     """Return the advice for a volume whose old instance has no agent, and is retained by its group or may be.
 
     The volume stays on that instance until an operator terminates it. If the group has retained the instance, the
     termination replaces `advice`. If it only may do so, the termination is added with that condition.
     """
-    if holds := steps.cluster_holds(summary):
-        return tuple(map(steps.release, holds))  # no termination is advised during a hold
     effect = f"that releases {row.volume}, with its data"
     if row.lifecycle == RETAINED:
         return (terminate(row.instance, effect=f"its group has retained it, and only {effect}"),)

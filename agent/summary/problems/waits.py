@@ -9,6 +9,8 @@ Each wait gets a deadline (its *end*), and gives way to other advice in these ca
 - The cluster is on hold, or needs an operator for something else.
 - An agent keeps failing at a step of the repair.
 - The deadline has passed. The agents share how long they have waited, so the restart of an agent does not extend it.
+
+The wait for a boot brings its own deadline, and no hold delays it.
 """
 
 from __future__ import annotations
@@ -20,6 +22,7 @@ from datetime import timedelta
 from agent.model.decision.advice import Advice, Do, Step
 from agent.model.units import duration
 from agent.summary import steps
+from agent.summary.booting import is_for_a_boot
 from agent.summary.evidence import Evidence
 from agent.summary.problem_kinds import Kind
 from agent.summary.values import Awaited, Problem, Summary
@@ -81,7 +84,8 @@ def _instead_of_waiting(others: Sequence[Problem], waits: Mapping[Problem, Step]
     """Return what the operator has to do before any wait can end, or no step."""
     # A hold counts if it is on the whole cluster (its instance is None), or on an instance that a wait names. Holds
     # that have not been read count as none.
-    concerned = {None, *(name for step in waits.values() for name in step.instances)}
+    pausable = [step for step in waits.values() if not is_for_a_boot(step)]
+    concerned = {name for step in pausable for name in (None, *step.instances)}
     holds = tuple(steps.release(hold) for hold in summary.holds or () if hold.instance in concerned)
 
     # `others` advise no wait, so they need an operator. The first of them that degrades the cluster gives the advice.
@@ -116,6 +120,9 @@ def _awaited(subjects: Sequence[str], evidence: Evidence, before: Summary | None
 
 def _with_end(problem: Problem, wait: Step, awaited: Awaited, summary: Summary, evidence: Evidence) -> Problem:
     """Return the problem with the deadline of its `wait` or, once that has passed, with other advice in its place."""
+    if is_for_a_boot(wait):
+        return problem  # past its deadline, the instance no longer counts as booting
+
     waited = timedelta(seconds=awaited.seconds)
     limit = timedelta(seconds=wait.seconds or 0)
     if waited <= limit:

@@ -10,7 +10,7 @@ import pytest
 from agent.decide.recovery.turns import TURN
 from agent.model.aws.archived_objects import Archived
 from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader, ListedChunk, UnreadEnd
-from agent.model.bucket.snapshot import Manifest
+from agent.model.bucket.snapshot import Manifest, Rescued
 from agent.model.decision.actions import AlertOperator, CreateGeneration
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.decision.tasks import FetchSource, ReplayArchive, RescueLog, TakeSnapshot, TaskEnded, TaskRunning
@@ -18,6 +18,7 @@ from agent.model.etcd.members import LogEnd, LogPosition
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from tests.kit.examples.cluster import (
+    MEMBERS,
     NOW,
     POSITION,
     THROTTLED,
@@ -238,6 +239,12 @@ class TestFailures:
         made = replace(exact, replayed=replace(exact.replayed, doubt="entry 9 is refused"))
         created = next_of(with_newest(lost_with_archive(E), made).seeing(disk=fetched(made)))
         assert created.provenance.replay_doubt == "entry 9 is refused"
+
+    @pytest.mark.parametrize("was_rescued", [True, False])
+    def test_a_stored_rescue_is_recorded_as_one(self, was_rescued: bool) -> None:
+        made = replace(manifest(), rescued=Rescued(A, MEMBERS[A], POSITION) if was_rescued else None)
+        example = with_newest(lost_with_archive(E), made).seeing(log_archive=None, disk=fetched(made))
+        assert bool(next_of(example).provenance.from_a_rescue) == was_rescued
 
     def test_damage_at_the_end_is_recorded(self) -> None:
         example = lost_with_archive().seeing(

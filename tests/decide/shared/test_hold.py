@@ -8,12 +8,14 @@ from typing import Any
 
 import pytest
 
+from agent.decide.shared.hold import first_allowed
 from agent.loop.facts import Reads, facts_to_read
 from agent.loop.rounds import pause_after
 from agent.model.aws.fleet import Fleet, Group, InstanceState, Transition
 from agent.model.bucket.snapshot import Rescued
 from agent.model.decision import actions
-from agent.model.decision.reasons import Blocker
+from agent.model.decision.advice import Step, repair, terminate
+from agent.model.decision.reasons import Blocker, Reason
 from agent.model.decision.tasks import RescueLog, RestoreTest, TakeSnapshot
 from agent.model.etcd.cluster import Alarm, AlarmKind
 from agent.model.hold import Hold
@@ -239,3 +241,10 @@ def test_a_joining_member_does_not_start() -> None:
     empty = Disk(cluster.identity(D, Stage.JOINING), Data.EMPTY)
     example = held(cluster.an_added_learner(D)).seeing(disk=empty, process=EtcdStopped())
     assert not isinstance(example.action, actions.StartEtcd)
+
+
+@pytest.mark.parametrize(("step", "warns"), [(terminate(A), True), (repair("check the disk"), False)])
+def test_an_alert_on_hold_orders_no_termination(step: Step, warns: bool) -> None:
+    alert = actions.Decision(actions.AlertOperator.advising(Reason.UNFIT_INSTANCE, step), "its etcd cannot run")
+    allowed = first_allowed(HELD, iter([alert]), Disk(None, Data.ABSENT), None)
+    assert allowed.action.hint.startswith("Terminate no instance while the hold lasts.") == warns

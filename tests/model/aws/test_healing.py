@@ -100,7 +100,13 @@ def test_what_was_not_read_is_unknown(seen, parts):
 def test_processes_are_resumed_only_if_no_instance_would_be_terminated(members_are_well, unwell, resumes):
     seen = with_group(suspended=frozenset({"HealthCheck"}), unwell=unwell)
     (finding,) = findings(seen, members_are_well=members_are_well)
-    assert ("resume" in finding.fix) == resumes
+    assert ("resume-processes" in finding.fix) == resumes
+
+
+def test_a_serving_member_that_is_marked_as_unhealthy_gets_a_way_out():
+    seen = with_group(suspended=frozenset({"ReplaceUnhealthy"}), unwell=("i-1",))
+    (finding,) = findings(seen, members_are_well=True)
+    assert "`aws autoscaling set-instance-health --instance-id i-1 --health-status Healthy`" in finding.fix
 
 
 def test_a_shared_template_is_named_once_and_before_a_milder_finding():

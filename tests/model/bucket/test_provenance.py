@@ -27,7 +27,9 @@ STORED = {
     "proven_at": AT,
     "excluded": [],
     "passed_over": ["a snapshot"],
-    "log_archive": {"off": True, "replayed_until": AT, "stopped": "", "doubt": "entry 9 is refused"},
+    "log_archive": {"off": True, "replayed_until": AT, "stopped": "", "doubt": "entry 9 is refused"}
+    | {"term": 2, "index": 9, "at": AT},
+    "from_a_rescue": True,
     "by": "ada",
     "why": "",
     "proof": {"generation": 1},

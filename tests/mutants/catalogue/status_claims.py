@@ -28,6 +28,12 @@ MUTANTS = (
         returns("waits._instead_of_waiting", "()"),
     ),
     Mutant(
+        "a-termination-on-hold",
+        "Status says to terminate an instance whose disk an operator keeps with a hold.",
+        "test_an_agents_alert_terminates_nothing_on_hold",
+        returns("terminations.holds_on", "[]"),
+    ),
+    Mutant(
         "a-stopped-instance-needs-a-repair",
         "Status sends the operator to look for a fault, and the instance only has to be started.",
         "test_following_status_ends_the_outage",

@@ -24,7 +24,7 @@ from agent.telemetry.recovery import judge
 from tests.simulation.simulator.fakes.fake_archive import SimChunks
 from tests.simulation.simulator.fakes.fake_bucket import S3Session
 from tests.simulation.simulator.fakes.fake_services import SimCloud
-from tests.simulation.simulator.promises import consistent_status
+from tests.simulation.simulator.promises import advice_promises, consistent_status
 
 if TYPE_CHECKING:
     from tests.simulation.simulator.agents import Agent
@@ -55,6 +55,7 @@ class Status:
         summary = self.summariser.refresh(replace(ask, chunks=chunks, copy=self.copy), watched=watched)
         if summary is not None:
             consistent_status.check(summary)
+            advice_promises.check(self.agent.sim, summary)
         if summary is not None and summary.backups.vanished is not None:
             self.agent.sim.promises.said_vanished.add(summary.backups.vanished.example)
         return summary

@@ -1,4 +1,4 @@
-"""After a recovery, status says from when writes may be missing."""
+"""After a recovery, status says between which times writes may be missing."""
 
 from dataclasses import replace
 from datetime import timedelta
@@ -8,20 +8,37 @@ import pytest
 from agent.model.bucket.generation import Cause, SourceSnapshot
 from agent.model.bucket.provenance import Provenance, UsedReport
 from agent.model.bucket.snapshot import MANIFEST
+from agent.model.etcd.members import LogPosition
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import NOW, A, B, C
 
 EARLIER = NOW - timedelta(minutes=2)
-REPORTS = {A: UsedReport(member_id="a", leaderless_since=EARLIER)}
+REPORTS = {A: UsedReport(member_id="a", leaderless_since=NOW - timedelta(minutes=1), position=LogPosition(7, 900, 900))}
+UNKNOWN = "before 12:00:00 UTC. How far back is unknown."
+BY_A_CHUNK = "between 11:58:00 UTC and 12:00:00 UTC. If the log archive was behind, look further back."
+
+
+def archive_up_to(term: int, index: int) -> Provenance:
+    return Provenance(reports=REPORTS, archive_term=term, archive_index=index, archived_at=EARLIER)
 
 
 @pytest.mark.parametrize(
     ("source", "noted", "said"),
     [
-        ("snapshot", Provenance(), "the restored backup is of 11:55:00 UTC."),
-        ("snapshot", Provenance(replayed_until=EARLIER), "the restored backup is of 11:58:00 UTC."),
-        ("survivor i-a", Provenance(reports=REPORTS), "the last writes before 11:58:00 UTC were lost."),
-        ("operator", Provenance(), "the last writes before 12:00:00 UTC were lost."),
+        ("snapshot", Provenance(), "Check whether writes were lost between 11:55:00 UTC and 12:00:00 UTC."),
+        ("snapshot", Provenance(replayed_until=EARLIER), BY_A_CHUNK),
+        ("snapshot", Provenance(from_a_rescue=True), UNKNOWN),
+        (
+            "snapshot",
+            Provenance(passed_over=["a disk"]),
+            "between 11:55:00 UTC and 12:00:00 UTC: some data was skipped",
+        ),
+        ("snapshot", Provenance(excluded=[C]), "If an old member still served then, its later writes are lost too."),
+        ("survivor i-a", Provenance(reports=REPORTS), UNKNOWN),
+        ("survivor i-a", archive_up_to(7, 900), BY_A_CHUNK),
+        ("survivor i-a", archive_up_to(7, 901), UNKNOWN),
+        ("survivor i-a", archive_up_to(8, 850), UNKNOWN),
+        ("operator", Provenance(), f"{UNKNOWN} If an old member still served then"),
         ("operator", Provenance(point={"revision": 7}), "As requested, `recover --at` went back to revision 7"),
     ],
 )

@@ -65,8 +65,9 @@ def test_while_the_hook_waits_the_volume_may_still_be_handed_over(three) -> None
 def test_under_a_hold_no_termination_is_advised(either, lifecycle) -> None:
     either.aws.put(Hold("alice", "keep-a-disk", NOW))
     retains_c(either, lifecycle)
-    (step,) = either.summary().advice
-    assert step.do != "terminate"
+    advice = either.summary().advice
+    assert "terminate" not in [step.do for step in advice]
+    assert advice[-1].command == ("etcd-asg-agent", "hold", "off")
 
 
 @in_either_state

@@ -136,7 +136,7 @@ def test_a_hold_is_stated_and_changes_the_advice_but_does_not_degrade(scene: Sce
 def test_on_hold_the_advice_is_not_to_terminate(scene: Scene) -> None:
     scene.aws.put(Hold("anna", "moving", NOW))
     scene.loses(C)
-    assert [each.do for each in scene.summary().advice] == ["start"]
+    assert [(each.do, each.command[1:]) for each in scene.summary().advice] == [("start", ()), ("run", ("hold", "off"))]
     scene.loses(A)
     s = scene.summary()
     assert s.todo.startswith(f"{START_C} Bring back i-a: check for a hang, the disk and the network.")
@@ -370,7 +370,7 @@ def test_a_new_instance_shows_the_recovery_with_the_reported_members() -> None:
     scene.answers = {A: ex.status(A, leader=None)}
     scene.plays(example)
     s = scene.summary(D, watched=False)
-    assert s.verdict == "No quorum: recovering from the loss of the majority; no leader since 11:59:00 UTC (60 s)."
+    assert s.verdict.endswith("recovering from the loss of the majority; no leader at least since 11:59:00 UTC (60 s).")
     assert ([each.instance for each in s.members if each.member], s.members_confirmed_at) == ([A, B, C], None)
     scene.passes(5)
     scene.plays(example.seeing(head=ex.next_record(), formed=None, snapshots=ex.TIMEOUT))

@@ -6,6 +6,7 @@ No moto operation is called here. A state that differs from the one last written
 from __future__ import annotations
 
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from typing import Any
 
 from agent.lab.spec import Pace
@@ -42,6 +43,8 @@ class StateTransitions:
         transition = self._transitions.get(instance.id)
         shown = str(instance.state)
         if transition is None or shown != transition.written:
+            if transition is not None and (transition.goal, shown) == ("stopped", "running"):
+                instance.launch_time = datetime.now(UTC).replace(tzinfo=None)  # in EC2 a start is a launch too
             transition = _Transition(INTERMEDIATE.get(shown, shown), shown, now + _delay(shown, pace))
             self._transitions[instance.id] = transition
         if now >= transition.due and transition.written != transition.goal:

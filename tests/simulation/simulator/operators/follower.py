@@ -137,7 +137,7 @@ class Follower:
             return
         if self.sim.now - self._calm_since < AGE_OF_FACTS:
             self.met.add("a wait rests on facts from before the last fault or step")
-        elif self.repairs.hidden():
+        elif self.repairs.hidden() or self.repairs.only_seems_to_boot(summary):
             self.met.add("a wait meets a fault that no read has shown")
         else:
             self.met.add("advice: wait")

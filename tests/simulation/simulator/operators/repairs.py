@@ -11,6 +11,7 @@ from agent.model.decision.advice import Step
 from agent.model.etcd.cluster import STOP_ALARM
 from agent.model.host.certificates import Authorities
 from agent.model.ids import MemberId
+from agent.summary.values import Summary
 from tests.simulation.scenes.scenarios import lose, restore_archived
 from tests.simulation.simulator.kept import KeptSim
 from tests.simulation.simulator.logs import Lineage
@@ -33,6 +34,11 @@ class Repairs:
         on_a_machine = any(_is_faulty(each) or _is_unfit(each) for each in self._machines())
         on_its_way = any(each.hangs or each.disk_fails or _is_unfit(each) for each in self._moving_disks())
         return has_alarm or seems_to_boot or on_a_machine or on_its_way
+
+    def only_seems_to_boot(self, summary: Summary) -> bool:
+        """Return whether an instance is said to boot although its agent was stopped. Both look alike."""
+        booting = {row.instance for row in summary.members if row.booting_until is not None}
+        return any(each.id in booting and self._lacks_its_process(each) for each in self._machines())
 
     def lasting(self) -> bool:
         """Return whether any fault lasts that an operator has to end."""

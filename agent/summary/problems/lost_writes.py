@@ -1,0 +1,67 @@
+"""Says after a recovery which writes may be lost. `intake/lost_writes.py` reads the facts from the record.
+
+The advice names two times, between which the lost writes were acknowledged. Both are limits, not estimates:
+
+- The first is the time up to which the restored data is known to have the writes. It may be unknown.
+- The second is the creation of the new record. The time at which a survivor lost its leader would be closer, but that
+  member may have been cut off from a quorum that went on serving.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+
+from agent.model.decision.advice import Step, repair
+from agent.model.units import timestamp
+from agent.summary.views import Generation
+
+NOTHING_LOST = "No acknowledged write was lost: the recovery had the kept volume of every voter."
+
+
+def after_recovery(head: Generation, now: datetime) -> Step | str:
+    """Return the step in which the operator checks for lost writes, or a sentence on why there is nothing to check.
+
+    Only a step makes the problem raise the CloudWatch alarm. The first case that applies decides.
+    """
+    if head.began_empty:
+        restore = "restore one of `etcd-asg-agent snapshot list` with `etcd-asg-agent recover --from NAME`"
+        return repair(f"write it again, or {restore}", only_if="clients had stored data")
+    if head.wholly_lost:
+        # This is the number of the previous generation, of which the agents found no data. They restored older data.
+        took_writes = f"generation {head.wholly_lost} took writes"
+        return repair("all are lost: it left no usable snapshot or disk", only_if=took_writes)
+    if head.had_every_volume:
+        return NOTHING_LOST
+    if head.chosen_revision is not None:
+        return f"As requested, `recover --at` went back to revision {head.chosen_revision}, and undid later writes."
+
+    period, doubts = _period(head, now)
+    which = f"check which writes were lost {period}"
+    if head.replay is not None and head.replay.ended_early:
+        check = f"{which}: the log archive was not replayed to its end, and `history` says why"
+    elif head.passed_over:
+        check = f"{which}: some data was skipped, and `history` says which and why"
+    else:
+        check = f"check whether writes were lost {period}"
+    return repair(". ".join((check, *doubts)))
+
+
+def _period(head: Generation, now: datetime) -> tuple[str, list[str]]:
+    """Return the period of the loss as a phrase, and a sentence for each way in which the loss may reach beyond it."""
+    # A printed time is rounded down, which would leave out the last writes.
+    end = timestamp((head.created_at or now) + timedelta(microseconds=999_999), now)
+
+    # A chunk has only the time at which it was shipped, and its last write may be older.
+    # An older agent's fact does not say whether `backup_at` is a chunk's time, but it tells of any replay.
+    start = max(filter(None, (head.backup_at, head.archived_at)), default=None)
+    is_of_a_chunk = head.replay is not None or start == head.archived_at
+    if start is None:
+        period, doubts = f"before {end}", ["How far back is unknown"]
+    else:
+        period = f"between {timestamp(start, now)} and {end}"
+        doubts = ["If the log archive was behind, look further back"] if is_of_a_chunk else []
+
+    # Only the agents' proof shows that the old members had stopped. Any other serves until it reads the new record.
+    if head.cause != "quorum-lost" or head.excluded:
+        doubts.append("If an old member still served then, its later writes are lost too")
+    return period, doubts

@@ -1,0 +1,67 @@
+"""Withdraws the advice to terminate an instance that is to be left alone. It applies to every problem of a summary.
+
+- **A hold** says that an operator works on the cluster or on that instance. On hold, the agents would not replace a
+  terminated member either. The step that ends the hold takes the termination's place, so the advice still leads on.
+- **Another problem** may say to terminate no member, because no replacement could join. While the cluster has a
+  quorum, no member has to be given up before that problem is fixed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+
+from agent.model.decision.advice import Advice, Do, Step, in_words
+from agent.summary import steps
+from agent.summary.evidence import Evidence
+from agent.summary.values import ActiveHold, Summary
+
+
+def holds_on(instances: Iterable[str], summary: Summary, evidence: Evidence) -> list[ActiveHold]:
+    """Return the holds that apply to any of these instances: the cluster's, and those of their own tags."""
+    # `summary.holds` lacks the tag of a stopped instance, which pauses no agent. That instance is on hold all the same.
+    machines = map(evidence.machine, instances)
+    return [*steps.cluster_holds(summary), *(machine.hold for machine in machines if machine and machine.hold)]
+
+
+def without_unwanted_terminations(summary: Summary, evidence: Evidence) -> Summary:
+    """Return the summary in which no step terminates an instance that is to be left alone."""
+    problems = tuple(
+        problem
+        if (advice := _allowed(problem.advice, summary, evidence)) == problem.advice
+        else problem.advising(*advice)
+        for problem in summary.problems
+    )
+
+    # The summary's own advice may have more steps than its first problem.
+    advice = _allowed(summary.advice, summary, evidence)
+    todo = summary.todo if advice == summary.advice else in_words(advice)
+    return replace(summary, problems=problems, advice=advice, todo=todo)
+
+
+def _allowed(advice: Advice, summary: Summary, evidence: Evidence) -> Advice:
+    if all(step.do is not Do.TERMINATE for step in advice):
+        return advice
+    return tuple(dict.fromkeys(allowed for step in advice for allowed in _in_place_of(step, summary, evidence)))
+
+
+def _in_place_of(step: Step, summary: Summary, evidence: Evidence) -> Iterator[Step]:
+    """Yield the step itself, or the steps that must come before it may be advised."""
+    if step.do is not Do.TERMINATE:
+        yield step
+    elif holds := holds_on(step.instances, summary, evidence):
+        # The step for an overdue wait needs no substitute yet. It comes here again once the wait is overdue.
+        if step.only_if != steps.LATE:
+            yield from (_under_condition(steps.release(hold), step.only_if) for hold in holds)
+    elif step.only_if != steps.BEYOND_REPAIR or not _warns_against_terminations(summary):
+        yield step
+
+
+def _under_condition(release: Step, only_if: str) -> Step:
+    return replace(release, only_if=f"{only_if}, and {release.only_if}") if only_if else release
+
+
+def _warns_against_terminations(summary: Summary) -> bool:
+    """Return whether a problem says to terminate no member. Without a quorum, a termination may be the only way out."""
+    all_steps = (step for problem in summary.problems for step in problem.advice)
+    return summary.no_quorum_since is None and any(steps.TERMINATE_NONE in step.what for step in all_steps)

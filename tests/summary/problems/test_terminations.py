@@ -1,0 +1,69 @@
+"""No advice terminates an instance that is to be left alone, and the advice still leads on."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from agent.model.aws.fleet import InstanceState
+from agent.model.decision.actions import AlertOperator, Decision
+from agent.model.decision.advice import Do, terminate
+from agent.model.decision.reasons import Reason
+from agent.model.hold import Hold
+from agent.model.known import Unknown, UnknownReason
+from agent.summary.values import Summary
+from tests.kit.examples.cluster import NOW, A, C
+from tests.summary.scene import Scene
+
+UNFIT = Decision(AlertOperator.advising(Reason.UNFIT_INSTANCE, terminate(C)), "its etcd cannot run")
+
+
+def tags(scene: Scene, name: str) -> None:
+    tagged = (replace(each, hold=Hold("a tag", "")) if each.id == name else each for each in scene.listing.instances)
+    scene.listing = replace(scene.listing, instances=tuple(tagged))
+
+
+def terminates(summary: Summary) -> bool:
+    every_step = (*summary.advice, *(step for problem in summary.problems for step in problem.advice))
+    return any(step.do is Do.TERMINATE for step in every_step)
+
+
+@pytest.mark.parametrize("has_quorum", [True, False])
+@pytest.mark.parametrize("state", [InstanceState.STOPPED, InstanceState.RUNNING])
+def test_an_instance_with_the_tag_is_given_up_only_after_its_hold(scene: Scene, state, has_quorum: bool) -> None:
+    scene.loses(C, state)
+    if not has_quorum:
+        scene.loses(A)
+    tags(scene, C)
+
+    summary = scene.summary()
+    assert not terminates(summary)
+    assert (
+        "beyond repair, and the hold is no longer needed, remove the tag etcd-asg-agent:hold from i-c" in summary.todo
+    )
+
+
+def test_the_tag_of_another_instance_withdraws_nothing(scene: Scene) -> None:
+    scene.loses(C)
+    tags(scene, A)
+    assert terminates(scene.summary())
+
+
+def test_an_agents_alert_terminates_nothing_on_hold(scene: Scene) -> None:
+    scene.quiet_round(C, UNFIT)
+    assert scene.summary().todo == "Terminate i-c."
+
+    scene.aws.put(Hold("ann", "", NOW))
+    scene.passes(20)
+    summary = scene.summary()
+    assert not terminates(summary)
+    assert summary.todo.startswith("If the hold is no longer needed, run `etcd-asg-agent hold off`")
+
+
+def test_no_member_is_given_up_while_another_problem_warns_against_that(scene: Scene) -> None:
+    scene.loses(C)
+    scene.quiet_round(A, head=Unknown(UnknownReason.DENIED, "s3:GetObject"))
+    summary = scene.summary()
+    assert "terminate no member" in summary.todo
+    assert not terminates(summary)
