@@ -56,7 +56,7 @@ from agent.lab.aws.ec2.ebs import Ebs
 from agent.lab.aws.ec2.power import StateTransitions
 from agent.lab.aws.ec2.volume_folders import VolumeFolders
 from agent.lab.aws.gateway import Gateway
-from agent.lab.aws.iam import enforcement
+from agent.lab.aws.iam import enforcement, s3_denial
 from agent.lab.aws.iam.enforcement import Backends, Enforcement, role_in
 from agent.lab.aws.imds import interruptions, metadata
 from agent.lab.aws.imds.server import ImdsFault, Leaves
@@ -94,8 +94,7 @@ class Cloud:
         archives.install(lambda: self.pace if "slow-restores" in refusals.read(self.spec.refusals) else None)
         object_lock.install()
         images.install()
-        if spec.enforces_iam:
-            enforcement.install()
+        enforcement.install()
 
         self.spec = spec
         self.block = block
@@ -117,7 +116,8 @@ class Cloud:
         self.keys = metadata.RoleKeys(sts_backends[ACCOUNT]["aws"])
         self.transitions = StateTransitions()
         self.iam: Any = iam_backends[ACCOUNT]["aws"]
-        self._enforcement = Enforcement(Backends(self.iam, s3_backends[ACCOUNT]["aws"], self.groups, self.ec2))
+        backends = Backends(self.iam, s3_backends[ACCOUNT]["aws"], self.groups, self.ec2)
+        self._enforcement = Enforcement(backends, checks_identities=spec.enforces_iam)
         self.interruptions = interruptions.Interruptions()
         control = Control(self, lambda: self.gateway.faults, lambda: self.gateway.calls)
         moto = account.in_front_of(cbor.in_front_of(DomainDispatcherApplication(create_backend_app)))
@@ -146,6 +146,7 @@ class Cloud:
         subnets = foundation.create_network(self.endpoint, self.block)
         target_groups = self.endpoints.start(self.endpoint, subnets, self.lock)
         foundation.create_resources(self.endpoint, self.spec, subnets, target_groups)
+        self._switch_s3_denial()  # before the ticker starts the first agent
         threading.Thread(target=self._tick, name="ticker", daemon=True).start()
         state = {"pid": os.getpid(), "block": self.block.x, "endpoint": self.endpoint, "region": REGION}
         state["page"] = f"http://{'localhost' if host == '0.0.0.0' else host}:{port}/"
@@ -242,11 +243,15 @@ class Cloud:
         return (role_in(found[0].ec2_launch_template, self.iam) if found else None) or ROLE
 
     def _denial(self, environ: Mapping[str, Any], call: Call) -> str | None:
-        if not self.spec.enforces_iam:
+        if not self._enforcement.concerns(call):
             return None
         with self.lock:
             role = self._role_of(call.caller) if call.caller.startswith("i-") else ""
             return self._enforcement.denial(environ, call, None if call.caller == "operator" else role)
+
+    def _switch_s3_denial(self) -> None:
+        if bucket := s3_backends[ACCOUNT]["aws"].buckets.get(self.spec.bucket):
+            s3_denial.switch(bucket, on="s3-denied" in refusals.read(self.spec.refusals))
 
     def _in_place_of_moto(self, call: Call, sent: Mapping[str, str]) -> ec2_refusals.Reply | None:
         on = refusals.read(self.spec.refusals)
@@ -334,6 +339,9 @@ class Cloud:
             self.spec = replace(self.spec, pace=pace, **changes)
             self.fleet.change(with_certificate_names(self.spec))
             self._has_kept_volumes |= self.spec.kept_volumes  # instances of an earlier template still need the policy
+            if "refusals" in wanted:
+                self._switch_s3_denial()
+
         if self.spec.enforces_iam and wanted.keys() & {"settings", "kept_volumes"}:
             foundation.grant(self.endpoint, replace(self.spec, kept_volumes=self._has_kept_volumes))
         if "kept_volumes" in wanted:

@@ -35,6 +35,7 @@ SWITCHES: Mapping[str, Switch] = {
     "rule-descriptions": Switch(
         "EC2 refuses an apostrophe, among others, in the description of a security group or rule", always=True
     ),
+    "s3-denied": Switch("a Deny in the bucket's policy refuses the instances' role every request"),
     "impaired-zone": Switch(
         "DescribeInstances fails unless it asks for instance IDs alone, none of them in this zone", ("a", "b", "c")
     ),

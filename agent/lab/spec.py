@@ -27,6 +27,9 @@ CLOUD_PORT = 4566
 DOMAIN = "example.internal"
 ZONE_ID = "ZLAB"
 """The hosted zone of a lab with a name server."""
+LAUNCH_HOOK_S = 1800
+TERMINATE_HOOK_S = 600
+"""The Terraform module's defaults for the heartbeat timeouts of its two lifecycle hooks."""
 AGENT_COMMAND = (sys.executable, "-m", "agent.cli", "run", "--config", "{config}")
 
 

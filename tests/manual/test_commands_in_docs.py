@@ -15,8 +15,8 @@ import botocore.session
 import pytest
 from botocore import xform_name
 
-from agent.cli.etcdctl.plan import divided
 from agent.cli.main import parser_for
+from agent.model.etcd.etcdctl_options import divided
 from tests.kit.checkout import ROOT
 from tests.kit.etcd import versions
 from tests.kit.manual.calls import calls_of

@@ -32,6 +32,7 @@ from agent.etcd.channels import TlsFiles
 from agent.etcd.etcdctl_login import with_complete_login
 from agent.host.etcd_binary import tool_beside
 from agent.model.etcd.etcdctl_line import NAMES_A_USER, NAMES_ENDPOINTS, EtcdctlLine
+from agent.model.etcd.etcdctl_options import divided
 from agent.model.faults import Refused
 from agent.model.known import UnknownReason
 from agent.settings.schema import Settings
@@ -65,7 +66,7 @@ NO_MEMBER = "the agents' password is only for members, so etcdctl runs without i
 
 def add_arguments(parser: SuggestingParser) -> None:
     parser.description, parser.epilog = DESCRIPTION, EPILOG
-    parser.divided = plan.divided  # takes etcdctl's arguments out before argparse sees them; they become `passed_on`
+    parser.divided = divided  # takes etcdctl's arguments out before argparse sees them; they become `passed_on`
     parser.add_argument("passed_on", nargs="*", metavar="ARGUMENT", help="etcdctl's verb, operands and flags")
     parser.add_argument("--member", metavar="ID", help=f"use only this member: {member_names.HELP}")
     add_settings_arguments(parser)

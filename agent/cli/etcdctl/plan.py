@@ -1,7 +1,7 @@
 """Decides which arguments, variables and endpoints etcdctl gets, and whether it may get the password.
 
 `etcd-asg-agent etcdctl …` has one command line for two programs. `command.py` uses this module in four steps:
-1. `divided` separates this command's own options from etcdctl's arguments.
+1. `etcdctl_options.divided` separates this command's own options from etcdctl's arguments.
 2. `line_of` joins etcdctl's arguments with a cleaned environment. The result is the *line*. Its *verb* is etcdctl's
    subcommand, which `line.runs("defrag")` tests.
 3. `endpoints` chooses the members that suit the verb, from the `Sight` that `reading.py` has read.
@@ -21,12 +21,6 @@ from agent.model.faults import Refused
 from agent.model.ids import ClientUrl
 from agent.model.known import UnknownReason
 from agent.model.policy import Policy
-
-OWN_OPTIONS = ("--cluster", "--profile", "--region", "--config", "--set", "--member")
-"""The options of this command that take a value. etcdctl does not get them."""
-
-ENDPOINT_VERBS = ("health", "status", "hashkv")
-"""The words that may follow etcdctl's `endpoint`."""
 
 INHERITED = (
     *("command-timeout", "dial-timeout", "keepalive-time", "keepalive-timeout"),
@@ -50,43 +44,6 @@ members would then be out of service at once.
 
 
 # ---- the arguments and the environment -------------------------------------------------------------------------------
-
-
-def divided(words: Sequence[str]) -> tuple[list[str], list[str]]:
-    """Return this command's own arguments, and etcdctl's. From `--` on, all are etcdctl's."""
-    own: list[str] = []
-    passed: list[str] = []
-    rest = list(words)
-    while rest and rest[0] != "--":
-        word = rest.pop(0)
-        if _is_etcdctls_cluster(word, passed, rest):
-            passed.append(word)
-        elif word in OWN_OPTIONS:  # its value is the next word
-            own += [word, *rest[:1]]
-            del rest[:1]
-        # Our options as `--option=value`, our `--json`, and a `--help` that precedes all of etcdctl's arguments.
-        elif word.partition("=")[0] in (*OWN_OPTIONS, "--json") or (word in ("-h", "--help") and not passed):
-            own.append(word)
-        else:
-            passed.append(word)
-
-    # After a verb, `--` is etcdctl's own, as in `put -- key -1`. Before any, it only separates the two commands.
-    if passed:
-        return own, [*passed, *rest]
-    return own, rest[1:]
-
-
-def _is_etcdctls_cluster(word: str, before: Sequence[str], after: Sequence[str]) -> bool:
-    """Return whether this word is etcdctl's switch `--cluster`, and not this command's `--cluster NAME`.
-
-    `before` has etcdctl's arguments so far, and `after` all the words that follow this one.
-    """
-    if word != "--cluster":
-        return word in ("--cluster=true", "--cluster=false")
-    if not after or after[0].startswith("-"):
-        return True  # no name follows
-    # In `endpoint --cluster status`, the next word is etcdctl's verb, not a cluster's name.
-    return before[-1:] == ["endpoint"] and after[0] in ENDPOINT_VERBS
 
 
 def line_of(words: Sequence[str], inherited: Mapping[str, str], *, as_json: bool = False) -> EtcdctlLine:

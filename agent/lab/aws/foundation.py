@@ -23,7 +23,8 @@ from agent.model.aws.ebs import Owner
 from agent.model.hold import HOLD_TAG
 
 IMAGE = "ami-0000000000000001a"
-HOOKS = (("launching", "EC2_INSTANCE_LAUNCHING", "ABANDON"), ("terminating", "EC2_INSTANCE_TERMINATING", "CONTINUE"))
+HOOKS = (("launching", "EC2_INSTANCE_LAUNCHING", "ABANDON"), ("terminating", "EC2_INSTANCE_TERMINATING", "ABANDON"))
+"""The name, transition and default result of each of the Terraform module's lifecycle hooks."""
 LAUNCH_FIRST = {"MinHealthyPercentage": 100, "MaxHealthyPercentage": 110}
 
 

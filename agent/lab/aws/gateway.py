@@ -98,7 +98,12 @@ class Gateway:
             return self._control(environ, start)
         call = read_call(environ, self._caller_of)
         matched = self.faults.match_call(call)
-        answer = self._serve(environ, call, matched)
+        try:
+            answer = self._serve(environ, call, matched)
+        except NotImplementedError as error:  # a policy has an element that the lab cannot evaluate
+            _drain(environ)
+            answer = xml(*_not_implemented(call, str(error)))
+
         self.calls.add(call, answer.status, matched.id if matched else "")
         start(f"{answer.status} Lab", list(answer.headers))
         return [answer.body]

@@ -1,4 +1,4 @@
-"""`journalctl` on an instance of the lab, which has no journald: shows the log files of the agent and etcd."""
+"""`journalctl` on an instance of the lab, which has no journald: shows the log files of its units."""
 
 from __future__ import annotations
 
@@ -8,19 +8,23 @@ import logging
 import re
 import signal
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from agent.lab.commands.place import Place
+from agent.lab.machines import volume_units
 from agent.system.journal import field_name
 from agent.telemetry.log import Text
 
 AGENT = "etcd-asg-agent"
 ETCD = "etcd"
-LOGS = {AGENT: "agent.log", ETCD: "disk/etcd.log"}
+LOGS = {AGENT: "agent.log", ETCD: "disk/etcd.log", "etcd-kept-volume": volume_units.LOG}
+WITHOUT_A_LOG = ("etcd-data-volume",)
+"""The image's units that have no work in the lab, which mounts no filesystem."""
 PRIORITIES = ("emerg", "alert", "crit", "err", "warning", "notice", "info", "debug")
 LEVELS = {"fatal": 2, "panic": 2, "critical": 2, "error": 3, "warn": 4, "warning": 4, "info": 6, "debug": 7}
 SECONDS = {"s": 1, "sec": 1, "second": 1, "m": 60, "min": 60, "minute": 60, "h": 3600, "hour": 3600, "d": 86400}
@@ -84,7 +88,7 @@ def main(place: Place, words: list[str]) -> int:
     """Print the entries that the arguments select, oldest first."""
     signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # end quietly under `| head`
     args = _parser().parse_intermixed_args(words)
-    logs = [Log(name, place.folder / LOGS[name]) for name in dict.fromkeys(args.unit or LOGS)]
+    logs = [Log(name, place.folder / LOGS[name]) for name in dict.fromkeys(args.unit or LOGS) if name in LOGS]
     entries = _selected(logs, args)
     default_lines = 10 if args.follow else len(entries)
     lines = default_lines if args.lines is None else args.lines
@@ -104,7 +108,7 @@ def main(place: Place, words: list[str]) -> int:
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser("journalctl", description="The lab's journalctl. It has no kernel log.")
     parser.add_argument("matches", nargs="*", type=_match, metavar="FIELD=VALUE")
-    parser.add_argument("-u", "--unit", action="append", type=unit)
+    parser.add_argument("-u", "--unit", action="append", type=partial(unit, (*LOGS, *WITHOUT_A_LOG)))
     parser.add_argument("-p", "--priority", type=_priority, default=7)
     parser.add_argument("-S", "--since", type=_time, default=NEVER)
     parser.add_argument("-n", "--lines", type=int, nargs="?", const=10)
@@ -116,10 +120,10 @@ def _parser() -> argparse.ArgumentParser:
     return parser
 
 
-def unit(text: str) -> str:
-    """Return the name of a unit that the lab has."""
-    if (name := text.removesuffix(".service")) not in LOGS:
-        raise argparse.ArgumentTypeError(f"the lab has no unit {text}, only {AGENT} and {ETCD}")
+def unit(known: Sequence[str], text: str) -> str:
+    """Return the name of one of these units."""
+    if (name := text.removesuffix(".service")) not in known:
+        raise argparse.ArgumentTypeError(f"the lab has no unit {text} for this command, only {', '.join(known)}")
     return name
 
 

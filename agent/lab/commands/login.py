@@ -23,6 +23,7 @@ from agent.lab.commands import tools
 from agent.lab.commands.place import Place
 from agent.lab.machines.machine import own_group
 from agent.lab.spec import LabError
+from agent.model.etcd.etcdctl_options import divided
 from agent.settings.declaration import ENVIRONMENT_PREFIX
 
 EXIT_DISCONNECTED = 255
@@ -84,8 +85,20 @@ def _require_running(instance: Instance) -> None:
 
 
 def _command(place: Place, words: Sequence[str]) -> list[str]:
-    program = () if words[0] in tools.PROGRAMS else (tools.AGENT,)
-    return [*tools.COMMAND, *program, *(place.translate(word, quote=str) for word in words)]
+    return [*tools.COMMAND, *(place.translate(word, quote=str) for word in with_program(words))]
+
+
+def with_program(words: Sequence[str]) -> list[str]:
+    """Return the words of `lab on ID`, beginning with one of `tools`. A user may leave out `etcd-asg-agent`."""
+    name, *arguments = words
+    is_a_tool = name in tools.PROGRAMS
+
+    # `etcdctl` is both a tool and a command of the agent. An option such as `--member` exists only in the command.
+    if name == "etcdctl":
+        options_of_the_agent, _ = divided(arguments)
+        is_a_tool = set(options_of_the_agent) <= {"-h", "--help"}
+
+    return [*words] if is_a_tool else [tools.AGENT, *words]
 
 
 def _shell(lab: Lab, instance: Instance, place: Place) -> list[str]:

@@ -20,7 +20,16 @@ from typing import TYPE_CHECKING
 from agent.lab.addresses import PROBED_PORTS
 from agent.lab.prerequisites import require_prerequisites
 from agent.lab.refusals import help_text
-from agent.lab.spec import CLOUD_PORT, IMDS_PORT, STATE_DIR_VARIABLE, LabError, LabSpec, Pace
+from agent.lab.spec import (
+    CLOUD_PORT,
+    IMDS_PORT,
+    LAUNCH_HOOK_S,
+    STATE_DIR_VARIABLE,
+    TERMINATE_HOOK_S,
+    LabError,
+    LabSpec,
+    Pace,
+)
 from agent.system.layout import table
 
 if TYPE_CHECKING:
@@ -40,7 +49,7 @@ Each lab has its own --state-dir (or $LAB_STATE_DIR), so several can run."""
 ON_EPILOG = """\
 examples:
   lab on leader status                     any command of etcd-asg-agent
-  lab on follower journalctl -u etcd -n 5  also etcdctl, systemctl, curl and aws
+  lab on follower journalctl -u etcd -n 5  also etcdctl, systemctl, aws, curl, ss and sudo
   lab on any                               a shell for the runbook's commands
   lab on any < script                      the same, from standard input"""
 
@@ -126,7 +135,7 @@ def add_parser(subparsers: Verbs) -> argparse.ArgumentParser:
     scale = _verb(verbs, "scale", "set the desired number of instances", _scale)
     scale.add_argument("instances", type=int, metavar="N")
     refuse = _verb(verbs, "refuse", "enable these refusals of AWS and no others; `up --help` lists them", _refuse)
-    refuse.add_argument("names", nargs="*", metavar="NAME")
+    refuse.add_argument("names", nargs="*", metavar="NAME", help="such as s3-denied; without a name, all refusals end")
     _verb(verbs, "down", "stop every process and remove every file of the lab", _down)
     _add_demo(verbs)
     return lab
@@ -149,8 +158,13 @@ def _add_up(verbs: Verbs) -> None:
     up.add_argument("--etcd", default=None, metavar="PATH", help="the etcd binary (default: on PATH, or fetched)")
     up.add_argument("--network", choices=("ipv4", "dual", "ipv6"), default="ipv4", help="IP version (default: ipv4)")
     up.add_argument("--boot", type=float, default=Pace.boot_s, metavar="S", help="seconds from boot to agent start")
-    up.add_argument("--launch-hook", type=int, default=0, metavar="S", help="add a launching hook with this timeout")
-    up.add_argument("--terminate-hook", type=int, default=0, metavar="S", help="the same for a terminating hook")
+    for flag, hook, timeout_s in (
+        ("--launch-hook", "launching", LAUNCH_HOOK_S),
+        ("--terminate-hook", "terminating", TERMINATE_HOOK_S),
+    ):
+        text = f"the {hook} hook's timeout; 0: no such hook (default: {timeout_s}, as in the Terraform module)"
+        up.add_argument(flag, type=_count, default=timeout_s, metavar="S", help=text)
+
     up.add_argument("--kept-volumes", action="store_true", help="keep etcd's data on volumes that outlive instances")
     up.add_argument(
         "--old-cluster",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import signal
+from functools import partial
 
 from agent.lab.client import Lab
 from agent.lab.commands import journalctl
@@ -12,7 +13,7 @@ from agent.lab.commands.place import Place
 from agent.lab.machines import processes
 from agent.lab.spec import LabError
 
-VERBS = ("status", "is-active", "start", "stop", "restart")
+VERBS = ("status", "is-active", "start", "stop", "restart", "unmask")
 EXIT_INACTIVE = 3
 WITHIN_S = 90.0
 """systemd's default time limit for a start or a stop."""
@@ -22,9 +23,12 @@ def main(place: Place, words: list[str]) -> int:
     """Apply a verb to the units, and return systemctl's exit code."""
     parser = argparse.ArgumentParser("systemctl", description=f"The lab's systemctl knows: {', '.join(VERBS)}.")
     parser.add_argument("verb", choices=VERBS)
-    parser.add_argument("units", nargs="+", type=journalctl.unit, metavar="UNIT")
+    parser.add_argument("units", nargs="+", type=partial(journalctl.unit, (AGENT, ETCD)), metavar="UNIT")
     parser.add_argument("--no-pager", "-l", "--full", action="store_true", help="ignored")
     args = parser.parse_intermixed_args(words)
+    if args.verb == "unmask":  # no unit of the lab is ever masked
+        return 0
+
     lab = Lab.attach(place.lab)
     if args.verb in ("status", "is-active"):
         active = [_show(lab, place, unit, briefly=args.verb == "is-active") for unit in args.units]

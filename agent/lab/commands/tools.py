@@ -19,6 +19,7 @@ from agent.lab.binaries import beside
 from agent.lab.commands.place import Place
 from agent.lab.machines.processes import MARK
 from agent.lab.spec import OPERATOR_KEY, LabError
+from agent.model.addresses import url_host
 from agent.system.replacement import become
 
 COMMAND = (sys.executable, "-P", "-m", "agent.lab.commands.tools")
@@ -87,6 +88,13 @@ def _aws(place: Place, words: list[str]) -> NoReturn:
     _become(aws, "--endpoint-url", os.environ["AWS_ENDPOINT_URL"], *words)
 
 
+def _ss(place: Place, words: list[str]) -> NoReturn:
+    """Run `ss`. All instances share this computer's network, so the default filter is the instance's address."""
+    has_a_filter = any(not word.startswith("-") for word in words)
+    default_filter = () if has_a_filter else ("src", url_host(place.address))
+    _become(_real(place, "ss", "install iproute2"), *words, *default_filter)
+
+
 def _emulated(name: str, place: Place, words: list[str]) -> int:
     _leave_the_firewall_group()
     code: int = import_module(f"agent.lab.commands.{name}").main(place, words)
@@ -127,6 +135,7 @@ PROGRAMS: dict[str, Program] = {
     **{name: partial(_etcd_tool, name) for name in ("etcd", "etcdctl", "etcdutl")},
     "curl": _curl,
     "aws": _aws,
+    "ss": _ss,
     **{name: partial(_emulated, name) for name in ("systemctl", "journalctl")},
     **dict.fromkeys(("sudo", "runuser"), _as_this_user),
     "dmesg": partial(_instead, "`journalctl -u etcd` shows what etcd says of its disk"),

@@ -40,6 +40,7 @@ def welcome(lab: Lab, *, default_folder: Path) -> Iterator[str]:
 
     yield f"AWS is at {lab.endpoint}; the files are in {lab.folder}."
     yield "`lab on any` opens a shell for the runbook, `lab down` removes the lab, and `lab --help` lists the rest."
+    yield "`lab refuse s3-denied` denies the agents their bucket, and `lab refuse` restores the access."
     yield from _by_name(lab)
     yield ""
     if lab.status().get("balancer"):

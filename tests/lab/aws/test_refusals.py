@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from typing import Any
 
 import boto3
@@ -9,11 +10,11 @@ import pytest
 from botocore.exceptions import ClientError
 
 from agent.lab import refusals
-from agent.lab.aws.foundation import OPERATOR
+from agent.lab.aws.foundation import OPERATOR, client
 from agent.lab.client import Instance, Lab
 from agent.lab.spec import REGION, LabError, LabSpec
 from tests.kit.lab.group import a_target_group
-from tests.kit.lab.harness import wait_until
+from tests.kit.lab.harness import role_keys, wait_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 BY_TAG = [{"Name": "tag:etcd-cluster", "Values": ["lab"]}]
@@ -167,3 +168,33 @@ def test_a_restore_from_an_archive_takes_a_while(cloud: Lab) -> None:
             s3.get_object(**where)
         cloud.change(pace={"archive_restore_s": 0})
         assert s3.get_object(**where)["Body"].read() == b"?"
+
+
+def test_a_deny_in_the_buckets_policy_refuses_the_role_and_leaves_other_statements(cloud: Lab) -> None:
+    (instance,) = in_service(cloud, 1)
+    as_operator, as_role = cloud.aws("s3"), client("s3", cloud.endpoint, role_keys(instance))
+    where = {"Bucket": cloud.status()["bucket"]}
+    insecure = {"Bool": {"aws:SecureTransport": "false"}}
+    own = {"Effect": "Deny", "Principal": "*", "Action": "s3:*", "Resource": "*", "Condition": insecure}
+    as_operator.put_bucket_policy(**where, Policy=json.dumps({"Version": "2012-10-17", "Statement": [own]}))
+
+    with cloud.refusing("s3-denied"):
+        as_operator.put_object(**where, Key="etcd/lab/key", Body=b"")
+        with pytest.raises(ClientError, match="403"):
+            as_role.head_object(**where, Key="etcd/lab/key")
+        with pytest.raises(ClientError, match=r"AccessDenied.*s3:ListBucket.*explicit deny in a resource-based policy"):
+            as_role.list_objects_v2(**where)
+
+    as_role.head_object(**where, Key="etcd/lab/key")
+    assert json.loads(as_operator.get_bucket_policy(**where)["Policy"])["Statement"] == [own]
+    as_operator.delete_bucket_policy(**where)
+
+
+def test_a_policy_that_the_lab_cannot_evaluate_is_an_error_that_says_so(cloud: Lab) -> None:
+    s3, where = cloud.aws("s3"), {"Bucket": cloud.status()["bucket"]}
+    old_tls = {"NumericLessThan": {"s3:TlsVersion": "1.2"}}
+    deny = {"Effect": "Deny", "Principal": "*", "Action": "s3:PutObject", "Resource": "*", "Condition": old_tls}
+    s3.put_bucket_policy(**where, Policy=json.dumps({"Version": "2012-10-17", "Statement": [deny]}))
+    with pytest.raises(ClientError, match=r"the lab cannot do this: .* NumericLessThan"):
+        s3.put_object(**where, Key="key", Body=b"value")
+    s3.delete_bucket_policy(**where)

@@ -29,6 +29,7 @@ from agent.lab.machines import processes
 from tests.kit.checkout import ROOT
 from tests.kit.lab.harness import member_list, the_leader, wait_until, wait_whole
 from tests.kit.manual.pages import Blocks, runs
+from tests.kit.production_example import module_variable
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
@@ -111,6 +112,30 @@ def test_the_three_things_to_try_work_as_printed_and_the_page_outlives_its_insta
         wait_until(lambda: served_by(lab) not in ("", serving), 60, "another agent")
     finally:
         lab.thaw(serving)
+
+
+def test_the_group_has_the_hooks_of_the_terraform_module(lab: Lab) -> None:
+    hooks = lab.aws("autoscaling").describe_lifecycle_hooks(AutoScalingGroupName="lab")["LifecycleHooks"]
+    found = {each["LifecycleHookName"]: (each["HeartbeatTimeout"], each["DefaultResult"]) for each in hooks}
+    assert found == {
+        "launching": (int(module_variable("launch_timeout_s")), "ABANDON"),
+        "terminating": (int(module_variable("leave_timeout_s")), "ABANDON"),
+    }
+
+
+def test_status_names_a_denial_of_s3_until_it_ends(up: Up, lab: Lab) -> None:
+    deny, restore = (["refuse", *words.split()] for words in re.findall(r"`lab refuse(.*?)`", up.said))
+
+    def is_named() -> bool:
+        lab.etcdctl("put", "key", "for the log archive")
+        return "denie" in on(lab, "any", "status").stdout.partition("\n")[0]
+
+    run(*LAB, *deny, "--state-dir", str(lab.folder)).check_returncode()
+    try:
+        wait_until(is_named, 120, "the denial in the first line", every_s=2)
+    finally:
+        run(*LAB, *restore, "--state-dir", str(lab.folder)).check_returncode()
+    wait_until(lambda: not is_named(), 120, "the end of the denial", every_s=2)
 
 
 def test_the_printed_command_finds_the_cluster_by_its_name(up: Up, lab: Lab) -> None:
@@ -206,6 +231,7 @@ def test_a_script_starts_an_instance_anew_with_the_runbooks_words(lab: Lab) -> N
     [
         ("systemctl start etcd", "only the agent starts etcd"),
         ("systemctl stop sshd", "the lab has no unit sshd"),
+        ("systemctl stop etcd-kept-volume", "the lab has no unit etcd-kept-volume for this command"),
         ("journalctl --since soon", "soon is not like -1h"),
         ("dmesg", "no kernel of its own"),
     ],

@@ -2,6 +2,7 @@
 
 moto checks actions, but hardly any resources or conditions. So `policies` evaluates each call before moto sees it,
 with the resource and condition keys that AWS would use. The operator may do all that the bucket policy does not deny.
+So may every caller in a lab without `enforces_iam`.
 
 Three behaviours of AWS matter to the agent and are reproduced:
 - A missing object is a 404 only for a caller that may list the bucket.
@@ -17,7 +18,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, cast
 from urllib.parse import parse_qs
 
@@ -27,7 +28,7 @@ from moto.ssm.models import ssm_backends
 
 from agent.lab.aws.calls import USER, Call, form_parameters
 from agent.lab.aws.iam import ec2_requests
-from agent.lab.aws.iam.policies import Request, Statement, allowed, denied
+from agent.lab.aws.iam.policies import PRINCIPAL, Request, Statement, allowed, denied, role_arn, statements_of
 from agent.lab.aws.refusals.bucket_owner import owner_of
 from agent.lab.spec import ACCOUNT, REGION
 
@@ -74,8 +75,13 @@ class Backends:
 class Enforcement:
     """Decides whether IAM allows a call."""
 
-    def __init__(self, backends: Backends) -> None:
+    def __init__(self, backends: Backends, *, checks_identities: bool) -> None:
         self._backends = backends
+        self._checks_identities = checks_identities
+
+    def concerns(self, call: Call) -> bool:
+        """Return whether any policy could deny the call."""
+        return self._checks_identities or bool(self._bucket_policy(call))
 
     def denial(self, environ: Mapping[str, Any], call: Call, role: str | None) -> str | None:
         """Return AWS's message if it would deny the call, else None. A `role` of None means the operator."""
@@ -83,6 +89,11 @@ class Enforcement:
             return None  # it needs no permission (AWS, "GetCallerIdentity")
 
         principal, granted = self._identity(call.caller, role)
+        if not self._checks_identities:
+            granted = None
+        # A denial names an instance's session, but a policy names its role.
+        of_the_caller = {PRINCIPAL: [role_arn(role) if role else principal]}
+
         sent = {} if call.service == "s3" else form_parameters(cast("dict[str, Any]", environ))
         if call.service == "ssm":
             requests: Iterable[Request] = _ssm_requests(call)
@@ -96,7 +107,7 @@ class Enforcement:
             requests = [self._other_request(call, sent)]
 
         for request in requests:
-            if denied(request, self._bucket_policy(call)):
+            if denied(replace(request, context={**request.context, **of_the_caller}), self._bucket_policy(call)):
                 return f"User: {principal} {_not_authorized(request)} with an explicit deny in a resource-based policy"
             if granted is not None and denied(request, granted):
                 return f"User: {principal} {_not_authorized(request)} with an explicit deny in an identity-based policy"
@@ -186,7 +197,7 @@ class Enforcement:
         if call.service != "s3":
             return ()
         bucket = self._backends.s3.buckets.get(call.resource.strip("/").partition("/")[0].partition("?")[0])
-        return () if bucket is None or bucket.policy is None else _statements(bucket.policy)
+        return () if bucket is None or bucket.policy is None else statements_of(bucket.policy)
 
 
 def _granted(identity: Any) -> list[Statement]:
@@ -195,7 +206,7 @@ def _granted(identity: Any) -> list[Statement]:
         return []
     versions = (version for each in identity.managed_policies.values() for version in each.versions)
     documents = [*identity.policies.values(), *(version.document for version in versions if version.is_default)]
-    return [statement for document in documents for statement in _statements(document)]
+    return [statement for document in documents for statement in statements_of(document)]
 
 
 def _ssm_requests(call: Call) -> Iterator[Request]:
@@ -242,11 +253,6 @@ def role_in(template: Any, iam: Any) -> str | None:
 
 def _not_authorized(request: Request) -> str:
     return f'is not authorized to perform: {request.action} on resource: "{request.resource}"'
-
-
-def _statements(document: str | bytes) -> list[Statement]:
-    found = json.loads(document)["Statement"]
-    return [found] if isinstance(found, dict) else list(found)
 
 
 def _common_context() -> dict[str, Sequence[str]]:

@@ -1,23 +1,28 @@
 """IAM policy evaluation as pure functions: do these statements allow this request?
 
-Supports Action, NotAction, Resource, Principal (only `*`), policy variables, and the condition operators below with
-`IfExists`, `ForAllValues` and `ForAnyValue`. No NotResource, permissions boundaries, session or service control
+Supports Action, NotAction, Resource, Principal, policy variables, and the condition operators below with `IfExists`,
+`ForAllValues` and `ForAnyValue`. No NotResource, NotPrincipal, permissions boundaries, session or service control
 policies. Written from IAM's "Policy evaluation logic", "Condition operators" and "Multivalued context keys"; never
 compared with AWS.
 
-An unsupported element raises an exception, because a test that skips a condition proves nothing.
+An unsupported element raises NotImplementedError, because a test that skips a condition proves nothing.
 """
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from agent.lab.spec import ACCOUNT
+
 Statement = Mapping[str, Any]
 Operator = Callable[[str, str], bool]
 VARIABLE = re.compile(r"\$\{([^}]+)\}")
+PRINCIPAL = "aws:principalarn"
+"""The condition key with the ARN of the caller's role or user."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +32,15 @@ class Request:
     action: str
     resource: str
     context: Mapping[str, Sequence[str]] = field(default_factory=dict)
+
+
+def statements_of(document: str | bytes) -> list[Statement]:
+    found = json.loads(document)["Statement"]
+    return [found] if isinstance(found, dict) else list(found)
+
+
+def role_arn(role: str) -> str:
+    return f"arn:aws:iam::{ACCOUNT}:role/{role}"
 
 
 def allowed(request: Request, statements: Iterable[Statement]) -> bool:
@@ -41,14 +55,24 @@ def denied(request: Request, statements: Iterable[Statement]) -> bool:
 
 
 def applies(statement: Statement, request: Request) -> bool:
-    """Return whether a statement's action, resource and conditions match the request."""
-    assert "NotResource" not in statement
-    assert statement.get("Principal", "*") in ("*", {"AWS": "*"}), "only the principal * is supported"
+    """Return whether a statement's principal, action, resource and conditions match the request."""
+    if unsupported := statement.keys() & {"NotResource", "NotPrincipal"}:
+        raise NotImplementedError(f"a policy with {min(unsupported)}")
+    if not _names_the_caller(statement.get("Principal", "*"), request):
+        return False
+
     named = any(_like(request.action.lower(), each.lower()) for each in _as_list(statement.get("Action", ())))
     if "NotAction" in statement:
         named = not any(_like(request.action.lower(), each.lower()) for each in _as_list(statement["NotAction"]))
     about = named and any(_like(request.resource, each) for each in _resolved(statement["Resource"], request.context))
     return about and _all_conditions_hold(statement.get("Condition", {}), request.context)
+
+
+def _names_the_caller(principal: str | Mapping[str, Any], request: Request) -> bool:
+    """Return whether a statement's Principal is the caller, its account or `*`. No caller is a service of AWS."""
+    named = _as_list(principal if isinstance(principal, str) else principal.get("AWS", ()))
+    names_of_the_caller = {"*", ACCOUNT, f"arn:aws:iam::{ACCOUNT}:root", *request.context.get(PRINCIPAL, ())}
+    return not names_of_the_caller.isdisjoint(named)
 
 
 def _all_conditions_hold(conditions: Mapping[str, Mapping[str, Any]], context: Mapping[str, Sequence[str]]) -> bool:
@@ -72,9 +96,12 @@ def _condition_holds(operator: str, found: Sequence[str] | None, wanted: Sequenc
     quantifier, _, name = operator.rpartition(":")
     if_exists, name = name.endswith("IfExists"), name.removesuffix("IfExists")
     negated = NEGATED.get(name)
+    test = OPERATORS.get(negated or name)
+    if test is None:
+        raise NotImplementedError(f"a policy with the condition operator {name}")
+
     if found is None:
         return if_exists or negated is not None or quantifier == "ForAllValues"
-    test = OPERATORS[negated or name]
     hits = [any(test(value, each) for each in wanted) != (negated is not None) for value in found]
     return all(hits) if quantifier == "ForAllValues" else any(hits)
 

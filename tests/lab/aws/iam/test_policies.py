@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from agent.lab.aws.ec2.user_data import settings_in
-from agent.lab.aws.iam.policies import Request, allowed, denied
+from agent.lab.aws.iam.policies import PRINCIPAL, Request, allowed, denied, role_arn
 
 ON_A = {"Effect": "Allow", "Action": "s3:PutObject", "Resource": "arn:aws:s3:::b/a/*"}
 PUT = Request("s3:PutObject", "arn:aws:s3:::b/a/x/y", {"s3:if-none-match": ["*"]})
@@ -68,8 +68,24 @@ def test_conditions(conditions: dict[str, Any], hit: bool) -> None:
     assert allowed(PUT, on(**conditions)) is hit
 
 
+@pytest.mark.parametrize(
+    ("principal", "hit"),
+    [
+        ({"AWS": "*"}, True),
+        ({"AWS": [role_arn("other"), role_arn("caller")]}, True),
+        ({"AWS": "arn:aws:iam::123456789012:root"}, True),
+        ({"AWS": role_arn("other")}, False),
+        ({"AWS": "210987654321"}, False),
+        ({"Service": "s3.amazonaws.com"}, False),
+    ],
+)
+def test_principals(principal: dict[str, Any], hit: bool) -> None:
+    request = Request(PUT.action, PUT.resource, {PRINCIPAL: [role_arn("caller")]})
+    assert denied(request, [{**ON_A, "Effect": "Deny", "Principal": principal}]) is hit
+
+
 def test_an_unknown_condition_raises() -> None:
-    with pytest.raises(KeyError):
+    with pytest.raises(NotImplementedError, match="DateLessThan"):
         allowed(PUT, on(DateLessThan={"s3:if-none-match": "2026-01-01"}))
 
 
