@@ -51,7 +51,12 @@ def _after_start(machine: Machine, row: Row, evidence: Evidence) -> datetime | N
     entries = evidence.facts.volumes.used if evidence.facts.volumes else ()
     own_entries = [entry for entry in entries if entry.instance == row.instance]
     has_written = any(row.member is None or entry.at > machine.launched_at for entry in own_entries)
-    return None if has_answered or has_written else machine.launched_at + BOOTS_WITHIN
+
+    # A member is younger than its generation. So an instance that was launched earlier has since run its agent.
+    head = evidence.facts.generation
+    created_at = head.created_at if head is not None and head.number == evidence.roster.generation else None
+    has_joined = row.member is not None and created_at is not None and created_at > machine.launched_at
+    return None if has_answered or has_written or has_joined else machine.launched_at + BOOTS_WITHIN
 
 
 def _after_reboot(row: Row, now: datetime, before: Summary | None) -> datetime | None:

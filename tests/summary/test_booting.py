@@ -12,7 +12,7 @@ from agent.model.hold import Hold
 from agent.model.ids import InstanceId
 from agent.summary.values import AgentState, Health, Summary
 from tests.kit.examples import cluster as ex
-from tests.kit.examples.cluster import NOW, A, C, D
+from tests.kit.examples.cluster import NOW, A, B, C, D
 from tests.summary.scene import Scene
 
 LIMIT = timedelta(minutes=5)
@@ -97,3 +97,13 @@ def test_without_a_quorum_only_the_instance_that_is_still_stopped_needs_a_step(s
     starts(scene, A)
     scene.loses(C)
     assert {step.instances for step in after(scene, 20).advice} == {(C,)}
+
+
+def test_an_initial_member_has_booted_although_its_etcd_never_answered() -> None:
+    scene = Scene(first_rounds=False)
+    starts(scene, C)
+    scene.passes(20)
+    head = replace(ex.record(A, B, C), created_at=scene.now)
+    scene.aws.put(head)
+    scene.quiet_round(B, head=head, formed=ex.formed(A, B, C), fleet=scene.listing)
+    assert after(scene, 5).todo.startswith(START_AGENT)

@@ -22,7 +22,7 @@ NO_SNAPSHOT_FOR = timedelta(minutes=30)
 SNAPSHOT_OLD_AFTER = timedelta(hours=1)
 """These two times are those of the alerts EtcdNoSnapshot and EtcdSnapshotOld."""
 
-RESTORE_ACCESS = "restore the access to the bucket, and terminate no member until then"
+RESTORE_ACCESS = f"restore the access to the bucket, and {steps.TERMINATE_NONE} until then"
 
 
 def denial(summary: Summary, evidence: Evidence) -> Problem | None:

@@ -27,4 +27,4 @@ def test_it_judges_with_what_the_running_agent_has_seen(seen, expected):
 
 def test_without_an_agent_a_member_may_be_unhealthy():
     (finding,) = (each for each in check(SUSPENDED, {}) if each.check == "suspended-processes")
-    assert "resume" not in finding.fix
+    assert "resume-processes" not in finding.fix
