@@ -46,7 +46,7 @@ from agent.summary.steps import AGENTS, GROUP, wait
 from agent.summary.values import AgentState, EtcdState, Health, Problem, Role, Row, Summary, Volume
 from agent.summary.views import AgentView
 from agent.summary.volumes import awaits_hook_timeout, is_booting
-from agent.summary.wording import answering, keeps_all_voters
+from agent.summary.wording import answering, keeps_all_voters, listed
 
 VOLUMES_MOVE = "a volume then moves to the next instance in its zone"
 
@@ -208,7 +208,7 @@ def _why_no_leader(summary: Summary, evidence: Evidence, lost_at: datetime) -> P
     booting = _booting(summary, evidence)
     boots = f", and {are_booting([row.instance for row in booting])}" if booting else ""
     if head is None or head.formed:
-        problem = Kind.NO_QUORUM.problem(f"{_damage(evidence)}{answering(summary)}{boots}; no leader", since=lost_at)
+        problem = _of_formed_cluster(f"{answering(summary)}{boots}", evidence, lost_at)
         by_agents = wait(AGENTS, "restart etcd, or recover once the loss is proven", policy)
     elif head.number <= 1:
         kind = Kind.FORMING if head.number else Kind.ASSEMBLING  # 0: there is no record yet
@@ -266,11 +266,15 @@ def _with_timer(problem: Problem, evidence: Evidence, lost_at: datetime) -> Prob
     return problem.reworded(what, detail).advising(recovers, exclusion(names, only_if=certain))
 
 
-def _damage(evidence: Evidence) -> str:
-    """Return the beginning of a sentence that names the damaged data, or "" if none is known."""
+def _of_formed_cluster(state: str, evidence: Evidence, lost_at: datetime) -> Problem:
+    """Return the problem of a cluster without a leader. Damaged data says more than the `state` of its voters."""
     damaged = [view for view in evidence.views if view.damage]
-    names = " and ".join(view.instance for view in damaged)
-    return f"etcd's data is damaged on {names} ({damaged[0].damage}); " if damaged else ""
+    if not damaged:
+        return Kind.NO_QUORUM.problem(f"{state}; no leader", since=lost_at)
+
+    names = [view.instance for view in damaged]
+    what = f"etcd's data is damaged on {listed(names)}; no leader"
+    return Kind.NO_QUORUM.problem(what, f"{damaged[0].damage}; {state}", instances=names, since=lost_at)
 
 
 # ---- Kept volumes
