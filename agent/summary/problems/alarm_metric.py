@@ -24,7 +24,7 @@ NO_ROUTE = AlarmFault(
 )
 NOT_ALLOWED = AlarmFault(
     "cloudwatch:PutMetricData is denied",
-    "give the instance role the statement RaiseAlarm of `etcd-asg-agent iam-policy`",
+    "give the instance role the statement RaiseAlarm of `etcd-asg-agent iam-policy`. If it has that, look for a Deny",
 )
 DENIED_ELSEWHERE = AlarmFault(
     "a policy blocks cloudwatch:PutMetricData",
