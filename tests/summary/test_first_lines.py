@@ -18,7 +18,7 @@ from agent.summary.views import Facts
 from agent.summary.wording import listed
 from agent.telemetry.json_values import plain
 from tests.kit.examples import cluster as ex
-from tests.kit.examples.cluster import B, C
+from tests.kit.examples.cluster import A, B, C
 from tests.summary.scene import Scene
 
 LONG = "a text that an operator has chosen, " * 10
@@ -73,6 +73,11 @@ def test_a_row_that_warns_gives_the_second_line_also_of_an_older_agents_summary(
     assert lines_of(replace(healthy, voters=one_zone, backups=empty_copy))[1].endswith("see the line `copy`.")
     down = replace(healthy, members=(*others, replace(last, agent=AgentState.DOWN)))
     assert lines_of(down)[1].endswith(f"see the row of {C}.")
+
+
+def test_a_leader_that_has_just_stepped_down_is_not_healthy(scene: Scene) -> None:
+    scene.reports(A, leader=None)
+    assert scene.summary().verdict == f"Degraded: {A} sees no leader."
 
 
 def test_a_failed_read_of_the_summary_shows_at_once_and_prompts_the_loop(scene: Scene) -> None:

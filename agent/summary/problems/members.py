@@ -70,7 +70,7 @@ def of_members(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
             state, advice = _silent(row, summary, evidence)
             advice = with_end_of_disk(advice, row, summary, evidence)
             yield Kind.MEMBER_MISSING.problem(f"{name} {state}", since=row.silent_since).advising(*advice)
-        elif row.etcd is EtcdState.LEADERLESS and row.role is Role.VOTER:
+        elif row.etcd is EtcdState.LEADERLESS and row.votes:  # the others may still name it as their leader
             yield Kind.MEMBER_MISSING.problem(f"{name} sees no leader").advising(*_look_at(row, "check its peer port"))
         elif row.role is Role.VOTER and (row.behind or 0) >= TOO_FAR_BEHIND:
             catches_up = wait("the leader", f"bring {name} up to date", evidence.policy, name)

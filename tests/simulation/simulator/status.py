@@ -14,10 +14,13 @@ from agent.daemon.summary.summariser import Summariser
 from agent.daemon.summary.summary_watch import HEALTHY_INTERVAL_SECONDS
 from agent.decide.recovery.loss import Lost, NotProven
 from agent.model.bucket.generation import GenerationRecord
-from agent.model.etcd.cluster import Membership
+from agent.model.etcd.cluster import Membership, MemberStatus
 from agent.model.faults import Unavailable
-from agent.model.known import UnknownReason
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.round import Round
+from agent.summary.assembly import summarise
+from agent.summary.evidence import Evidence
+from agent.summary.intake.rounds import Roster
 from agent.summary.values import AgentState, Summary, Vanished
 from agent.summary.views import AgentAnswer
 from agent.telemetry.recovery import judge
@@ -38,13 +41,35 @@ class Status:
         self.proof: Lost | NotProven | None = None
         self.copy: CopySchedule | None = None
         self.head: GenerationRecord | None = None
+        self.roster = Roster()
+        self.local: MemberStatus | Unknown = NOT_ASKED  # its etcd's answer in the last round
 
     def note(self, round_: Round) -> None:
         """The last proof stands until there is a new one or a quorum answers, as in the daemon's reporter."""
         proof, head = judge(round_, self.agent.policy), round_.memory.bucket.head
         if proof is not None or head != self.head or isinstance(round_.observation.membership, Membership):
             self.proof, self.head = proof, head
-        self.summariser.note(round_, self.proof)
+        shows_news = self.summariser.note(round_, self.proof)
+
+        self.roster = self.roster.after(round_, self.agent.policy)
+        self.local = round_.observation.local
+        if shows_news:
+            consistent_status.check(self._of_last_rounds(round_))
+
+    def _of_last_rounds(self, round_: Round) -> Summary:
+        """Return a summary of what each agent's last round has seen. It makes no request, and so changes no walk."""
+        me = round_.observation.me.instance
+        statuses = {name: each.status for name, each in self.agent.sim.agents.items() if each.status} | {me: self}
+        views = {name: view for name, each in statuses.items() if (view := each.summariser.view())}
+
+        silent = Unknown(UnknownReason.UNREACHABLE)
+        answers = {
+            member.client_url: statuses[member.instance].local if member.instance in statuses else silent
+            for member in self.roster.members
+        }
+        agents = {name: AgentAnswer(AgentState.RUNNING, view) for name, view in views.items()}
+        evidence = Evidence(views[me].at, self.agent.policy, me, self.roster, views[me].facts, answers, agents)
+        return summarise(evidence, None)
 
     def refresh(self, *, watched: bool = True) -> Summary | None:
         clients = self.agent.clients

@@ -1,5 +1,6 @@
 """Checks that the verdict of every summary contradicts none of its rows, and fits one line.
 
+That is each summary that an operator looks at, and one after each round that shows a change to its agent.
 It reads the summary's values and the colours of its rows, and calls none of the code that words the verdict.
 """
 
@@ -48,7 +49,7 @@ def _faults(summary: Summary, voters: list[Row]) -> Iterator[str]:
     """Yield what the rows of a healthy cluster never show."""
     for row in voters:
         if row.etcd is not EtcdState.ANSWERS or row.stalled_since or row.differs_since or row.alarms:
-            yield f"the voter {row.instance} does not work"
+            yield f"the voter {row.instance} does not work: {row}"
 
     archive = summary.backups.log_archive
     if archive is not None and archive.state == "failing" and re.match("s3.* denie[sd]", archive.why):
