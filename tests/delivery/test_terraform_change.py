@@ -89,5 +89,5 @@ def data_volume(user: User, lists_volumes: Block) -> tuple[str, str]:
     """Return the ID and the size of the only instance's data volume, chosen as the page says."""
     (instance,) = user.lab.instances()
     rows = map(str.split, user.types(lists_volumes.filled({"i-0abc123": instance.id}).script).splitlines())
-    (found,) = ((volume, size) for volume, device, size in rows if device != "/dev/xvda")
+    (found,) = ((volume, size) for volume, device, size in rows if device not in ("/dev/xvda", "/dev/sda1"))
     return found
