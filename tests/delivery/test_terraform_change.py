@@ -1,26 +1,35 @@
 """change.md's tasks on the production example, with the page's own lines in `main.tf`.
 
 To be cheap, the cluster begins with one member, and all tasks that replace it share one refresh. The emulated AWS
-installs nothing, so the test tells the lab which etcd the new image has. Other tests roll three members.
+installs nothing, so the test itself gives the instances the new etcd. Other tests roll three members.
 """
 
 from __future__ import annotations
 
 import re
 import textwrap
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from agent.lab.spec import LabSpec
 from tests.delivery import small_production
+from tests.delivery.account import strict_account
 from tests.delivery.debs import empty_deb
 from tests.delivery.small_production import IN_ITS_FOLDER, SMALL, WITHIN_S, ApplyAChange, running_image
 from tests.delivery.user import MARKS, User
-from tests.kit.etcd import versions
+from tests.kit.lab import etcd_upgrade
 from tests.kit.lab.harness import wait_until
 from tests.kit.manual.pages import Block, Blocks, blocks_to_run, joined, runs, text_to_save
 
 pytestmark = MARKS
+
+
+@pytest.fixture
+def users_account(tmp_path: Path) -> LabSpec:
+    """Its instances take their etcd from a folder, into which the test can put another."""
+    return replace(strict_account(), etcd=str(etcd_upgrade.install(tmp_path / "etcd", "3.6")))
 
 
 @runs(
@@ -48,7 +57,7 @@ def test_each_task_has_the_effect_that_the_page_names(blocks: Blocks, user: User
     assert f"It replaces {old_image}" in user.types(patches.filled(ready).script)
     wait_until(lambda: "Step 1 can begin" in user.types(f"{plans.script.strip()} || true"), WITHIN_S, "the plan", 5)
     user.types(builds_etcd.filled(ready).script)
-    lab.change(etcd=str(versions.of_line("3.7").etcd))
+    etcd_upgrade.install(user.home / "etcd", "3.7")
     edit(main_tf, r"instance_type = .*\n", text_to_save("change.md#change-the-instance-type"))
     edit(main_tf, r"(?=  check_account =)", text_to_save("change.md#grow-the-volumes"))
     edit(main_tf, r"(?m)(?=^  TOML$)", textwrap.indent(text_to_save("change.md#change-a-setting"), "    "))

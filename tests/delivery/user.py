@@ -14,6 +14,7 @@ import pytest
 
 from agent.lab.aws.foundation import IMAGE
 from agent.lab.client import Lab
+from agent.lab.spec import LabSpec
 from tests.delivery import mac_tools
 from tests.delivery.account import strict_account
 from tests.delivery.stand_ins import BASE_IMAGE, PACKER, PROGRAMS
@@ -75,7 +76,12 @@ def provider() -> int:
 
 
 @pytest.fixture
-def user(tmp_path: Path, provider: int) -> Iterator[User]:
+def users_account() -> LabSpec:
+    return strict_account()
+
+
+@pytest.fixture
+def user(tmp_path: Path, provider: int, users_account: LabSpec) -> Iterator[User]:
     check_out(tmp_path / "checkout")
     tools = tmp_path / "bin"
     tools.mkdir()
@@ -89,7 +95,7 @@ def user(tmp_path: Path, provider: int) -> Iterator[User]:
     if provider == OLDEST.provider:  # it needs no override
         (tools / "terraform").unlink()
         (tools / "terraform").symlink_to(terraform)
-    with running_lab(strict_account(), tmp_path / "lab") as lab:
+    with running_lab(users_account, tmp_path / "lab") as lab:
         ec2 = lab.aws("ec2")
         debian = ec2.run_instances(ImageId=IMAGE, MinCount=1, MaxCount=1)["Instances"][0]["InstanceId"]
         ec2.create_image(InstanceId=debian, Name=BASE_IMAGE)
