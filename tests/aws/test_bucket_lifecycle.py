@@ -63,7 +63,7 @@ def test_an_agent_warns_of_these_also_behind_the_others(name: str) -> None:
 
 
 def test_doctor_names_the_tag() -> None:
-    assert str(judged("a tag").records).endswith("generations/ if other software tags them scratch=true")
+    assert str(judged("a tag").records).endswith("generations/ (only if other software tags them scratch=true)")
 
 
 def test_no_policy_lets_an_agent_or_a_command_tag_an_object() -> None:
