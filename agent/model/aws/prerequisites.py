@@ -20,7 +20,8 @@ Tags = frozenset[tuple[str, str]]
 
 # The states of an image that the agent names. EC2 has further ones.
 AVAILABLE = "available"
-GONE = "deregistered or no longer shared"  # not EC2's word: it stands for an image that EC2 does not list
+# Not EC2's word: it stands for an image that EC2 does not list, and EC2 does not say why.
+GONE = "deregistered, no longer shared, or hidden by the account's Allowed AMIs"
 
 
 @dataclass(frozen=True, slots=True)

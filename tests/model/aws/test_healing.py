@@ -28,6 +28,7 @@ DELETED_SUBNET = Subnet("subnet-b", exists=False)
 
 BARRING = {
     "image ami-1 of launch template prod (version 1) is deregistered": WITHOUT_IMAGE,
+    "no longer shared, or hidden by the account's Allowed AMIs": WITHOUT_IMAGE,
     "is disabled": with_template(image_state="disabled"),
     "(version 1) does not exist": with_group(templates=(replace(TEMPLATE, exists=False),), tags=frozenset()),
     "security group sg-1": with_template(missing_security_groups=("sg-1",)),
