@@ -125,7 +125,7 @@ test: one-etcd lint ## for every change: lint, types, the fast tests, and one cl
 ci: etcd setup promtool ## what .ci/run adds to `make test` on every push: coverage, properties, contracts, data safety
 	@$(TOOLS) check ci
 	$(call STEP,lint: shellcheck$(comma) gofmt and actionlint)
-	@shellcheck packer/install-etcd packer/image/provision packer/image/check packer/image/drop-backports packer/image/install-ssm-agent .ci/* $(GET_ETCD) $(PROGRESS) $(TOOLS)
+	@shellcheck packer/install-etcd packer/image/provision packer/image/check packer/image/check-base packer/image/drop-backports packer/image/install-ssm-agent .ci/* $(GET_ETCD) $(PROGRESS) $(TOOLS)
 	@gofmt -d tests | { ! grep ''; }
 	@actionlint .github/workflows/*.yml
 	@$(MAKE) coverage
@@ -248,7 +248,7 @@ clients: $(PATRONI)/.ready ## real Kubernetes and Patroni through each event, wi
 	@LAB_ENFORCES_IAM=1 $(PYTEST) --randomly-dont-reorganize --suite=$@ $(CHOSEN) tests/clients -k '$(ONLY)'
 
 .PHONY: packages
-packages: ## .deb and .rpm for each distribution and processor, into dist/packages (PACKAGES='--target debian12 --arch amd64')
+packages: ## .deb and .rpm for each distribution and processor, into dist/packages (PACKAGES='--target debian13 --arch amd64')
 	@packer/package/build $(PACKAGES)
 
 TAG :=
@@ -257,7 +257,7 @@ TAG :=
 release: ## wheel, sdist, packages, SBOMs and SHA256SUMS, into dist/release (PACKAGES as above; TAG=vX.Y.Z checks version and changelog)
 	@packer/package/release $(if $(TAG),--tag "$$TAG") $(PACKAGES)
 
-# The tree holds what is on any Debian instance; the tests copy it. Only they run without a network.
+# Each Debian has a folder. Its tree holds what is on any instance; the tests copy it. Only they run without a network.
 DELIVERY := .cache/delivery
 DELIVERY_ARCH = $(shell dpkg --print-architecture)
 TREE := systemd,systemd-sysv,dbus,polkitd,python3,iproute2,procps,ca-certificates
@@ -265,20 +265,29 @@ TREE := systemd,systemd-sysv,dbus,polkitd,python3,iproute2,procps,ca-certificate
 COMPARES = $(findstring night,$(TIERS))
 
 .PHONY: delivery
-delivery: setup ## the built package and the image on a booted Debian (needs root; minutes)
+delivery: setup ## the built packages and images on a booted Debian 13 and 12 (needs root; ONLY=debian13)
 	@$(TOOLS) check delivery
 	@$(GET_ETCD) $(ETCD_LINE)
 	@$(MAKE) awscli
-	@[ -d $(DELIVERY)/tree ] || { mkdir -p $(DELIVERY) && rm -rf $(DELIVERY)/tree.new && \
-		mmdebstrap --quiet --variant=minbase --include=$(TREE) bookworm $(DELIVERY)/tree.new && \
-		mv $(DELIVERY)/tree.new $(DELIVERY)/tree; }
-	@for into in one $(if $(COMPARES),two); do rm -rf $(DELIVERY)/$$into; \
-		packer/package/build --target debian12 --arch $(DELIVERY_ARCH) --into $(DELIVERY)/$$into; done
-	@$(if $(COMPARES),$(BIN)/python -m tests.delivery.other_builds $(DELIVERY) $(DELIVERY_ARCH))
-	@[ -x $(DELIVERY)/packer/usr/bin/packer ] || \
-		(cd $(DELIVERY) && apt-get -q -o APT::Sandbox::User=root download packer >/dev/null && dpkg -x packer_*.deb packer && rm packer_*.deb)
-	@$(BIN)/python -m tests.delivery.provisioned $(DELIVERY) $(if $(COMPARES),,--once)
-	@unshare --net sh -ec 'ip link set lo up; exec "$$@"' sh $(PYTEST) --suite=$@ $(CHOSEN) tests/delivery
+	@[ -x $(DELIVERY)/packer/usr/bin/packer ] || { mkdir -p $(DELIVERY) && cd $(DELIVERY) && \
+		apt-get -q -o APT::Sandbox::User=root download packer >/dev/null && dpkg -x packer_*.deb packer && rm packer_*.deb; }
+	@$(MAKE) delivery-image TARGET=debian13 CODENAME=trixie
+	@$(MAKE) delivery-image TARGET=debian12 CODENAME=bookworm
+	@rm -rf $(DELIVERY)/ubuntu
+	@packer/package/build --target ubuntu24.04 --target ubuntu26.04 --arch $(DELIVERY_ARCH) --into $(DELIVERY)/ubuntu
+	@$(if $(COMPARES),$(BIN)/python -m tests.delivery.other_builds $(DELIVERY)/debian12 $(DELIVERY_ARCH))
+	@unshare --net sh -ec 'ip link set lo up; exec "$$@"' sh $(PYTEST) --suite=$@ $(CHOSEN) tests/delivery -k '$(ONLY)'
+
+OF_TARGET = $(DELIVERY)/$(TARGET)
+
+.PHONY: delivery-image
+delivery-image: # one Debian's tree, package and image
+	@[ -d $(OF_TARGET)/tree ] || { mkdir -p $(OF_TARGET) && rm -rf $(OF_TARGET)/tree.new && \
+		mmdebstrap --quiet --variant=minbase --include=$(TREE) $(CODENAME) $(OF_TARGET)/tree.new && \
+		mv $(OF_TARGET)/tree.new $(OF_TARGET)/tree; }
+	@for into in one $(if $(COMPARES),two); do rm -rf $(OF_TARGET)/$$into; \
+		packer/package/build --target $(TARGET) --arch $(DELIVERY_ARCH) --into $(OF_TARGET)/$$into; done
+	@$(BIN)/python -m tests.delivery.provisioned $(TARGET) $(if $(COMPARES),,--once)
 
 # A folder with only `aws`, for PATH: its own also has a Python and an OpenSSL.
 AWSCLI := .cache/awscli

@@ -27,6 +27,7 @@ class Checked:
     account: str
     room: Room
     ssh_from: Sequence[str]
+    debian: str
 
 
 def own_address() -> str:
@@ -47,6 +48,7 @@ def check(
     aws: Aws,
     instance_type: str,
     ssh_from: IPv4Network | str | None,
+    debian: str,
     tools: Sequence[str] = (),
     also: Callable[[Room], None] = lambda _room: None,
     ready_package: Path | None = None,
@@ -76,13 +78,13 @@ def check(
             room = replace(read_room(aws, instance_type), further_vcpus=further_vcpus)
             problems += room.obstacles()
             also(room)
-    problems += package.obstacles(ready_package, room.architecture if room and room.zones else None)
+    problems += package.obstacles(ready_package, debian, room.architecture if room and room.zones else None)
     if problems or room is None:
         unchecked = [] if room else ["The quota and the instance type could not be checked yet."]
         raise Failed(
             "\n".join(["Nothing was built. Fix these first:", *(f"- {each}" for each in problems), *unchecked])
         )
-    return Checked(account, room, [str(ssh_from)])
+    return Checked(account, room, [str(ssh_from)], debian)
 
 
 def commit() -> str:
@@ -103,6 +105,7 @@ def build(checked: Checked, packages: Path, subnet: str, variables: Sequence[str
             f"instance_type={room.instance_type}",
             f"subnet_id={subnet}",
             f"ssh_from={json.dumps(checked.ssh_from)}",
+            f"debian_version={checked.debian}",
             f"packages={packages}",
             f"commit={commit()}",
             *variables,

@@ -12,7 +12,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from deploy import build_subnet, image, image_etcd, image_key, image_options, package
+from deploy import build_subnet, image, image_base, image_debian, image_etcd, image_key, image_options, package
 from deploy.account import Room
 from deploy.image_options import IMAGE_FILE, OPTIONS_FILE, Options
 from deploy.programs import Aws, Failed, say
@@ -58,6 +58,13 @@ def options_of(given: argparse.Namespace) -> Options:
     return options
 
 
+def debian_for(given: argparse.Namespace, options: Options) -> str:
+    has_earlier_image = bool(image_options.recorded_in(given.into) or image_options.image_in(given.into))
+    if has_earlier_image and image_debian.VARIABLE not in options.variables:
+        say(image_debian.STAYS)
+    return image_debian.chosen(options.variables, given.package, has_earlier_image=has_earlier_image)
+
+
 def check_account(aws: Aws, options: Options, room: Room) -> None:
     """Raise Failed with all that the account lacks for these options."""
     report_builders(aws)
@@ -66,6 +73,7 @@ def check_account(aws: Aws, options: Options, room: Room) -> None:
     for require in (
         partial(require_subnet, aws, options.subnet, room),
         partial(image_key.require_shareable, aws, options.variables),
+        partial(image_base.require_usable, aws, options.variables, room.architecture),
     ):
         try:
             require()
@@ -75,12 +83,13 @@ def check_account(aws: Aws, options: Options, room: Room) -> None:
         raise Failed("\n- ".join(problems))
 
 
-def checked_for(aws: Aws, options: Options, ready_package: Path | None) -> image.Checked:
+def checked_for(aws: Aws, options: Options, debian: str, ready_package: Path | None) -> image.Checked:
     from_its_vpc = options.private and not options.ssh_from
     checked = image.check(
         aws,
         options.instance_type or image.INSTANCE_TYPE,
         NOT_KNOWN_YET if from_its_vpc else options.ssh_from,
+        debian,
         also=partial(check_account, aws, options),
         ready_package=ready_package,
         further_vcpus=OPERATORS_VCPUS,
@@ -118,17 +127,21 @@ def main() -> None:
     etcd_warning = image_etcd.check(options, former=image_options.recorded_in(given.into))
     if etcd_warning:
         say(etcd_warning)
-    checked = checked_for(aws, options, given.package)
+    checked = checked_for(aws, options, debian_for(given, options), given.package)
     if image.commit().endswith(image.CHANGED):
         say(
             "Warning: this checkout has uncommitted changes. The image gets them, but a module fetched by git does not."
         )
     given.into.mkdir(parents=True, exist_ok=True)
-    packages = package.get(given.package, checked.room.architecture)
+    packages = package.get(given.package, checked.debian, checked.room.architecture)
     former = image_options.image_in(given.into)
-    variables = [f"private_subnet={str(options.private).lower()}", *options.assignments]
+    variables = [
+        f"private_subnet={str(options.private).lower()}",
+        *image_base.assignments(aws, options.variables),
+        *options.assignments,
+    ]
     built = image.build(checked, packages, options.subnet, variables)
-    image_options.record(given.into, built, options)
+    image_options.record(given.into, built, options, checked.debian)
     if etcd_warning:  # again, because Packer's output has scrolled it away
         say(etcd_warning)
     say(f"Built {described(aws, built)}.")

@@ -11,6 +11,7 @@ from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+from deploy import image_debian
 from deploy.programs import Failed
 
 IMAGE_FILE = "image.auto.tfvars"
@@ -88,6 +89,9 @@ def chosen(folder: Path, flags: Mapping[str, Any], variables: Mapping[str, str])
     recorded = recorded or Options()
     given = {name: value for name, value in flags.items() if value is not None}
     forgotten = {OVERRIDDEN_BY.get(name) for name, value in {**variables, **given}.items() if value != ""}
+    former_debian = recorded.variables.get(image_debian.VARIABLE, image_debian.EARLIER)
+    if variables.get(image_debian.VARIABLE, former_debian) != former_debian:
+        forgotten.add("base_image_version")  # it names an image of the former Debian
     remembered = {name: value for name, value in recorded.variables.items() if name not in forgotten}
     options = replace(recorded, **given, variables={**remembered, **variables})
     for name, value in options.variables.items():
@@ -105,13 +109,16 @@ def image_in(folder: Path) -> str:
     return found[1] if found else ""
 
 
-def record(folder: Path, image_id: str, options: Options) -> None:
+def record(folder: Path, image_id: str, options: Options, debian: str) -> None:
     """Write both files, which users commit. The ID comes last, so that it never lacks its options."""
     kept = {
         name: None if URL_WITH_A_SECRET.search(value or "") else value
         for name, value in options.variables.items()
-        if name not in OF_ONE_BUILD
+        if name not in (*OF_ONE_BUILD, image_debian.VARIABLE)
     }
+    # A record without the variable means Debian 12, and also works in an older checkout, whose Packer would refuse it.
+    if debian != image_debian.EARLIER:
+        kept[image_debian.VARIABLE] = debian
     shared = asdict(replace(options, variables=kept))
     del shared["ssh_from"]  # a colleague's machine has another address
     (folder / OPTIONS_FILE).write_text(json.dumps(shared, indent=2) + "\n")

@@ -7,13 +7,16 @@ import re
 import shutil
 import tarfile
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from tempfile import gettempdir
 
 from deploy.disk import Need
 from deploy.programs import ROOT, Failed, missing, output, run
 
-OPTION = "a ready etcd-asg-agent_*debian12_ARCH.deb of this checkout's version (default: build one)"
+OPTION = "a ready .deb of this checkout's version, for Debian 13 or 12 (default: build one)"
+UNREADABLE = (ValueError, KeyError, EOFError, tarfile.TarError)
+"""What reading a file raises that is no complete .deb."""
 AR_MAGIC = b"!<arch>\n"
 AR_HEADER_BYTES = 60
 
@@ -26,11 +29,18 @@ def space(ready: Path | None) -> list[Need]:
     return [copy, Need(ROOT / ".cache/package", 250), Need(Path(gettempdir()), 250)]
 
 
-def obstacles(ready: Path | None, architecture: str | None) -> Iterator[str]:
+def debian_of(ready: Path) -> str:
+    """Return the version of Debian that a package is for, or "". `obstacles` says what is wrong with such a file."""
+    with suppress(OSError, *UNREADABLE):
+        return _control_fields(ready)["Version"].partition("~debian")[2]
+    return ""
+
+
+def obstacles(ready: Path | None, debian: str, architecture: str | None) -> Iterator[str]:
     """Yield each reason why `get` would fail, or return a package that does not fit. None: any architecture."""
     try:
         if ready:
-            _require_fit(ready, architecture)
+            _require_fit(ready, debian, architecture)
         else:
             yield from missing("awk", "find", "gzip")
             output(ROOT / "packer/package/find-python")
@@ -38,36 +48,36 @@ def obstacles(ready: Path | None, architecture: str | None) -> Iterator[str]:
         yield str(error)
 
 
-def get(ready: Path | None, architecture: str) -> Path:
+def get(ready: Path | None, debian: str, architecture: str) -> Path:
     """Return a folder that holds only this package. Packer would upload every version in dist/packages."""
     folder = ROOT / "dist" / f"image-{architecture}.package"
     content = ready.read_bytes() if ready else None  # it may be in that folder
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
     if content is None:
-        run("packer/package/build", "--target", "debian12", "--arch", architecture, "--into", folder)
+        run("packer/package/build", "--target", f"debian{debian}", "--arch", architecture, "--into", folder)
     else:
-        (folder / f"etcd-asg-agent_{_version()}_{architecture}.deb").write_bytes(content)
+        (folder / f"etcd-asg-agent_{_version(debian)}_{architecture}.deb").write_bytes(content)
     return folder
 
 
-def _version() -> str:
-    """Return the version of the package that this checkout builds for Debian 12."""
+def _version(debian: str) -> str:
+    """Return the version of the package that this checkout builds for that Debian."""
     (agent,) = re.findall(r'^__version__ = "(.*)"$', (ROOT / "agent/__init__.py").read_text(), re.MULTILINE)
-    return f"{agent.replace('.dev', '~dev')}-1~debian12"
+    return f"{agent.replace('.dev', '~dev')}-1~debian{debian}"
 
 
-def _require_fit(file: Path, architecture: str | None) -> None:
+def _require_fit(file: Path, debian: str, architecture: str | None) -> None:
     """Raise Failed for any other package. The image's units and the Terraform module come from this checkout."""
     advice = "pass the right one as --package, or leave that out to build it"
     try:
         fields = _control_fields(file)
     except OSError as error:
         raise Failed(f"{file} cannot be read ({error.strerror}): {advice}") from None
-    except (ValueError, KeyError, EOFError, tarfile.TarError):
+    except UNREADABLE:
         raise Failed(f"{file} is not a complete .deb of etcd-asg-agent: {advice}") from None
     found = [fields.get(name, "?") for name in ("Package", "Version", "Architecture")]
-    needed = ["etcd-asg-agent", _version(), architecture or found[-1]]
+    needed = ["etcd-asg-agent", _version(debian), architecture or found[-1]]
     if found != needed:
         raise Failed(f"{file} has {' '.join(found)}, but this image needs {' '.join(needed)}: {advice}")
 

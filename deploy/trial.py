@@ -14,7 +14,7 @@ from dataclasses import replace
 from ipaddress import IPv4Network
 from typing import Any, NoReturn
 
-from deploy import image, package, trial_search
+from deploy import image, image_debian, package, trial_search
 from deploy.account import Room, read_room
 from deploy.programs import Aws, Failed, confirm, output, say
 from deploy.trial_down import down, region_name
@@ -61,6 +61,7 @@ def build_image(given: argparse.Namespace) -> None:
         Aws(given.region),
         instance_type,
         ssh_from,
+        image_debian.chosen({}, given.package, has_earlier_image=False),  # a trial has nothing to keep
         tools=(TERRAFORM, "ssh", "ssh-keygen"),
         also=Room.require_fit_for_members,
         ready_package=given.package,
@@ -70,7 +71,7 @@ def build_image(given: argparse.Namespace) -> None:
         for line in trial_search.search([given.region]):
             say(f"Not of this checkout: {line}")
         say(f"After this build, `deploy/trial up` offers {described(size_for(checked.room, None), instance_type)}.")
-    packages = package.get(given.package, checked.room.architecture)
+    packages = package.get(given.package, checked.debian, checked.room.architecture)
     KEYS.mkdir(mode=0o700, exist_ok=True)
     if not (KEYS / "ssh").exists():
         output("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", "trial", "-f", KEYS / "ssh")

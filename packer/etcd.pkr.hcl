@@ -1,6 +1,6 @@
-# The image: a Debian 12 with etcd and the agent in it, for amd64 and arm64.
+# The image: a Debian 13 or 12 with etcd and the agent in it, for amd64 and arm64.
 #
-#   make packages PACKAGES='--target debian12'
+#   make packages PACKAGES='--target debian13'
 #   packer init packer
 #   packer build -var region=eu-west-1 -var 'ssh_from=["203.0.113.7/32"]' packer
 #
@@ -41,10 +41,45 @@ variable "tags" {
   default     = {}
 }
 
+variable "debian_version" {
+  description = "13 or 12. Empty: the one that `packages` has packages for. If it has both: 13, or 12 with a base_image_version."
+  type        = string
+  default     = ""
+
+  validation {
+    condition     = contains(["", "12", "13"], var.debian_version)
+    error_message = "The image is built on Debian 12 or 13. On another system, install the agent's package in your own image: docs/tasks/install.md."
+  }
+}
+
 variable "base_image_version" {
-  description = "The Debian base image, by the end of its name, such as 20250520-2118. *: the newest."
+  description = "Debian's base image, by the end of its name, such as 20250520-2118. Also set debian_version. *: the newest."
   type        = string
   default     = "*"
+}
+
+variable "base_image_id" {
+  description = "Your own base image, in place of Debian's. It must be of debian_version; choose its processor's build with -only."
+  type        = string
+  default     = ""
+}
+
+variable "ssh_username" {
+  description = "The user of base_image_id that gets EC2's key pair. It needs sudo without a password."
+  type        = string
+  default     = "admin"
+}
+
+variable "root_device" {
+  description = "The base image's root device name. With a wrong one, the build adds a second disk, and does not encrypt the first."
+  type        = string
+  default     = "/dev/xvda"
+}
+
+variable "root_volume_gib" {
+  description = "The size of the image's root disk: at least that of the base image."
+  type        = number
+  default     = 8
 }
 
 variable "kms_key_id" {
@@ -82,8 +117,8 @@ variable "packages" {
   default     = "dist/packages"
 
   validation {
-    condition     = length(fileset(abspath(var.packages), "*debian12_*.deb")) > 0
-    error_message = "There is no package for Debian 12 in that folder: make packages PACKAGES='--target debian12'."
+    condition     = length(fileset(abspath(var.packages), "*debian1[23]_*.deb")) > 0
+    error_message = "There is no package for Debian 13 or 12 in that folder: make packages PACKAGES='--target debian13'."
   }
 }
 
@@ -99,7 +134,25 @@ variable "session_manager" {
   default     = false
 }
 
+# The Debian to build on. Calls that were written for 0.6.0 or older name none, and their package or base_image_version
+# is for Debian 12. deploy/image_debian.py has the same rule, because it chooses before it builds the package.
 locals {
+  # abspath: fileset resolves paths relative to this template, everything else relative to Packer's working directory
+  packages_for = { for each in ["12", "13"] : each => fileset(abspath(var.packages), "*debian${each}_*.deb") }
+
+  preferred = var.base_image_version == "*" ? ["13", "12"] : ["12", "13"]
+  packaged  = [for each in local.preferred : each if length(local.packages_for[each]) > 0]
+  release   = var.debian_version == "" ? local.packaged[0] : var.debian_version
+
+  # A validation cannot compare two variables. So Packer gets the advice as a file's name, and refuses that at once.
+  no_package = "(no package: make packages PACKAGES='--target debian${local.release}')"
+  packages   = [for each in coalescelist(sort(local.packages_for[local.release]), [local.no_package]) : "${var.packages}/${each}"]
+}
+
+locals {
+  has_own_base = var.base_image_id != ""
+  ssh_username = local.has_own_base ? var.ssh_username : "admin"
+
   at = regex_replace(timestamp(), "[- TZ:]", "")
 
   # The account of Debian's official images (wiki.debian.org/Cloud/AmazonEC2Image)
@@ -108,8 +161,8 @@ locals {
   uploaded = "/tmp/etcd-image"
   options  = var.session_manager ? "${var.etcd} --session-manager" : var.etcd
 
-  # abspath: fileset resolves paths relative to this template, everything else relative to Packer's working directory
-  packages = [for each in fileset(abspath(var.packages), "*debian12_*.deb") : "${var.packages}/${each}"]
+  # Packer would execute its scripts in /tmp, which a hardened base image mounts with noexec.
+  by_the_shell = "sh -e {{ .Path }}"
 
   build_tags = merge({ Name = "etcd-asg-agent-build", "etcd-asg-agent:build" = local.at }, var.tags)
 
@@ -118,9 +171,9 @@ locals {
 }
 
 # The image's description, which the Terraform module and other accounts read. It takes only versions out of the
-# variables, because a mirror's URL may hold a secret. EC2 allows 255 characters, and the base's name needs up to 40.
+# variables, because a mirror's URL may hold a secret. EC2 allows 255 characters, and the base needs up to 40.
 locals {
-  agent_version = regex_replace(basename(local.packages[0]), "^etcd-asg-agent_|[~.]debian12_.*$|-[0-9]+[~.]debian12_.*$", "")
+  agent_version = regex_replace(basename(local.packages[0]), "^etcd-asg-agent_|(-[0-9]+)?[~.]debian[0-9]+_.*$", "")
 
   etcd_from    = regex_replace("--etcd-from release ${var.etcd}", "(?s).*--etcd-from +([a-z]+).*", "$1")
   pinned_etcd  = regex_replace(file("install-etcd"), "(?s).*\\nPINNED=([0-9.]+).*", "$1")
@@ -133,9 +186,11 @@ locals {
     "etcd=${local.etcd_version}",
     "etcd_from=${local.etcd_from}",
     "key=${local.key}",
+    "root_gib=${var.root_volume_gib}",
     "commit=${var.commit}",
   ])
-  description = "${substr("etcd and etcd-asg-agent on Debian 12: ${local.contents}", 0, 205)} base={{ .SourceAMIName }}"
+  base        = local.has_own_base ? var.base_image_id : "{{ .SourceAMIName }}" # a name may have 128 characters
+  description = "${substr("etcd and etcd-asg-agent on Debian ${local.release}: ${local.contents}", 0, 205)} base=${local.base}"
 }
 
 source "amazon-ebs" "debian" {
@@ -143,7 +198,8 @@ source "amazon-ebs" "debian" {
   subnet_id                             = var.subnet_id
   associate_public_ip_address           = !var.private_subnet
   ssh_interface                         = var.private_subnet ? "private_ip" : ""
-  ssh_username                          = "admin"
+  source_ami                            = var.base_image_id
+  ssh_username                          = local.ssh_username
   ssh_clear_authorized_keys             = true
   temporary_security_group_source_cidrs = var.ssh_from
   run_tags                              = local.build_tags
@@ -175,9 +231,9 @@ source "amazon-ebs" "debian" {
   encrypt_boot = length(var.share_with) > 0 && local.key == "default" ? true : null
 
   launch_block_device_mappings {
-    device_name           = "/dev/xvda"
+    device_name           = var.root_device
     volume_type           = "gp3"
-    volume_size           = 8
+    volume_size           = var.root_volume_gib
     iops                  = 3000
     throughput            = 125
     delete_on_termination = true
@@ -190,14 +246,14 @@ build {
   source "amazon-ebs.debian" {
     name          = "amd64"
     instance_type = var.instance_type == "" ? "t3.small" : var.instance_type
-    ami_name      = "etcd-asg-agent-debian12-amd64-${local.at}"
+    ami_name      = "etcd-asg-agent-debian${local.release}-amd64-${local.at}"
     tags          = merge({ Name = "etcd-asg-agent", base = "{{ .SourceAMIName }}", architecture = "amd64" }, var.tags)
 
     source_ami_filter {
-      owners      = [local.debian]
+      owners      = local.has_own_base ? [] : [local.debian]
       most_recent = true
       filters = {
-        name                = "debian-12-amd64-${var.base_image_version}"
+        name                = local.has_own_base ? "*" : "debian-${local.release}-amd64-${var.base_image_version}"
         architecture        = "x86_64"
         root-device-type    = "ebs"
         virtualization-type = "hvm"
@@ -208,14 +264,14 @@ build {
   source "amazon-ebs.debian" {
     name          = "arm64"
     instance_type = var.instance_type == "" ? "t4g.small" : var.instance_type
-    ami_name      = "etcd-asg-agent-debian12-arm64-${local.at}"
+    ami_name      = "etcd-asg-agent-debian${local.release}-arm64-${local.at}"
     tags          = merge({ Name = "etcd-asg-agent", base = "{{ .SourceAMIName }}", architecture = "arm64" }, var.tags)
 
     source_ami_filter {
-      owners      = [local.debian]
+      owners      = local.has_own_base ? [] : [local.debian]
       most_recent = true
       filters = {
-        name                = "debian-12-arm64-${var.base_image_version}"
+        name                = local.has_own_base ? "*" : "debian-${local.release}-arm64-${var.base_image_version}"
         architecture        = "arm64"
         root-device-type    = "ebs"
         virtualization-type = "hvm"
@@ -224,7 +280,14 @@ build {
   }
 
   provisioner "shell" {
-    inline = ["mkdir ${local.uploaded}", "! command -v cloud-init >/dev/null || cloud-init status --wait"]
+    script          = "${path.root}/image/check-base"
+    execute_command = "${local.by_the_shell} ${local.release}"
+  }
+
+  # cloud-init exits with 2 if it has finished with warnings.
+  provisioner "shell" {
+    inline          = ["mkdir ${local.uploaded}", "! command -v cloud-init >/dev/null || sudo cloud-init status --wait || [ $? = 2 ]"]
+    execute_command = local.by_the_shell
   }
 
   provisioner "file" {
@@ -239,12 +302,14 @@ build {
 
   # Installs everything, removes machine-specific state, and runs the self-check. A failed check fails the build.
   provisioner "shell" {
-    inline = ["sudo bash ${local.uploaded}/provision --packages ${local.uploaded} ${local.options}"]
+    inline          = ["sudo bash ${local.uploaded}/provision --packages ${local.uploaded} ${local.options}"]
+    execute_command = local.by_the_shell
   }
 
   # Records the image's contents. Two images with equal manifests are identical.
   provisioner "shell" {
-    inline = ["sudo python3 -IS ${local.uploaded}/manifest.py > ${local.uploaded}.manifest", "sudo rm -rf ${local.uploaded}"]
+    inline          = ["sudo python3 -IS ${local.uploaded}/manifest.py > ${local.uploaded}.manifest", "sudo rm -rf ${local.uploaded}"]
+    execute_command = local.by_the_shell
   }
 
   provisioner "file" {

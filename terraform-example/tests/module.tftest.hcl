@@ -1439,6 +1439,24 @@ run "an_image_that_fits_does_not_warn" {
   }
 }
 
+run "the_root_disk_is_as_large_as_the_images" {
+  command = plan
+
+  module {
+    source = "./modules/etcd-cluster"
+  }
+
+  override_data {
+    target = data.aws_ami.this
+    values = { root_device_name = "/dev/sda1", description = "etcd and etcd-asg-agent on Debian 13: root_gib=30 base=ami-0abc" }
+  }
+
+  assert {
+    condition     = aws_launch_template.this.block_device_mappings[0].ebs[0].volume_size == 30
+    error_message = "EC2 launches no instance with a smaller disk"
+  }
+}
+
 run "a_released_image_does_not_warn" {
   command = plan
 

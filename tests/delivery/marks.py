@@ -8,17 +8,18 @@ from pathlib import Path
 
 import pytest
 
-from tests.delivery.paths import CACHE
+from tests.delivery.paths import DEBIANS
 
 
 def _booted_from(built: str) -> list[pytest.MarkDecorator]:
+    is_built = all((debian.folder / built).exists() for debian in DEBIANS.values())
     return [
         pytest.mark.delivery,
         pytest.mark.root,
         pytest.mark.timeout(400),
         pytest.mark.skipif(os.geteuid() != 0, reason="needs root"),
         pytest.mark.skipif(shutil.which("systemd-nspawn") is None, reason="needs systemd-nspawn (systemd-container)"),
-        pytest.mark.skipif(not (CACHE / built).exists(), reason=f"no {built}: run `make delivery`"),
+        pytest.mark.skipif(not is_built, reason=f"no {built}: run `make delivery`"),
     ]
 
 

@@ -7,6 +7,7 @@ The tree `downloaded` is a bare one with the packages that docs/tasks/install.md
 Here alone the package registries are reached.
 
 Packer's builder is `null`: a machine that is there already, reached by SSH, in the place of one on EC2.
+It is like a company's own base image: it has its own SSH user, and executes nothing in /tmp.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ import subprocess
 from pathlib import Path
 
 from tests.delivery.booted import Booted, booted, copied
+from tests.delivery.paths import DEBIANS, OLD_PACKER, Debian
 from tests.delivery.releases import Releases
 from tests.kit.checkout import ROOT
 from tests.kit.etcd import versions
@@ -26,13 +28,18 @@ from tests.kit.manual.pages import blocks_to_run
 PACKER = ROOT / "packer"
 NAME = "etcd-asg-agent-image"
 SSH_PORT = 2222
+SSH_USER = "builder"
 MIRROR = "srv/etcd-releases"
 
 FROM_DEBIAN = "--etcd-from package --etcd 3.5.16"
 """The etcd of Debian 13. It is below the minimum, so it has to be named."""
 
-BASE = ("openssh-server", "sudo", "needrestart")
-"""What a bare tree lacks: what Packer needs of Debian's images for EC2, and needrestart, which Ubuntu's have."""
+BASE = ("openssh-server", "sudo", "needrestart", "gpgv")
+"""What a bare tree lacks: what Packer needs of Debian's images for EC2, needrestart, which Ubuntu's have, and the
+program that `provision --session-manager` installs for the SSM Agent's signature."""
+
+CLOUD_INIT = '#!/bin/sh\n[ "$1" != status ] || exit 2\n'
+"""Stands in for a cloud-init that has finished with warnings."""
 
 ON_EC2 = re.compile(
     r'^source "amazon-ebs" "debian" \{.*?^\}\n|^  source "amazon-ebs\.debian" \{.*?^  \}\n', re.DOTALL | re.MULTILINE
@@ -47,23 +54,32 @@ def template(key: Path) -> str:
 source "null" "debian" {{
   ssh_host             = "127.0.0.1"
   ssh_port             = {SSH_PORT}
-  ssh_username         = "admin"
+  ssh_username         = local.ssh_username
   ssh_private_key_file = "{key}"
 }}
 """
     return text.replace("build {\n", there + '\nbuild {\n  source "null.debian" {\n    name = "amd64"\n  }\n', 1)
 
 
-class ImageBuilder:
-    """Runs Packer. `cache` has the bare tree, the package and Packer; `here` gets the temporary files."""
+def use_a_mirror_list(apt: Path) -> None:
+    """Move the mirror's URL out of the sources, as in Debian's images for EC2."""
+    sources = (apt / "sources.list").read_text()
+    mirror = re.findall(r"\S+://\S+/debian(?= )", sources)[0]
+    (apt / "mirrors").mkdir()
+    (apt / "mirrors/debian.list").write_text(f"{mirror}\n")
+    (apt / "sources.list").write_text(sources.replace(f"{mirror} ", "mirror+file:///etc/apt/mirrors/debian.list "))
 
-    def __init__(self, cache: Path, here: Path) -> None:
-        self.cache = cache
+
+class ImageBuilder:
+    """Runs Packer. `here` gets the temporary files."""
+
+    def __init__(self, debian: Debian, here: Path) -> None:
+        self.debian = debian
         self.here = here
         self.key = here / "key"
         shutil.copytree(PACKER / "image", here / "packer/image")
         shutil.copy(PACKER / "install-etcd", here / "packer")
-        shutil.copytree(cache / "one", here / "dist/packages")
+        shutil.copytree(debian.packages, here / "dist/packages")
         subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", self.key], check=True)
         (here / "packer/etcd.pkr.hcl").write_text(template(self.key))
         etcd = versions.default()
@@ -72,19 +88,22 @@ class ImageBuilder:
         self.from_release = f"--etcd {etcd} --sha256 {checksum} --etcd-mirror file:///{MIRROR}"
 
     def base(self, name: str) -> Path:
-        """A bare Debian with what Packer needs: an SSH server, and the user `admin` with sudo."""
-        root = copied(self.cache / "tree", self.here / name)
+        """A bare Debian with what Packer needs: an SSH server, and a user with sudo."""
+        root = copied(self.debian.tree, self.here / name)
         (root / "etc/hosts").write_text(f"127.0.0.1 localhost {NAME}\n")
+        (root / "usr/local/bin/cloud-init").write_text(CLOUD_INIT)
+        (root / "usr/local/bin/cloud-init").chmod(0o755)
+        use_a_mirror_list(root / "etc/apt")
         for command in (
             ("apt-get", "update", "-q"),
             ("apt-get", "install", "-q", "-y", "--no-install-recommends", *BASE),
-            ("useradd", "--create-home", "--shell", "/bin/bash", "admin"),
-            ("install", "-d", "-o", "admin", "-m", "0700", "/home/admin/.ssh"),
+            ("useradd", "--create-home", "--shell", "/bin/bash", SSH_USER),
+            ("install", "-d", "-o", SSH_USER, "-m", "0700", f"/home/{SSH_USER}/.ssh"),
         ):
             subprocess.run(["chroot", root, *command], check=True, capture_output=True)
-        (root / "etc/sudoers.d/admin").write_text("admin ALL=(ALL) NOPASSWD:ALL\n")
+        (root / "etc/sudoers.d/packer").write_text(f"{SSH_USER} ALL=(ALL) NOPASSWD:ALL\n")
         (root / "etc/ssh/sshd_config.d/here.conf").write_text(f"Port {SSH_PORT}\nListenAddress 127.0.0.1\n")
-        shutil.copy(self.key.with_suffix(".pub"), root / "home/admin/.ssh/authorized_keys")
+        shutil.copy(self.key.with_suffix(".pub"), root / f"home/{SSH_USER}/.ssh/authorized_keys")
         shutil.copytree(self.releases.root, root / MIRROR)
         return root
 
@@ -95,10 +114,16 @@ class ImageBuilder:
         """
         machine.run("ssh-keygen", "-A")  # cloud-init's work at the first boot; provision takes them away again
         machine.run("systemctl", "restart", "ssh.service")
-        given = {"ssh_from": '["127.0.0.1/32"]', "etcd": FROM_DEBIAN if run == "debian" else self.from_release}
+        machine.run("mount", "-o", "remount,bind,noexec", "/tmp")
+        given = {
+            "ssh_from": '["127.0.0.1/32"]',
+            "base_image_id": "ami-0abc",
+            "ssh_username": SSH_USER,
+            "etcd": FROM_DEBIAN if run == "debian" else self.from_release,
+        }
         done = subprocess.run(
             [
-                self.cache.resolve() / "packer/usr/bin/packer",
+                OLD_PACKER,
                 *("build", "-color=false"),
                 *(f"-var={name}={value}" for name, value in given.items()),
                 "packer",
@@ -109,42 +134,43 @@ class ImageBuilder:
             text=True,
             check=False,
         )
-        (self.cache / f"image.{run}.log").write_text(done.stdout)
+        (self.debian.folder / f"image.{run}.log").write_text(done.stdout)
         assert done.returncode == 0, done.stdout + done.stderr
-        (self.here / "dist/image-amd64.manifest").rename(self.cache / f"image.{run}.manifest")
+        (self.here / "dist/image-amd64.manifest").rename(self.debian.folder / f"image.{run}.manifest")
 
 
-def download_for_the_install_page(cache: Path) -> None:
+def download_for_the_install_page(debian: Debian) -> None:
     """Run the page's apt-get commands in a bare tree, but only as far as downloading."""
-    subprocess.run(["rm", "-rf", cache / "downloaded"], check=True)
-    root = copied(cache / "tree", cache / "downloaded")
-    shutil.copytree(cache / "one", root / "root/dist/packages")
+    subprocess.run(["rm", "-rf", debian.downloaded], check=True)
+    root = copied(debian.tree, debian.downloaded)
+    shutil.copytree(debian.packages, root / "root/dist/packages")
     (block,) = blocks_to_run("install.md#2-install-it-in-your-image")
-    for command in (each for each in block.commands if each.startswith("apt-get ")):
+    commands = block.filled({"debian13": debian.target}).commands
+    for command in (each for each in commands if each.startswith("apt-get ")):
         script = f"cd /root && {command.replace(' install ', ' install --download-only ')}"
         subprocess.run(["chroot", root, "sh", "-c", script], check=True, capture_output=True)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("cache", type=Path, help="with tree/, one/ and packer/ in it; gets image/ and what was said")
+    parser.add_argument("target", choices=DEBIANS, help="its folder has the tree and the package, and gets the image")
     parser.add_argument("--once", action="store_true", help="make only the image, and nothing to compare it with")
     wanted = parser.parse_args()
-    cache: Path = wanted.cache
+    debian = DEBIANS[wanted.target]
     if wanted.once:
         machines = {"machine": ("first",)}
     else:
         machines = {"machine": ("first", "second"), "another": ("anew", "debian")}
-    download_for_the_install_page(cache)
-    here = cache.resolve() / "image.making"
-    subprocess.run(["rm", "-rf", here, cache / "image"], check=True)
+    download_for_the_install_page(debian)
+    here = debian.folder / "image.making"
+    subprocess.run(["rm", "-rf", here, debian.image], check=True)
     here.mkdir()
-    builder = ImageBuilder(cache, here)
+    builder = ImageBuilder(debian, here)
     for name, runs in machines.items():
         with booted(builder.base(name), NAME) as machine:
             for run in runs:
                 builder.build(machine, run)
-    (here / "machine").rename(cache / "image")
+    (here / "machine").rename(debian.image)
     subprocess.run(["rm", "-rf", here], check=True)
 
 

@@ -18,7 +18,7 @@ from tests.kit.checkout import ROOT
 
 OWN_ADDRESS = "203.0.113.7"
 PACKER = ROOT / ".cache/tools/packer/bin/packer"
-BASE_IMAGE = "debian-12-amd64-20260101-1"
+BASE_IMAGES = ("debian-12-amd64-20260101-1", "debian-13-amd64-20260101-1")
 
 NOT_EMULATED = re.compile(r"^  provisioner .*?^  \}\n", re.DOTALL | re.MULTILINE)
 """The build instance does not boot."""

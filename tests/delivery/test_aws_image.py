@@ -12,7 +12,7 @@ from agent.lab.client import Lab
 from deploy import image_etcd
 from deploy.image_command import BUILD_TAG
 from deploy.image_options import Options
-from tests.delivery.debs import empty_deb
+from tests.delivery.debs import VERSION, empty_deb
 from tests.delivery.user import MARKS, User
 from tests.kit.manual.pages import Block, Blocks, runs
 from tests.kit.terraform import network_of
@@ -59,7 +59,7 @@ def test_a_build_in_a_private_subnet_and_the_next_without_options(blocks: Blocks
 
     second = image_of(user, "etcd")
     assert second["ImageId"] != first["ImageId"]
-    assert " session_manager=true " in second["Description"]
+    assert " on Debian 13: session_manager=true " in second["Description"]
     launch = last_request(lab, "RunInstances")
     assert launch["BlockDeviceMapping.1.Ebs.Encrypted"] == "true"
     assert launch["CreditSpecification.CpuCredits"] == "unlimited"
@@ -92,3 +92,41 @@ def test_an_image_is_shared_only_under_a_key_that_allows_it(blocks: Blocks, user
     assert [each["Principal"]["AWS"] for each in policy["Statement"]] == [image["OwnerId"], PRODUCTION]
     (grant,) = kms.list_grants(KeyId=key)["Grants"]
     assert grant["GranteePrincipal"].lower().endswith("autoscaling.amazonaws.com/awsserviceroleforautoscaling")
+
+
+@runs("company-rules.md#your-own-base-image")
+def test_a_build_on_a_companys_base_image(blocks: Blocks, user: User) -> None:
+    (block,) = blocks
+    ec2 = user.lab.aws("ec2")
+    (instance,) = ec2.run_instances(ImageId=IMAGE, MinCount=1, MaxCount=1)["Instances"]
+    ours, ubuntu = (ec2.create_image(InstanceId=instance["InstanceId"], Name=name) for name in ("golden", "ubuntu"))
+    (base,) = ec2.describe_images(ImageIds=[ours["ImageId"]])["Images"]
+
+    def builds_on(image_id: str) -> str:
+        return with_a_package(user, block.filled({"ami-0base": image_id}))
+
+    assert "Allowed AMIs" in user.types(builds_on("ami-0123456789abcdef0"), code=1)
+    assert "docs/tasks/install.md" in user.types(builds_on(ubuntu["ImageId"]), code=1)
+    user.types(builds_on(base["ImageId"]))
+
+    size_gib = base["BlockDeviceMappings"][0]["Ebs"]["VolumeSize"]
+    assert f" root_gib={size_gib} " in image_of(user, "etcd")["Description"]
+    assert last_request(user.lab, "RunInstances")["BlockDeviceMapping.1.DeviceName"] == base["RootDeviceName"]
+    tagged = ec2.describe_instances(Filters=[{"Name": "tag:Name", "Values": ["etcd-asg-agent-build"]}])["Reservations"]
+    assert [each["Instances"][0]["ImageId"] for each in tagged] == [base["ImageId"]]
+
+
+@runs("image.md#move-to-debian-13")
+def test_a_folder_stays_on_debian_12_until_it_is_moved(blocks: Blocks, user: User) -> None:
+    (moves,) = blocks
+    builds = "deploy/image eu-west-1 --into ~/infra/etcd --package "
+    for_12 = empty_deb(user.home / "12.deb", version=VERSION.replace("debian13", "debian12"))
+    for_13 = empty_deb(user.home / "13.deb")
+
+    user.types(f"{builds} {for_12} --var base_image_version=20260101-1")
+    assert image_of(user, "etcd")["Name"].startswith("etcd-asg-agent-debian12-amd64-")
+    assert "pass --var debian_version=13" in user.types(f"{builds} {for_13}", code=1)
+
+    user.types(with_a_package(user, moves))
+    assert image_of(user, "etcd")["Description"].endswith(" base=debian-13-amd64-20260101-1")
+    assert "but this image needs" in user.types(f"{builds} {for_12}", code=1)

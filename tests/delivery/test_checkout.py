@@ -77,8 +77,8 @@ def test_a_contributor_checks_the_code_and_reads_a_seeds_story(shell: Shell, blo
 def test_the_packages_are_built_where_the_pages_look_for_them(shell: Shell, blocks: Blocks, clone: Path) -> None:
     for block in blocks:
         shell(block.script)
-        assert list(clone.glob("dist/packages/etcd-asg-agent_*~debian12_amd64.deb")), block.section
-    assert list(clone.glob("dist/packages/etcd-asg-agent_*~debian12_arm64.deb"))
+        assert list(clone.glob("dist/packages/etcd-asg-agent_*~debian13_amd64.deb")), block.section
+    assert list(clone.glob("dist/packages/etcd-asg-agent_*~debian13_arm64.deb"))
 
 
 @runs("README.md#install", "own-machine.md#install-the-command")

@@ -20,14 +20,14 @@ def test_a_new_folder_asks_for_nothing(tmp_path: Path) -> None:
 
 
 def test_the_next_build_has_the_same_options(tmp_path: Path) -> None:
-    record(tmp_path, "ami-1", FIRST)
+    record(tmp_path, "ami-1", FIRST, "12")
     assert chosen(tmp_path, NO_FLAGS, {}) == FIRST
     assert image_in(tmp_path) == "ami-1"
     assert (tmp_path / IMAGE_FILE).read_text() == 'image_id = "ami-1"\n', "released pages cut the ID out of it"
 
 
 def test_a_given_option_replaces_only_its_own(tmp_path: Path) -> None:
-    record(tmp_path, "ami-1", FIRST)
+    record(tmp_path, "ami-1", FIRST, "12")
     options = chosen(tmp_path, NO_FLAGS | {"subnet": "subnet-2"}, {"etcd": ""})
     assert options == replace(FIRST, subnet="subnet-2", variables={"session_manager": "true", "etcd": ""})
 
@@ -35,7 +35,7 @@ def test_a_given_option_replaces_only_its_own(tmp_path: Path) -> None:
 def test_a_colleagues_build_does_not_get_this_machines_address(tmp_path: Path) -> None:
     options = chosen(tmp_path, NO_FLAGS | {"ssh_from": "10.0.0.7/32"}, {})
     assert options.ssh_from == "10.0.0.7/32"
-    record(tmp_path, "ami-1", options)
+    record(tmp_path, "ami-1", options, "12")
     assert chosen(tmp_path, NO_FLAGS, {}) == Options()
 
 
@@ -50,7 +50,7 @@ def test_an_image_without_a_record_asks_until_the_login_is_chosen(tmp_path: Path
 @pytest.mark.parametrize("mirror", ["https://me:secret@mirror.example", "https://mirror.example/a?signature=secret"])
 def test_a_secret_is_not_kept_but_asked_for(mirror: str, tmp_path: Path) -> None:
     variables = {"etcd": f"--etcd-mirror {mirror}"}
-    record(tmp_path, "ami-1", Options(variables=variables))
+    record(tmp_path, "ami-1", Options(variables=variables), "12")
     assert "secret" not in (tmp_path / OPTIONS_FILE).read_text()
     with pytest.raises(Failed, match="Pass --var etcd=… again"):
         chosen(tmp_path, NO_FLAGS, {})
@@ -59,7 +59,7 @@ def test_a_secret_is_not_kept_but_asked_for(mirror: str, tmp_path: Path) -> None
 
 @pytest.mark.parametrize("variable", ["packages", "commit", "region", "ssh_from"])
 def test_a_variable_of_one_build_is_not_kept(variable: str, tmp_path: Path) -> None:
-    record(tmp_path, "ami-1", Options(variables={variable: "old"}))
+    record(tmp_path, "ami-1", Options(variables={variable: "old"}), "12")
     assert chosen(tmp_path, NO_FLAGS, {}) == Options()
 
 
@@ -74,17 +74,17 @@ def test_a_variable_of_one_build_is_not_kept(variable: str, tmp_path: Path) -> N
 def test_a_flag_replaces_the_remembered_variable_that_would_override_it(
     variable: str, flag: dict, tmp_path: Path
 ) -> None:
-    record(tmp_path, "ami-1", Options(variables={variable: "old"}))
+    record(tmp_path, "ami-1", Options(variables={variable: "old"}), "12")
     assert chosen(tmp_path, NO_FLAGS, {}).assignments == [f"{variable}=old"]
     assert chosen(tmp_path, NO_FLAGS | flag, {}) == Options(**flag)
 
 
 def test_an_unencrypted_build_ignores_the_remembered_key_and_a_new_key_encrypts_again(tmp_path: Path) -> None:
-    record(tmp_path, "ami-1", Options(variables={"kms_key_id": "old"}))
+    record(tmp_path, "ami-1", Options(variables={"kms_key_id": "old"}), "12")
     unencrypted = chosen(tmp_path, NO_FLAGS, {"encrypted": "false"})
     assert unencrypted.assignments == ["encrypted=false"]
 
-    record(tmp_path, "ami-2", unencrypted)
+    record(tmp_path, "ami-2", unencrypted, "12")
     assert chosen(tmp_path, NO_FLAGS, {}).assignments == ["encrypted=false"]
     assert chosen(tmp_path, NO_FLAGS, {"encrypted": "true"}).assignments == ["kms_key_id=old", "encrypted=true"]
     assert chosen(tmp_path, NO_FLAGS, {"kms_key_id": "new"}).assignments == ["kms_key_id=new"]

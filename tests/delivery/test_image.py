@@ -20,7 +20,7 @@ from agent.lab.spec import ACCOUNT, IMDS_PORT, REGION
 from tests.delivery.booted import Booted, booted, copied, group_of_one
 from tests.delivery.lab_instance import IN_A_CONTAINER, TO_THE_LAB, configure, identity_on, serves
 from tests.delivery.marks import ON_THE_IMAGE
-from tests.delivery.paths import CACHE, USER_DATA
+from tests.delivery.paths import USER_DATA, Debian
 from tests.delivery.units import AGENT, ETCD, MOUNT, VOLUME
 from tests.kit.checkout import ROOT
 from tests.kit.etcd import versions
@@ -37,32 +37,32 @@ GROW = "etcd-grow-volume.service"
 # ---- what it is ------------------------------------------------------------------------------------------------------
 
 
-def test_provisioned_twice_and_on_another_machine_it_is_the_same() -> None:
+def test_provisioned_twice_and_on_another_machine_it_is_the_same(debian: Debian) -> None:
     """Every package, and every file with its kind, mode, owner and digest (packer/image/manifest.py)."""
-    first, second, anew = ((CACHE / f"image.{run}.manifest").read_text().splitlines() for run in RUNS)
+    first, second, anew = ((debian.folder / f"image.{run}.manifest").read_text().splitlines() for run in RUNS)
     assert len(first) > 10_000
     assert sorted(set(first) ^ set(second)) == []
     assert sorted(set(first) ^ set(anew)) == []
 
 
-def test_its_self_check_ran_last_and_passed() -> None:
+def test_its_self_check_ran_last_and_passed(debian: Debian) -> None:
     for run in RUNS:
-        _, check = (CACHE / f"image.{run}.log").read_text().split("provision: the self-check\n")
+        _, check = (debian.folder / f"image.{run}.log").read_text().split("provision: the self-check\n")
         assert "etcd-version" in check, "etcd-asg-agent doctor --image"
         assert " check: " not in check
         assert "Builds finished" in check
 
 
-def test_etcd_comes_from_a_release_or_from_debian() -> None:
-    assert (CACHE / "image/usr/local/bin/etcd").read_bytes() == versions.default().etcd.read_bytes()
-    said = (CACHE / "image.debian.log").read_text()
+def test_etcd_comes_from_a_release_or_from_debian(debian: Debian) -> None:
+    assert (debian.image / "usr/local/bin/etcd").read_bytes() == versions.default().etcd.read_bytes()
+    said = (debian.folder / "image.debian.log").read_text()
     assert "WARNING: etcd 3.5.16 is below the minimum" in said
     assert "etcd 3.5.16 is in /usr/local/bin" in said
 
 
 @pytest.mark.parametrize("run", ["second", "debian"])
-def test_what_is_in_it(run: str) -> None:
-    facts = (CACHE / f"image.{run}.manifest").read_text()
+def test_what_is_in_it(debian: Debian, run: str) -> None:
+    facts = (debian.folder / f"image.{run}.manifest").read_text()
     assert "\npackage etcd-server" not in facts, "the distribution's would start a cluster of its own"
     for package in ("amazon-ec2-utils", "prometheus-node-exporter", "etcd-asg-agent", "e2fsprogs"):
         assert f"\npackage {package}:" in facts
@@ -82,8 +82,8 @@ def test_what_is_in_it(run: str) -> None:
 
 
 @pytest.fixture(scope="module")
-def bare(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    root = copied(CACHE / "image", tmp_path_factory.mktemp("image") / "root")
+def bare(debian: Debian, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+    root = copied(debian.image, tmp_path_factory.mktemp("image") / "root")
     yield root
     shutil.rmtree(root)
 
@@ -270,16 +270,16 @@ def test_metrics_limits_and_order(root: Path, disk: str) -> None:
 # ---- and a cluster on it ---------------------------------------------------------------------------------------------
 
 
-@pytest.fixture(scope="module")
-def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
-    with group_of_one(tmp_path_factory.mktemp("cloud") / "lab") as lab:
+@pytest.fixture
+def lab(tmp_path: Path) -> Iterator[Lab]:
+    with group_of_one(tmp_path / "lab") as lab:
         yield lab
 
 
 @pytest.mark.tier("release")
-def test_a_member_lives_on_its_volume_through_reboots(lab: Lab, disk: str, tmp_path: Path) -> None:
+def test_a_member_lives_on_its_volume_through_reboots(debian: Debian, lab: Lab, disk: str, tmp_path: Path) -> None:
     """Without its volume, the instance must not start as a new member."""
-    root = copied(CACHE / "image", tmp_path / "root")
+    root = copied(debian.image, tmp_path / "root")
     configure(root, lab, lab.instances()[0])
     name_device(root, NAME)
     with booted(root, "etcd-image-member", f"--bind={disk}:{NAME}") as machine:
@@ -326,9 +326,9 @@ def as_nitro_shows_it(folder: Path, device: str, volume: str) -> str:
     return f"--bind-ro={folder}:/sys/devices/virtual/block/{Path(device).name}"
 
 
-def test_a_member_lives_on_a_new_volume_of_random_bytes_and_ciphertext_is_left(tmp_path: Path) -> None:
+def test_a_member_lives_on_a_new_volume_of_random_bytes_and_ciphertext_is_left(debian: Debian, tmp_path: Path) -> None:
     """The agent's own command asks the emulated EC2, which made two volumes at the launch: one of a snapshot."""
-    root = copied(CACHE / "image", tmp_path / "root")
+    root = copied(debian.image, tmp_path / "root")
     with ExitStack() as there:
         lab = there.enter_context(group_of_one(tmp_path / "lab"))
         instance, ec2 = lab.instances()[0], client("ec2", lab.endpoint)

@@ -18,15 +18,14 @@ from agent.settings.kinds import FALSE_WORDS, TRUE_WORDS
 from agent.settings.loading import DEFAULT_PATH, load
 from packer.image import data_volume, manifest, volume_handover
 from packer.image.data_volume import EDGE, MIB, SAMPLE, STRIDE, GivenUp, NotBlank, Signature
-from tests.delivery.paths import PACKER
+from tests.delivery.debs import DEBIAN_CHOICES
+from tests.delivery.paths import OLD_PACKER, PACKER
 from tests.delivery.units import DEFAULTS, unit
-from tests.kit.checkout import ROOT
 
 IMAGE = PACKER / "image"
 UNITS = IMAGE / "root/etc/systemd/system"
-OLD_PACKER = ROOT / ".cache/delivery/packer/usr/bin/packer"
 SSH_FROM = 'ssh_from=["203.0.113.7/32"]'
-PACKAGE = "dist/packages/etcd-asg-agent_1.0~debian12_amd64.deb"
+PACKAGE = "dist/packages/etcd-asg-agent_1.0~debian13_amd64.deb"
 (PINNED,) = re.findall(r"^PINNED=(.*)$", (PACKER / "install-etcd").read_text(), re.MULTILINE)
 SOURCE = "Types: deb\nURIs: URL\nComponents: main\nTrusted: yes\n"
 
@@ -91,7 +90,48 @@ def test_packages_are_taken_from_where_they_are_made_and_without_any_nothing_is_
     (checkout.root / PACKAGE).unlink()
     done = checkout.packer("validate", "-var", SSH_FROM)  # as `build` does before anything else
     assert done.returncode != 0
-    assert "There is no package for Debian 12 in that folder" in done.stdout + done.stderr
+    assert "There is no package for Debian 13 or 12 in that folder" in done.stdout + done.stderr
+
+
+@pytest.mark.delivery
+@pytest.mark.parametrize(("packaged", "variables", "expected"), DEBIAN_CHOICES)
+def test_the_debian_follows_the_variable_the_packages_and_the_base_version(
+    checkout: Checkout, packaged: str, variables: dict[str, str], expected: str
+) -> None:
+    (checkout.root / PACKAGE).unlink()
+    for version in packaged.split():
+        (checkout.root / PACKAGE.replace("debian13", f"debian{version}")).touch()
+    given = [f"-var={SSH_FROM}", *(f"-var={name}={value}" for name, value in variables.items())]
+    assert f" on Debian {expected}: " in checkout.packer("console", *given, asked="local.description").stdout
+    uploaded = checkout.packer("console", *given, asked="local.packages").stdout.split('"')[1::2]
+    assert uploaded == [PACKAGE.replace("debian13", f"debian{expected}")]
+
+
+@pytest.mark.delivery
+@pytest.mark.parametrize(("version", "said"), [("12", "debian12')"), ("11", "docs/tasks/install.md")])
+def test_a_debian_without_a_package_is_refused(checkout: Checkout, version: str, said: str) -> None:
+    done = checkout.packer("validate", "-var", SSH_FROM, "-var", f"debian_version={version}")
+    assert done.returncode != 0
+    assert said in done.stdout + done.stderr
+
+
+@pytest.mark.parametrize(
+    ("os_release", "wanted", "said"),
+    [
+        ('ID=debian\nVERSION_ID="13"', "13", ""),
+        ('ID=debian\nVERSION_ID="12"', "", ""),
+        ('ID=debian\nVERSION_ID="12"', "13", "Set the variable debian_version=12"),
+        ('ID=debian\nVERSION_ID="11"', "", "docs/tasks/install.md"),
+        ("ID=debian", "13", "docs/tasks/install.md"),
+        ('ID=ubuntu\nID_LIKE=debian\nVERSION_ID="26.04"\nPRETTY_NAME="Ubuntu 26.04"', "13", "is Ubuntu 26.04, but"),
+    ],
+)
+def test_only_the_wanted_debian_is_a_base(os_release: str, wanted: str, said: str, tmp_path: Path) -> None:
+    (tmp_path / "os-release").write_text(os_release)
+    command = ["sh", IMAGE / "check-base", wanted, tmp_path / "os-release"]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert done.returncode == bool(said)
+    assert said in done.stderr
 
 
 @pytest.mark.delivery
@@ -105,12 +145,13 @@ def test_the_ssm_agent_is_installed_only_on_request(checkout: Checkout) -> None:
 @pytest.mark.parametrize(
     ("given", "expected"),
     [
-        ((), f"session_manager=false agent=1.0 etcd={PINNED} etcd_from=release key=default commit=unknown base="),
+        ((), f"session_manager=false agent=1.0 etcd={PINNED} etcd_from=release key=default root_gib=8 commit=unknown"),
         (("session_manager=true",), "session_manager=true"),
         (("kms_key_id=alias/a",), "key=own"),
         (("etcd=--etcd-mirror https://me:secret@a/?secret --etcd 3.5.33",), "etcd=3.5.33 etcd_from=release"),
         (("etcd=--etcd-from package", "encrypted=false"), "etcd=unknown etcd_from=package key=none"),
         ((f"commit={'0' * 300}",), "session_manager=false"),
+        (("base_image_id=ami-0abc", "root_volume_gib=30"), "root_gib=30 commit=unknown base=ami-0abc"),
     ],
 )  # fmt: skip
 def test_the_description_has_versions_and_options(checkout: Checkout, given: tuple[str, ...], expected: str) -> None:
@@ -162,7 +203,9 @@ def test_the_template_has_its_security_settings() -> None:
     assert re.search(r"^    encrypted\s+= var.encrypted$", text, re.MULTILINE)
     assert re.search(r'^variable "encrypted" \{[^}]*default += true\n', text, re.MULTILINE)
     assert re.findall(r'architecture\s+= "(x86_64|arm64)"\n', text) == ["x86_64", "arm64"]
-    assert text.count("owners      = [local.debian]") == text.count("source_ami_filter {") == 2
+    assert (
+        text.count("owners      = local.has_own_base ? [] : [local.debian]") == text.count("source_ami_filter {") == 2
+    )
     assert "access_key" not in text
     assert 'source  = "github.com/hashicorp/amazon"' in (PACKER / "plugins.pkr.hcl").read_text()
     assert text.rindex("/provision") > text.rindex("install-etcd"), "everything is there before it is provisioned"

@@ -13,7 +13,7 @@ from agent.lab.toml import render
 from tests.delivery.booted import Booted, booted, group_of_one, layered
 from tests.delivery.lab_instance import configure, pid, serves
 from tests.delivery.marks import ON_THE_IMAGE
-from tests.delivery.paths import CACHE
+from tests.delivery.paths import Debian
 from tests.delivery.units import AGENT, ETCD, VOLUME
 from tests.kit.lab.harness import wait_until
 from tests.kit.lab.stored_chunks import read_chunks, wait_in_archive, written_in
@@ -36,8 +36,8 @@ def failed_units(machine: Booted) -> set[str]:
     return {each["UNIT"] for each in machine.journal("UNIT_RESULT=exit-code") if "etcd" in each["UNIT"]}
 
 
-def test_user_data_that_names_no_volume_fails_the_unit_later(tmp_path: Path) -> None:
-    with layered(CACHE / "image", tmp_path) as root, booted(root, "etcd-image-unnamed") as machine:
+def test_user_data_that_names_no_volume_fails_the_unit_later(debian: Debian, tmp_path: Path) -> None:
+    with layered(debian.image, tmp_path) as root, booted(root, "etcd-image-unnamed") as machine:
         assert (failed_units(machine), machine.show(AGENT, "ExecMainPID")) == (set(), "0")
         hurried = root / f"etc/systemd/system/{TIMER}.d/hurried.conf"
         hurried.parent.mkdir()
@@ -47,15 +47,15 @@ def test_user_data_that_names_no_volume_fails_the_unit_later(tmp_path: Path) -> 
 
 
 @pytest.fixture(scope="module")
-def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
-    with group_of_one(tmp_path_factory.mktemp("cloud") / "lab") as lab:
+def lab(debian: Debian, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
+    with group_of_one(tmp_path_factory.mktemp(debian.target) / "lab") as lab:
         yield lab
 
 
 @pytest.fixture(scope="module")
-def launched(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Booted]:
+def launched(debian: Debian, lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Booted]:
     """The image after its first boot. As with cloud-init, the volume is named when the boot is over."""
-    with layered(CACHE / "image", tmp_path_factory.mktemp("image")) as root:
+    with layered(debian.image, tmp_path_factory.mktemp("image")) as root:
         configure(root, lab, lab.instances()[0])
         settings, etcd = root / "etc/etcd-asg-agent/config.toml", root / "usr/local/bin/etcd"
         settings.write_text(render(tomllib.loads(settings.read_text()) | {"snapshots": {"archive_interval": "5s"}}))

@@ -19,7 +19,7 @@ from tests.delivery.lab_instance import identity_on, serves, way_to
 from tests.delivery.loop_volume import Volume
 from tests.delivery.marks import ON_THE_TREE
 from tests.delivery.own_group import AWS_STEPS, NO_AGENT, not_ok, reader_in
-from tests.delivery.paths import CACHE
+from tests.delivery.paths import Debian
 from tests.delivery.units import AGENT
 from tests.kit.etcd import versions
 from tests.kit.lab.harness import wait_until
@@ -46,9 +46,11 @@ def volume(tmp_path: Path) -> Iterator[Volume]:
 
 @pytest.mark.timeout(900)
 @runs("install.md#2-install-it-in-your-image", "install.md#11-check-it", "install.md#logs")
-def test_a_bare_debian_becomes_a_member_and_keeps_its_data(blocks: Blocks, volume: Volume, tmp_path: Path) -> None:
+def test_a_bare_debian_becomes_a_member_and_keeps_its_data(
+    debian: Debian, blocks: Blocks, volume: Volume, tmp_path: Path
+) -> None:
     installs, asks_status, checks, shows_logs = blocks
-    root = build_image(installs, tmp_path)
+    root = build_image(debian, installs.filled({"debian13": debian.target}), tmp_path)
 
     *steps, launches = blocks_to_run(*AWS_STEPS)
     with reader_in(tmp_path / "lab", agent_command=NO_AGENT) as reader:
@@ -88,10 +90,10 @@ def test_a_bare_debian_becomes_a_member_and_keeps_its_data(blocks: Blocks, volum
             assert type_as_root(machine, "etcd-asg-agent etcdctl get /hello") == "/hello\nworld\n"
 
 
-def build_image(installs: Block, folder: Path) -> Path:
+def build_image(debian: Debian, installs: Block, folder: Path) -> Path:
     """Return a bare Debian on which the page's block has run."""
-    root = copied(CACHE / "downloaded", folder / "root")
-    shutil.copytree(CACHE / "one", root / "root/dist/packages", dirs_exist_ok=True)
+    root = copied(debian.downloaded, folder / "root")
+    shutil.copytree(debian.packages, root / "root/dist/packages", dirs_exist_ok=True)
     shutil.copytree(versions.default().folder, root / "root/etcd")
     with booted(root, NAME) as machine:
         machine.run("bash", "-euc", f"cd /root; PATH=$PATH:/root/etcd\n{installs.script}", timeout=300)

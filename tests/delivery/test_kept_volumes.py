@@ -30,7 +30,7 @@ from tests.delivery.lab_instance import IN_A_CONTAINER, TO_THE_LAB, identity_on,
 from tests.delivery.loop_volume import ext4
 from tests.delivery.marks import ON_THE_IMAGE
 from tests.delivery.nitro import Disk, disk_in, watched
-from tests.delivery.paths import CACHE, USER_DATA
+from tests.delivery.paths import DEBIANS, USER_DATA, Debian
 from tests.delivery.units import AGENT, ETCD, MOUNT, VOLUME
 from tests.kit.background import in_background
 from tests.kit.etcd import versions
@@ -51,6 +51,7 @@ REQUEST = "touch /var/lib/etcd/handover-$(tr -d - </proc/sys/kernel/random/boot_
 class Site:
     """An emulated account with a group of one instance, and the disks of the machines that stand in for it."""
 
+    debian: Debian
     folder: Path
     cleanup: ExitStack
     spec: LabSpec
@@ -84,7 +85,7 @@ class Site:
 
     def image(self, instance: Instance) -> Path:
         """Return a new root disk whose units reach the emulated AWS, and wait less."""
-        root = self.cleanup.enter_context(layered(CACHE / "image", self.folder / instance.id))
+        root = self.cleanup.enter_context(layered(self.debian.image, self.folder / instance.id))
         for unit, endpoint, more in (
             (AGENT, self.lab.endpoint, ""),
             (ATTACH, self.lab.endpoint, "RestartSec=1\n"),
@@ -142,7 +143,7 @@ class Site:
 
 
 @pytest.fixture
-def site(tmp_path: Path) -> Iterator[Site]:
+def site(debian: Debian, tmp_path: Path) -> Iterator[Site]:
     spec = LabSpec(
         instances=1,
         agent_command=(sys.executable, "-c", "import signal; signal.pause()"),
@@ -159,7 +160,8 @@ def site(tmp_path: Path) -> Iterator[Site]:
         foreign = there.enter_context(disk_in(tmp_path / "foreign", "vol-0bbbbbbbbbbbbbbbb"))
         ext4("-L", LABEL)(foreign)
         before = blank.digest(), foreign.digest()
-        made = Site(tmp_path, there, spec, lab, there.enter_context(disk_in(tmp_path / "kept")), (blank, foreign))
+        kept = there.enter_context(disk_in(tmp_path / "kept"))
+        made = Site(debian, tmp_path, there, spec, lab, kept, (blank, foreign))
         made.watched_endpoint = there.enter_context(watched(lab.endpoint, made.note))
         yield made
         assert (blank.digest(), foreign.digest()) == before, "no other disk was formatted or mounted"
@@ -190,7 +192,7 @@ def assert_nothing_starts(machine: Booted) -> None:
 # ---- moving ----------------------------------------------------------------------------------------------------------
 
 
-def test_a_volume_is_formatted_once_and_handed_to_an_image_with_another_uid(site: Site) -> None:
+def test_a_volume_is_formatted_once_and_handed_to_the_other_debian_with_another_uid(site: Site) -> None:
     site.disk.randomise()  # as a new encrypted volume reads
     first = site.instance()
     with site.member(first) as machine:
@@ -217,6 +219,7 @@ def test_a_volume_is_formatted_once_and_handed_to_an_image_with_another_uid(site
 
     site.lab.scale(1)
     second = site.instance()
+    (site.debian,) = set(DEBIANS.values()) - {site.debian}
     root = site.image(second)
     for change in (("groupmod", "--gid", "4711"), ("usermod", "--uid", "4711")):
         subprocess.run(["chroot", root, *change, "etcd"], check=True, capture_output=True)

@@ -12,10 +12,11 @@ import pytest
 
 from tests.delivery.booted import copied
 from tests.delivery.other_builds import NEW_DEFAULT, NEXT_VERSION
-from tests.kit.checkout import ROOT
+from tests.delivery.paths import DEBIAN_12
 from tests.kit.releases import RELEASES, Release, each_release
 
-CACHE = ROOT / ".cache" / "delivery"
+BUILT = DEBIAN_12.folder
+"""The Debian of the released images."""
 SETTINGS = "etc/etcd-asg-agent/config.toml"
 EDITED = '\ufeff[cluster]\r\nname = "prod"\r\n[storage]\r\nbucket = "acme"\r\n'.encode("utf-16-le")
 
@@ -24,13 +25,13 @@ pytestmark = [
     pytest.mark.root,
     pytest.mark.timeout(900),
     pytest.mark.skipif(os.geteuid() != 0, reason="needs root"),
-    pytest.mark.skipif(not (CACHE / "next").exists(), reason="no packages: run `make delivery`"),
+    pytest.mark.skipif(not (BUILT / "next").exists(), reason="no packages: run `make delivery`"),
 ]
 
 
 @pytest.fixture
 def root(tmp_path: Path) -> Iterator[Path]:
-    yield copied(CACHE / "tree", tmp_path / "root")
+    yield copied(DEBIAN_12.tree, tmp_path / "root")
     shutil.rmtree(tmp_path / "root")
 
 
@@ -41,7 +42,7 @@ def run(*command: str | Path) -> str:
 
 
 def dpkg_install(root: Path, build: str, *options: str) -> None:
-    (package,) = (CACHE / build).glob("*.deb")
+    (package,) = (BUILT / build).glob("*.deb")
     shutil.copy(package, root / "root/package.deb")
     run("chroot", root, "dpkg", *options, "--install", "/root/package.deb")
 
@@ -88,9 +89,9 @@ def test_a_deb_on_a_minimal_system_with_settings_from_cloud_init(root: Path) -> 
 def test_an_rpm_keeps_edited_settings_without_asking(release: Release, root: Path) -> None:
     """On Debian, which has the Python that Amazon Linux has, but no rpm database to satisfy the dependencies."""
     rpm = ("rpm", "--root", str(root), "--nodeps")
-    run(*rpm, "--install", *(CACHE / release.name).glob("*.rpm"))
+    run(*rpm, "--install", *(BUILT / release.name).glob("*.rpm"))
     (root / SETTINGS).write_bytes(EDITED)
-    run(*rpm, "--upgrade", *(CACHE / "next").glob("*.rpm"))
+    run(*rpm, "--upgrade", *(BUILT / "next").glob("*.rpm"))
     assert (root / SETTINGS).read_bytes() == EDITED
     assert NEW_DEFAULT in (root / f"{SETTINGS}.rpmnew").read_text()
     assert NEXT_VERSION in agent(root, "--version")

@@ -16,11 +16,12 @@ import yaml
 
 from agent import __version__
 from agent.cli.completion import all_parsers
+from tests.delivery.paths import DEBIAN_12, Debian
 from tests.kit.checkout import ROOT
 from tests.kit.releases import RELEASES
 
 PACKAGE = ROOT / "packer" / "package"
-BUILT = ROOT / ".cache" / "delivery"
+BUILT = DEBIAN_12.folder
 MAN_PAGE = "usr/share/man/man1/etcd-asg-agent.1.gz"
 INSTALLED_PATH = re.compile(r"(?:/opt|/usr/share|/usr/bin|/usr/lib)/[\w./-]*(?:etcd-asg-agent|install-etcd)[\w./-]*")
 LOCKED = dict(re.findall(r"^([a-z0-9][a-z0-9._-]*)==(\S+)", (ROOT / "requirements.lock").read_text(), re.MULTILINE))
@@ -90,11 +91,11 @@ def built(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
 
 
 @pytest.mark.delivery
-def test_the_same_commit_makes_the_same_bytes() -> None:
-    one, two = (sorted((BUILT / each).glob("*.deb")) for each in ("one", "two"))
+def test_the_same_commit_makes_the_same_bytes(debian: Debian) -> None:
+    one, two = (sorted((debian.folder / each).glob("*.deb")) for each in ("one", "two"))
     assert [each.name for each in one] == [each.name for each in two]
     assert one[0].read_bytes() == two[0].read_bytes()
-    assert one[0].name.startswith(f"etcd-asg-agent_{__version__.replace('.dev', '~dev')}-1~debian12_")
+    assert one[0].name.startswith(f"etcd-asg-agent_{__version__.replace('.dev', '~dev')}-1~{debian.target}_")
 
 
 @pytest.mark.delivery

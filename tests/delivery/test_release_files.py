@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 
 from agent import __version__
-from tests.delivery.paths import CACHE
+from tests.delivery.paths import DEBIAN_12
 from tests.delivery.releases import ARCH
 from tests.kit.checkout import ROOT
 
 SCRIPT = "packer/package/release"
-BUILT = CACHE / "release"
+BUILT = DEBIAN_12.folder / "release"
 WHEEL = f"etcd_asg_agent-{__version__}-py3-none-any.whl"
 SDIST = f"etcd_asg_agent-{__version__}.tar.gz"
 PACKAGE = f"etcd-asg-agent_{__version__}-1.debian12_{ARCH}.deb"
@@ -82,7 +82,7 @@ def test_the_checksums_cover_exactly_the_files_of_a_release() -> None:
 
 @pytest.mark.delivery
 def test_the_package_is_the_tested_one_and_has_that_sbom(tmp_path: Path) -> None:
-    (tested,) = (CACHE / "one").glob("*.deb")
+    (tested,) = DEBIAN_12.packages.glob("*.deb")
     subprocess.run(["cmp", tested, BUILT / PACKAGE], check=True)
     subprocess.run(["dpkg-deb", "--extract", tested, tmp_path], check=True)
     inside = tmp_path / "opt/etcd-asg-agent/share/sbom.cdx.json"

@@ -8,7 +8,7 @@ import pytest
 
 from tests.delivery.booted import booted, layered
 from tests.delivery.marks import ON_THE_IMAGE
-from tests.delivery.paths import CACHE, PACKER
+from tests.delivery.paths import PACKER
 
 pytestmark = ON_THE_IMAGE
 
@@ -37,13 +37,13 @@ def test_the_key_is_the_one_that_the_script_names(gpg):
     assert re.findall(r"^fpr:+(\w+)", shown, re.MULTILINE) == [named.replace(" ", "")]
 
 
-def test_only_a_signed_package_is_installed_and_it_starts_at_the_next_boot(gpg, tmp_path):
+def test_only_a_signed_package_is_installed_and_it_starts_at_the_next_boot(debian, gpg, tmp_path):
     for name, text in STAND_IN.items():
         (tmp_path / "package" / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / "package" / name).write_text(text)
     (tmp_path / "package/DEBIAN/postinst").chmod(0o755)
     (version,) = re.findall(r"^VERSION=(.+)", SCRIPT.read_text(), re.MULTILINE)
-    with layered(CACHE / "image", tmp_path / "machine") as root, booted(root, "etcd-asg-agent-ssm") as machine:
+    with layered(debian.image, tmp_path / "machine") as root, booted(root, "etcd-asg-agent-ssm") as machine:
 
         def install():
             return machine.run("env", "SSM_AGENT_RELEASE_URL=file:///srv", "bash", f"/srv/{SCRIPT.name}", check=False)

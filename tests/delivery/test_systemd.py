@@ -21,7 +21,7 @@ from agent.model.etcd.known_bugs import bugs_of
 from tests.delivery.booted import Booted, booted, copied, group_of_one, install
 from tests.delivery.lab_instance import configure, pid, serves, type_on, way_to
 from tests.delivery.marks import ON_THE_TREE
-from tests.delivery.paths import CACHE
+from tests.delivery.paths import Debian
 from tests.delivery.units import AGENT, ETCD
 from tests.kit.etcd import versions
 from tests.kit.etcd.versions import default
@@ -33,9 +33,9 @@ pytestmark = ON_THE_TREE
 
 
 @pytest.fixture(scope="module")
-def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
+def lab(debian: Debian, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
     """Its group cannot be deleted, as `doctor` advises."""
-    with group_of_one(tmp_path_factory.mktemp("cloud") / "lab") as lab:
+    with group_of_one(tmp_path_factory.mktemp(debian.target) / "lab") as lab:
         protected = {"AutoScalingGroupName": "lab", "DeletionProtection": "prevent-all-deletion"}
         lab.aws("autoscaling").update_auto_scaling_group(**protected)
         yield lab
@@ -47,15 +47,17 @@ def instance(lab: Lab) -> Instance:
 
 
 @pytest.fixture(scope="module")
-def package() -> Path:
-    (found,) = (CACHE / "one").glob("*.deb")
+def package(debian: Debian) -> Path:
+    (found,) = debian.packages.glob("*.deb")
     return found
 
 
 @pytest.fixture(scope="module")
-def image(lab: Lab, instance: Instance, package: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+def image(
+    debian: Debian, lab: Lab, instance: Instance, package: Path, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Path]:
     """The tree with the package and etcd in it, and with what user data would write on this instance."""
-    root = copied(CACHE / "tree", tmp_path_factory.mktemp("image") / "root")
+    root = copied(debian.tree, tmp_path_factory.mktemp("image") / "root")
     install(root, package, *versions.default().folder.iterdir())
     configure(root, lab, instance)
     yield root

@@ -15,7 +15,7 @@ import pytest
 from agent.lab.aws.ec2.user_data import settings_in
 from tests.delivery.account import assert_nothing_left, strict_account
 from tests.delivery.small_production import IN_ITS_FOLDER
-from tests.delivery.stand_ins import BASE_IMAGE
+from tests.delivery.stand_ins import BASE_IMAGES
 from tests.delivery.user import MARKS, User
 from tests.kit import prometheus
 from tests.kit.checkout import ROOT
@@ -94,7 +94,8 @@ def test_production_from_the_pages_through_three_incidents(blocks: Blocks, user:
     assert user.types(f"{IN_ITS_FOLDER}terraform state list") == ""
     assert_nothing_left(lab)
     assert lab.aws("iam").list_attached_role_policies(RoleName=ON_CALL)["AttachedPolicies"] == []
-    assert {each["Name"] for each in lab.aws("ec2").describe_images(Owners=["self"])["Images"]} == {BASE_IMAGE, "etcd"}
+    images = lab.aws("ec2").describe_images(Owners=["self"])["Images"]
+    assert {image["Name"] for image in images} == {*BASE_IMAGES, "etcd"}
 
 
 # ---- steps 2 to 4, as an administrator ------------------------------------------------------------------------------

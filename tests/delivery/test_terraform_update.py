@@ -15,7 +15,7 @@ import pytest
 from agent import __version__
 from agent.lab.client import Lab
 from tests.delivery import small_production
-from tests.delivery.debs import empty_deb
+from tests.delivery.debs import VERSION, empty_deb
 from tests.delivery.small_production import IN_ITS_FOLDER, SMALL, ApplyAChange, public_subnet, running_image
 from tests.delivery.user import MARKS, User
 from tests.kit.checkout import ROOT
@@ -61,7 +61,8 @@ def test_an_update_from_0_4_0_and_back_keeps_the_login_and_the_data(blocks: Bloc
     )
 
     user.types(f"git checkout -qf {new_commit}")
-    ready = {"--into": f"--package {empty_deb(user.home / 'ready.deb')} --into"}
+    package = empty_deb(user.home / "ready.deb", version=VERSION.replace("debian13", "debian12"))
+    ready = {"--into": f"--package {package} --into"}
     assert "Pass --var session_manager=true" in user.types(builds.filled(ready).script, code=1)
     user.types(step_2.filled(ready | {"subnet-0public": subnet}).script)
     assert "uncommitted" not in user.types(builds.filled(ready).script), "from now on it needs no options"
@@ -74,6 +75,7 @@ def test_an_update_from_0_4_0_and_back_keeps_the_login_and_the_data(blocks: Bloc
     wait_for_the_refresh(change, agent=ROOT)
     assert source_of_the_module(infra) == new_commit
     new_image = running_image(lab)
+    assert " on Debian 12: " in new_image["Description"]
     assert f" agent={__version__} " in new_image["Description"]
     assert f" commit={new_commit[:12]} " in new_image["Description"]
     assert_the_login(lab, built_by=builds_of(user)[-1])

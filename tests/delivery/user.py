@@ -17,7 +17,7 @@ from agent.lab.client import Lab
 from agent.lab.spec import LabSpec
 from tests.delivery import mac_tools
 from tests.delivery.account import strict_account
-from tests.delivery.stand_ins import BASE_IMAGE, PACKER, PROGRAMS
+from tests.delivery.stand_ins import BASE_IMAGES, PACKER, PROGRAMS
 from tests.kit.checkout import ROOT
 from tests.kit.lab.harness import running_lab
 from tests.kit.manual.pages import aws_cli
@@ -98,7 +98,8 @@ def user(tmp_path: Path, provider: int, users_account: LabSpec) -> Iterator[User
     with running_lab(users_account, tmp_path / "lab") as lab:
         ec2 = lab.aws("ec2")
         debian = ec2.run_instances(ImageId=IMAGE, MinCount=1, MaxCount=1)["Instances"][0]["InstanceId"]
-        ec2.create_image(InstanceId=debian, Name=BASE_IMAGE)
+        for name in BASE_IMAGES:
+            ec2.create_image(InstanceId=debian, Name=name)
         ec2.terminate_instances(InstanceIds=[debian])
         for_pip = {name: value for name, value in os.environ.items() if name.startswith("PIP_")}
         ours = {"PATH": f"{tools}:{os.defpath}", "AWS_ENDPOINT_URL": lab.endpoint, "LAB_STATE_DIR": str(lab.folder)}

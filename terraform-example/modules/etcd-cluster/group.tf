@@ -99,7 +99,7 @@ resource "aws_launch_template" "this" {
 
     ebs {
       volume_type           = "gp3"
-      volume_size           = 10
+      volume_size           = local.root_volume_gib
       encrypted             = true
       delete_on_termination = true
     }

@@ -23,6 +23,9 @@ locals {
   image_has = try({
     for pair in regexall("(\\w+)=(\\S+)", regex("^etcd and etcd-asg-agent .*", data.aws_ami.this[0].description)) : pair[0] => pair[1]
   }, {})
+
+  # A company's base image may be larger than ours, and EC2 launches no instance with a smaller disk than its image's.
+  root_volume_gib = max(10, lookup(local.image_has, "root_gib", 0))
 }
 
 # Only warnings: an older image must stay usable in an incident, and boot_script may add what an image lacks.

@@ -85,7 +85,7 @@ variable "data_volumes" {
 }
 
 variable "root_device" {
-  description = "The root disk's device name in the AMI. Empty: read from the AMI, or /dev/xvda if image_id is resolve:ssm:…. Set it if the AMI is deregistered or no longer shared. The module then checks nothing of the image."
+  description = "The root disk's device name in the AMI. Empty: read from the AMI, or /dev/xvda if image_id is resolve:ssm:…. Set it if the AMI is deregistered, no longer shared, or hidden by Allowed AMIs. The module then checks nothing of the image, and gives the root disk 10 GiB."
   type        = string
   default     = ""
 }

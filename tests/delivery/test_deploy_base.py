@@ -1,0 +1,101 @@
+"""What deploy/ builds an image on: the version of Debian, and a company's own base image."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from deploy import image_base, image_debian, image_options
+from deploy.image_options import OPTIONS_FILE, Options
+from deploy.programs import Failed
+from tests.delivery.debs import DEBIAN_CHOICES, VERSION, empty_deb
+
+PINNED = {"base_image_version": "20250520-2118"}
+BASE = {
+    "ImageId": "ami-1",
+    "Name": "golden-2027",
+    "Architecture": "x86_64",
+    "PlatformDetails": "Linux/UNIX",
+    "RootDeviceName": "/dev/sda1",
+}
+
+
+@pytest.mark.parametrize(("packaged", "variables", "expected"), DEBIAN_CHOICES)
+def test_a_folder_of_packages_decides_as_in_packer(
+    packaged: str, variables: dict[str, str], expected: str, tmp_path: Path
+) -> None:
+    for version in packaged.split():
+        (tmp_path / f"etcd-asg-agent_1.0~debian{version}_amd64.deb").touch()
+    assert image_debian.chosen(variables | {"packages": str(tmp_path)}, None, has_earlier_image=False) == expected
+
+
+@pytest.mark.parametrize(
+    ("variables", "package_for", "has_earlier_image", "expected"),
+    [
+        ({}, None, False, "13"),
+        (PINNED, None, False, "12"),
+        ({"base_image_version": "*"}, None, False, "13"),
+        ({}, "debian12", False, "12"),
+        ({}, "ubuntu26.04", False, "13"),
+        ({}, None, True, "12"),
+        ({}, "debian13", True, "12"),
+        ({"debian_version": "13"}, None, True, "13"),
+        ({"debian_version": "13"}, "debian12", True, "13"),
+    ],
+)
+def test_only_the_variable_moves_a_folder_to_another_debian(
+    variables: dict[str, str], package_for: str | None, has_earlier_image: bool, expected: str, tmp_path: Path
+) -> None:
+    ready = empty_deb(tmp_path / "a.deb", version=VERSION.replace("debian13", package_for)) if package_for else None
+    assert image_debian.chosen(variables, ready, has_earlier_image=has_earlier_image) == expected
+
+
+@pytest.mark.parametrize("version", ["11", "trixie", ""])
+def test_another_version_is_refused(version: str) -> None:
+    with pytest.raises(Failed, match=r"must be 13 or 12\. .*docs/tasks/install\.md"):
+        image_debian.chosen({"debian_version": version}, None, has_earlier_image=False)
+
+
+@pytest.mark.parametrize("debian", ["12", "13"])
+def test_the_next_build_has_the_same_debian(debian: str, tmp_path: Path) -> None:
+    image_options.record(tmp_path, "ami-1", Options(variables={"debian_version": debian}), debian)
+    variables = image_options.chosen(tmp_path, {}, {}).variables
+    assert image_debian.chosen(variables, None, has_earlier_image=True) == debian
+    is_named = "debian_version" in (tmp_path / OPTIONS_FILE).read_text()
+    assert is_named == (debian == "13"), "an older checkout can still build for a folder on Debian 12"
+
+
+def test_a_base_version_is_forgotten_only_with_its_debian(tmp_path: Path) -> None:
+    image_options.record(tmp_path, "ami-1", Options(variables=PINNED), "12")
+    assert image_options.chosen(tmp_path, {}, {"debian_version": "12"}).variables == PINNED | {"debian_version": "12"}
+    assert image_options.chosen(tmp_path, {}, {"debian_version": "13"}).variables == {"debian_version": "13"}
+
+
+@pytest.mark.parametrize("changed", [{}, {"Name": "corp-debian-13", "Description": "replaces our Ubuntu image"}])
+def test_an_image_that_may_be_debian_is_left_to_the_build_instance(changed: dict[str, str]) -> None:
+    image_base.require_fit(BASE | changed, "amd64")
+
+
+@pytest.mark.parametrize(
+    ("changed", "said"),
+    [
+        ({"Name": "ubuntu/images/hvm-ssd-gp3/ubuntu-noble-24.04-amd64-server"}, "docs/tasks/install.md"),
+        ({"Description": "Hardened Amazon Linux 2023"}, "docs/tasks/install.md"),
+        ({"PlatformDetails": "Windows"}, "docs/tasks/install.md"),
+        ({"Architecture": "arm64"}, "is for arm64, but the build for amd64"),
+    ],
+)
+def test_an_image_that_cannot_work_is_refused(changed: dict[str, str], said: str) -> None:
+    with pytest.raises(Failed, match=said):
+        image_base.require_fit(BASE | changed, "amd64")
+
+
+@pytest.mark.parametrize(("base_gib", "expected_gib"), [(2, 8), (30, 30)])
+def test_the_root_disk_has_the_bases_name_and_at_least_its_size(base_gib: int, expected_gib: int) -> None:
+    disks = [
+        {"DeviceName": "/dev/sdb", "VirtualName": "ephemeral0"},
+        {"DeviceName": "/dev/sda1", "Ebs": {"VolumeSize": base_gib}},
+    ]
+    assignments = image_base.of_root_disk(BASE | {"BlockDeviceMappings": disks})
+    assert assignments == ["root_device=/dev/sda1", f"root_volume_gib={expected_gib}"]

@@ -1,0 +1,130 @@
+"""An instance refresh moves a cluster with TLS from the image on Debian 12 to that on Debian 13.
+
+Each of the lab's instances is a booted image with the module's user data. The lab itself runs no agent.
+"""
+
+from __future__ import annotations
+
+import sys
+import tomllib
+from collections.abc import Iterator
+from contextlib import ExitStack
+from dataclasses import dataclass, field
+from pathlib import Path
+from string import Template
+
+import pytest
+
+from agent.lab.client import Instance, Lab
+from agent.lab.spec import ACCOUNT, IMDS_PORT, REGION, LabSpec
+from agent.lab.toml import render
+from tests.delivery.booted import Booted, booted, layered
+from tests.delivery.lab_instance import TO_THE_LAB, identity_on, serves, way_to
+from tests.delivery.marks import ON_THE_IMAGE
+from tests.delivery.paths import DEBIAN_12, DEBIAN_13, USER_DATA, Debian
+from tests.delivery.units import AGENT
+from tests.kit.etcd import versions
+from tests.kit.lab.group import newest_refresh, start_refresh
+from tests.kit.lab.harness import running_lab, wait_until
+from tests.kit.lab.recovery import PACE
+
+pytestmark = [*ON_THE_IMAGE, pytest.mark.tier("release")]
+
+SIZE = 3
+
+
+@dataclass
+class Fleet:
+    """The machines of a lab's instances, by instance ID."""
+
+    lab: Lab
+    folder: Path
+    machines: dict[str, Booted] = field(default_factory=dict)
+    _cleanups: dict[str, ExitStack] = field(default_factory=dict)
+
+    def follow_the_group(self, debian: Debian) -> None:
+        """Boot this image for each new instance, and power off the machine of each terminated one."""
+        powered = {instance.id: instance for instance in self.lab.instances() if instance.powered}
+        for instance_id in self.machines.keys() - powered.keys():
+            self.power_off(instance_id)
+        for instance_id in powered.keys() - self.machines.keys():
+            if powered[instance_id].agent_starts:  # the lab has written its settings
+                self._launch(powered[instance_id], debian)
+
+    def power_off(self, instance_id: str) -> None:
+        self.machines.pop(instance_id, None)
+        self._cleanups.pop(instance_id).close()
+
+    def close(self) -> None:
+        for instance_id in list(self._cleanups):
+            self.power_off(instance_id)
+
+    def _launch(self, instance: Instance, debian: Debian) -> None:
+        cleanup = self._cleanups[instance.id] = ExitStack()
+        root = cleanup.enter_context(layered(debian.image, self.folder / instance.id))
+        way = TO_THE_LAB.format(region=REGION, endpoint=self.lab.endpoint, address=instance.address, port=IMDS_PORT)
+        (root / f"etc/systemd/system/{AGENT}.d/lab.conf").write_text(way)
+        machine = self.machines[instance.id] = cleanup.enter_context(booted(root, f"etcd-{instance.id}"))
+
+        settings = tomllib.loads((instance.folder / "config.toml").read_text()) | {"etcd": {}}
+        values = {"config_toml": render(settings), "account": ACCOUNT, "boot_script": "", "data_volume": "none"}
+        machine.run("sh", "-c", Template(USER_DATA.read_text()).substitute(values))
+
+    def systems(self) -> list[str]:
+        read = ("sh", "-c", ". /etc/os-release; printf $ID$VERSION_ID")
+        return [machine.run(*read).stdout for machine in self.machines.values()]
+
+    def is_whole(self) -> bool:
+        in_service = [instance.lifecycle for instance in self.lab.instances()] == ["InService"] * SIZE
+        return in_service and len(self.machines) == SIZE and all(map(serves, self.machines.values()))
+
+    def etcdctl(self, *words: str) -> str:
+        instance = self.lab.instances()[0]
+        command = ("env", *way_to(self.lab, instance), "etcd-asg-agent", "etcdctl", *words)
+        return self.machines[instance.id].run(*command).stdout
+
+
+@pytest.fixture
+def fleet(tmp_path: Path) -> Iterator[Fleet]:
+    spec = LabSpec(
+        instances=SIZE,
+        agent_command=(sys.executable, "-c", "import signal; signal.pause()"),
+        etcd=str(versions.default().etcd),
+        settings={"tls": {"mode": "ca"}, "timing": {"drain": "0s"}},
+        pace=PACE,
+        launch_hook_s=3600,
+        terminate_hook_s=3600,
+        enforces_iam=True,
+    )
+    with running_lab(spec, tmp_path / "lab") as lab:
+        fleet = Fleet(lab, tmp_path)
+        try:
+            yield fleet
+        finally:
+            fleet.close()
+
+
+@pytest.mark.timeout(1200)
+def test_a_cluster_is_refreshed_from_debian_12_to_13(fleet: Fleet) -> None:
+    """Only the agents can complete the hooks in time, so each step waits for a member's join and another's removal."""
+
+    def is_whole_on(debian: Debian) -> bool:
+        fleet.follow_the_group(debian)
+        return fleet.is_whole()
+
+    def is_refreshed() -> bool:
+        return is_whole_on(DEBIAN_13) and "EndTime" in newest_refresh(fleet.lab)
+
+    wait_until(lambda: is_whole_on(DEBIAN_12), 300, "a cluster on Debian 12", every_s=1)
+    assert fleet.systems() == ["debian12"] * SIZE
+    fleet.etcdctl("put", "key", "value")
+    (cluster,) = {identity_on(machine)["cluster_id"] for machine in fleet.machines.values()}
+
+    start_refresh(fleet.lab)
+    wait_until(is_refreshed, 800, "the end of the refresh", every_s=1)
+
+    assert newest_refresh(fleet.lab)["Status"] == "Successful"
+    assert fleet.systems() == ["debian13"] * SIZE
+    assert {identity_on(machine)["cluster_id"] for machine in fleet.machines.values()} == {cluster}, "no recovery"
+    assert len(fleet.etcdctl("member", "list").splitlines()) == SIZE
+    assert fleet.etcdctl("get", "key") == "key\nvalue\n"
