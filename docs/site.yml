@@ -39,6 +39,7 @@ nav:
           - A company's rules: tasks/company-rules.md
           - Kept volumes: tasks/volumes.md
           - TLS: tasks/tls.md
+          - The CA: tasks/ca.md
           - Authentication: tasks/auth.md
           - Monitoring: tasks/monitoring.md
           - Doctor: tasks/doctor.md

@@ -31,7 +31,7 @@ from tests.kit.lab.recover_command import SURE
 from tests.kit.lab.recovery import PACE, document, keys, record_key, root
 from tests.kit.lab.stored_chunks import wait_in_archive
 from tests.kit.lab.two_sites import COPY_BUCKET, two_sites
-from tests.kit.manual.pages import Block, Blocks, aws_cli, runs, tokens
+from tests.kit.manual.pages import Block, Blocks, aws_cli, joined, runs, tokens
 from tests.kit.terraform import Terraform, TerraformFailed, example_in, network_of
 
 pytestmark = [pytest.mark.delivery, pytest.mark.timeout(1800)]
@@ -137,7 +137,7 @@ def applied(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Applied]:
 
 @runs(SECTION)
 def test_the_page_is_typed(blocks: Blocks, applied: Applied) -> None:
-    (block,) = blocks
+    block = joined(blocks)
     # The emulated AWS has no batch jobs. With this option the CLI checks the arguments, and sends nothing.
     applied.type_in(block.filled({"copy_older_objects)": "copy_older_objects) --generate-cli-skeleton output"}))
     applied.terraform("fmt", "-check", "copy.tf")

@@ -8,7 +8,6 @@ from __future__ import annotations
 import json
 import re
 from dataclasses import dataclass, replace
-from itertools import groupby
 
 import pytest
 
@@ -23,7 +22,7 @@ from tests.kit.etcd import versions
 from tests.kit.lab import production, recovery
 from tests.kit.lab.harness import wait_until
 from tests.kit.lab.shell import type_on
-from tests.kit.manual.pages import PAGES, Block, Blocks, joined, runs
+from tests.kit.manual.pages import PAGES, Block, Blocks, by_section, joined, runs
 from tests.kit.terraform import network_of
 
 pytestmark = [*MARKS, prometheus.needs("prometheus")]
@@ -66,8 +65,7 @@ REMOVAL = (
 )
 @pytest.mark.tier("release")
 def test_production_from_the_pages_through_three_incidents(blocks: Blocks, user: User) -> None:
-    sections = (steps for _, steps in groupby(blocks, key=lambda block: block.section))
-    builds, creates, raises_alarm, adds_client, *removal, protects, bundles, frees, replaces = map(joined, sections)
+    builds, creates, raises_alarm, adds_client, *removal, protects, bundles, frees, replaces = by_section(blocks)
     lab = user.lab
     lab.change(settings={**strict_account().settings, **SHORTER, "snapshots": {}})
     create(user, builds, creates, raises_alarm)

@@ -27,7 +27,7 @@ from tests.kit.lab.observation import sample
 from tests.kit.lab.production import CLUSTER, OBSERVER, QUICKER, merged
 from tests.kit.lab.recovery import roles
 from tests.kit.load import Writer
-from tests.kit.manual.pages import blocks_to_run
+from tests.kit.manual.pages import blocks_to_run, joined
 from tests.kit.releases import CHECKOUT, newest_release
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1200)]
@@ -98,7 +98,7 @@ def test_a_full_database_sends_it_until_the_repair(make_production) -> None:
     lab.start_agent(sender)
     wait_until(lambda: sender in wait_sent(lab), ARRIVES_WITHIN_S, "the restarted agent's test")
 
-    (block,) = blocks_to_run("operate.md#the-database-is-full")
+    block = joined(blocks_to_run("operate.md#the-database-is-full"))
     production.type(block.filled({"/no-longer-needed/": PREFIX}))
     production.wait_healthy()
     wait_without_problems(lab)

@@ -20,7 +20,7 @@ from tests.kit.lab.own_authority import issue
 from tests.kit.lab.recovery import PACE, wait_snapshot
 from tests.kit.lab.shell import type_on
 from tests.kit.load import Writer
-from tests.kit.manual.pages import Blocks, runs
+from tests.kit.manual.pages import Blocks, by_section, runs
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(580)]
 
@@ -107,7 +107,7 @@ def test_by_certificate(make_lab: MakeLab, tmp_path: Path) -> None:
 @pytest.mark.tier("release")
 @runs("auth.md")
 def test_the_page_switches_it_on_and_off(make_lab: MakeLab, blocks: Blocks, tmp_path: Path) -> None:
-    adds_users, switches_on, switches_off = blocks
+    adds_users, switches_on, switches_off = by_section(blocks)
     lab = make_lab(instances=1, settings=with_password(tmp_path), pace=PACE)
     wait_settled(lab, 1)
     (instance,) = lab.instances()

@@ -24,7 +24,7 @@ from tests.kit.lab.observation import CALM, ec2_listings
 from tests.kit.lab.production import MakeProduction
 from tests.kit.lab.recovery import PACE, TIMING_UNDER_LOAD, wait_recovered, wait_snapshot
 from tests.kit.lab.shell import type_on
-from tests.kit.manual.pages import Block, Blocks, runs
+from tests.kit.manual.pages import Block, Blocks, by_section, runs
 
 pytestmark = pytest.mark.lab
 
@@ -82,7 +82,7 @@ def test_the_page_finds_what_fills_the_database_and_gives_a_prefix_back(
     make_production: MakeProduction, blocks: Blocks
 ) -> None:
     """The agent is stopped, so no task of it delays `snapshot take`, and every call to EC2 is a command's."""
-    space, read, give_back = blocks
+    give_back, space, read = by_section(blocks)
     lab = make_production(instances=1).lab
     (instance,) = lab.instances()
     stop_agent(lab, instance)

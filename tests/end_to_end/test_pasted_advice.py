@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from itertools import count
 
@@ -58,9 +57,7 @@ def test_stopped_members_return(production: Production, stopped: int, step: str)
 def test_status_follows_the_runbook_through_a_full_database(production: Production) -> None:
     lab, numbers = production.lab, count()
     leader = roles(lab).leader
-    (block,) = blocks_to_run("operate.md#the-database-is-full")
-    script = block.filled({"/no-longer-needed/": PREFIX}).script
-    delete, compact, defragment, disarm = re.split(r"\n(?=revision=|for |.*alarm disarm)", script.strip())
+    delete, compact, defragment, disarm = blocks_to_run("operate.md#the-database-is-full")
     while "NOSPACE" not in succeeded(lab.etcdctl("alarm", "list", f"--user={OBSERVER}:{OBSERVER}")):
         for _ in range(10):
             members.put(leader.address, f"{PREFIX}{next(numbers)}", "x" * 100_000, 20, lab.tls)
@@ -69,7 +66,7 @@ def test_status_follows_the_runbook_through_a_full_database(production: Producti
     assert shown.count("is full") == 1
     assert PREFIX in paste_first_step(production, shown)
 
-    production.type(delete)
+    production.type(delete.filled({"/no-longer-needed/": PREFIX}))
     assert "etcdctl compact --physical" in screen(production)
 
     production.type(compact)
@@ -81,7 +78,7 @@ def test_status_follows_the_runbook_through_a_full_database(production: Producti
     production.type(defragment)
     shown = screen(production)
     assert shown.startswith("Degraded: the database has room again")
-    assert disarm in shown
+    assert disarm.script.strip() in shown
 
     paste_first_step(production, shown)
     assert screen(production).startswith("Healthy")

@@ -174,7 +174,7 @@ def test_a_failed_restore_test_is_explained_after_a_newer_snapshot(
 
     wait_until(lambda: f"{damaged} failed its restore test" in status(), 180, "the snapshot's name", 5)
     assert "it has 3 bytes" in status()
-    mark, take, test = next(blocks).split()
+    mark, take, test = blocks
     prod.type(mark, code=1)
     assert damaged not in bucket.sound()
     prod.type_on("follower", take)
@@ -258,13 +258,14 @@ def test_an_instance_that_is_started_anew_joins_as_a_new_member(prod: Production
 
 @runs("operate.md#restore-an-object")
 def test_a_deleted_record_is_put_back(prod: Production, blocks: Blocks) -> None:
-    (block,) = blocks
+    lists, downloads, uploads = blocks
     bucket, key = ClusterBucket(prod.lab), "generations/000001.json"
     before = bucket.body(key)
     prod.lab.aws("s3").delete_object(Bucket=bucket.bucket, Key=bucket.root + key)
-    listed = json.loads(prod.type(block.split()[0]))["Versions"]
+    listed = json.loads(prod.type(lists))["Versions"]
     (version,) = (each["VersionId"] for each in listed if each["Key"].endswith(key))
-    prod.type(block.filled({"VERSION": version}))
+    prod.type(downloads.filled({"VERSION": version}))
+    prod.type(uploads)
     assert bucket.body(key) == before
 
 
@@ -302,7 +303,7 @@ def test_the_records_of_an_emptied_bucket_are_written_anew(make_production: Make
 @runs("operate.md#the-database-is-full")
 def test_a_full_database_takes_writes_again(prod: Production, blocks: Blocks, place: str) -> None:
     """It takes over 100 writes. With fewer, a later test's new member would repeat them, and be full too."""
-    (block,) = blocks
+    block = joined(blocks)
     lab, prefix = prod.lab, "/app/no-longer-needed/"
     cast, keys = recovery.roles(lab), (f"{prefix}{number}" for number in range(1000))
     type_in = partial(prod.type_on, cast.one.id) if place == "an instance" else prod.type

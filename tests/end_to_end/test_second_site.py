@@ -25,7 +25,7 @@ from tests.kit.lab.production import OBSERVER, after_step_5, example_settings, e
 from tests.kit.lab.recover_command import SURE
 from tests.kit.lab.recovery import PACE, TIMING_UNDER_LOAD, generations, head, keys, root, wait_formed
 from tests.kit.lab.two_sites import two_sites
-from tests.kit.manual.pages import runs
+from tests.kit.manual.pages import by_section, joined, runs
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
@@ -74,7 +74,7 @@ def assert_has_all(sites, load):
 @pytest.mark.tier("release")
 @runs("second-site.md#test-the-copy", "second-site.md#restore-from-the-copy")
 def test_the_copy_is_tested_and_restored_under_another_name(tmp_path, etcd_binary, blocks):
-    drill, restore = blocks
+    drill, restore = by_section(blocks)
     with production_sites(tmp_path, etcd_binary, 1) as sites:
         load = write_and_archive(sites.old, chunks=2)
         sites.replicator.catch_up()
@@ -95,7 +95,7 @@ def test_the_copy_is_tested_and_restored_under_another_name(tmp_path, etcd_binar
 @pytest.mark.tier("release")
 @runs("second-site.md#rehearse")
 def test_rehearsals_leave_production_alone_and_its_later_writes_can_be_restored(tmp_path, etcd_binary, blocks):
-    (rehearsal,) = blocks
+    rehearsal = joined(blocks)
     with production_sites(tmp_path, etcd_binary, 1) as sites:
         load = write_and_archive(sites.old, chunks=2)
         sites.replicator.catch_up()

@@ -124,6 +124,8 @@ def test_aws_has_each_operation_and_parameter() -> None:
         if list(call)[:2] in (["login"], ["login", "--region"]):  # the CLI's own command
             continue
         service, operation, *words = call
+        if (service, operation) == ("configure", "export-credentials"):  # the CLI's own command
+            continue
         if service == "s3":  # the CLI's own commands
             assert operation in ("cp", "ls", "mv", "rm", "sync"), section
             continue

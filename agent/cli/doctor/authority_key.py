@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 CHECK = "tls-authority-key"
 EXPOSED = "any principal of the account that may read parameters can sign certificates, and so be root on etcd"
-ROTATE = "finish a rotation with `etcd-asg-agent tls rotate` (docs/tasks/tls.md#the-authoritys-key)"
+ROTATE = "finish a rotation with `etcd-asg-agent tls rotate` (docs/tasks/ca.md#the-cas-kms-key)"
 
 
 @dataclass(frozen=True, slots=True)

@@ -137,7 +137,7 @@ def may_the_role_make(number: int, folder: Path) -> bool:
     return allowed(asked, policy(iam_scope(loading.load(config)))["Statement"])
 
 
-@pytest.mark.parametrize(("page", "entry"), [("operate.md", "**`no-authority`**"), ("tls.md", "**Keep people from")])
+@pytest.mark.parametrize(("page", "entry"), [("operate.md", "**`no-authority`**"), ("ca.md", "**Keep people from")])
 def test_the_docs_say_that_later_authorities_need_an_operator(page: str, entry: str, tmp_path: Path) -> None:
     assert may_the_role_make(1, tmp_path), "any agent may create the first one"
     assert not may_the_role_make(2, tmp_path)

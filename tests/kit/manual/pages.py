@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import cache
+from itertools import groupby
 from pathlib import Path
 
 import pytest
@@ -71,6 +72,11 @@ def joined(steps: Iterable[Block]) -> Block:
     """Return the blocks as one, for steps that are typed in one shell."""
     first, *others = steps
     return replace(first, script=first.script + "".join(each.script for each in others))
+
+
+def by_section(blocks: Iterable[Block]) -> list[Block]:
+    """Return one block for each section, with all its steps."""
+    return [joined(steps) for _, steps in groupby(blocks, key=lambda block: block.section)]
 
 
 @cache
