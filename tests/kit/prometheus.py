@@ -42,7 +42,7 @@ def needs(name: str) -> pytest.MarkDecorator:
 
 def block(key: str, page: str = PAGE) -> Any:
     """Return the page's only block of YAML or JSON that has this key, parsed."""
-    (found,) = (each for each in re.findall(r"^```\w+\n(.*?)^```$", page, re.MULTILINE | re.DOTALL) if key in each)
+    (found,) = (each for each in re.findall(r"^ *```\w+\n(.*?)^ *```$", page, re.MULTILINE | re.DOTALL) if key in each)
     return yaml.safe_load(found)
 
 

@@ -125,7 +125,7 @@ def is_matched(matcher: str, labels: dict[str, str]) -> bool:
 
 def test_the_monitoring_page_lists_each_critical_alert_with_its_page() -> None:
     rows = re.findall(
-        r"^\| (.+?) \|(.*)", MONITORING.partition("| page | when |")[2].partition("\n\n")[0], re.MULTILINE
+        r"^\| (.+?) \|(.*)", MONITORING.partition("| incident | when |")[2].partition("\n\n")[0], re.MULTILINE
     )
     listed = {alert: page for page, row in rows for alert in re.findall(r"`(Etcd\w+)`", row)}
     critical = [rule["alert"] for rule in RULES if rule["labels"]["severity"] == "critical"]
