@@ -37,6 +37,13 @@ TOLD_OTHERWISE = {
 }
 """The kinds that get no lines here, each with the line of `history` that tells of it, and says more."""
 
+HIDDEN_BY = {
+    Kind.DATABASE_NEARLY_FULL: Kind.DATABASE_FULL,
+    Kind.ARCHIVE_BEHIND: Kind.BACKUPS_DENIED,
+    Kind.BACKUPS_DENIED: Kind.READ_DENIED,  # an agent that starts during the denial cannot even begin a backup
+}
+"""`status` may show the second kind in place of the first, which has not ended then."""
+
 OFTEN_BRIEF = frozenset(
     {Kind.NO_QUORUM, Kind.QUORUM_UNKNOWN, Kind.READ_UNREACHABLE, Kind.MEMBER_MISSING, Kind.MEMBERS_REPLACED}
 )
@@ -104,6 +111,7 @@ class ProblemHistory:
         # most problems are not looked for, so their absence proves nothing.
         shown_by = {view.instance: view.problems for view in views} | {summary.instance: shown}
         still_shown = own | {_KINDS.get(label) for labels in shown_by.values() for label in labels or ()}
+        still_shown |= {kind for kind, hiding in HIDDEN_BY.items() if hiding in still_shown}
         absent = [kind for kind in open_kinds if kind not in still_shown and summary.no_quorum_since is None]
         absent_since = {kind: self.absent_since.get(kind, now) for kind in absent}
 

@@ -157,6 +157,18 @@ def test_no_problem_ends_while_there_is_no_quorum_to_show_it(scene: Scene) -> No
     assert ENDED not in dict(story(scene)).values()
 
 
+def test_a_problem_does_not_end_by_giving_way_to_a_graver_one(scene: Scene) -> None:
+    history = [line(Kind.BACKUPS_DENIED, Turn.BEGAN, NOW)]
+    state = ProblemHistory()
+    for problems in [(Kind.READ_DENIED.problem("i-a cannot read the bucket"),)] * 3 + [()] * 2:
+        scene.passes(100)
+        state = state.after(replace(scene.summary(), problems=problems), [], history)
+        history += state.found
+
+    ends = [change for change in history if change.turn is Turn.ENDED]
+    assert [(change.at - START).total_seconds() for change in ends] == [400, 400]
+
+
 def test_what_other_lines_tell_gets_none(scene: Scene) -> None:
     all_look(scene)
     scene.states[B] = AgentState.DOWN
