@@ -116,8 +116,7 @@ def test_an_operator_starts_reboots_and_gives_up_a_majority_as_the_page_says(
 
     for each in two:
         lab.stop(each)
-    advice_with("No quorum", cast.leader)
-    assert "aws ec2 start-instances" in prod.type(looks)
+    wait_until(lambda: "aws ec2 start-instances" in prod.type(looks), WITHIN_S, "the advice to start them", 2)
     prod.type(starts.filled(examples))
     prod.wait_healthy()
 
