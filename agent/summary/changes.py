@@ -68,6 +68,7 @@ _ACTIONS: Mapping[type, str] = {
 
 # Several functions here recognise a change by these endings. Each follows an instance's ID.
 _LEFT = " is no longer a member"
+_TOOK_OVER = " took over the member of "  # another instance's ID follows
 _SILENT = " fell silent"
 _ANSWERS = " answers again"
 _NO_QUORUM = " sees no quorum"
@@ -233,11 +234,23 @@ def asks_for_replacement(change: Change) -> bool:
     return change.aspect == REPLACEMENT
 
 
-def membership_in(change: Change) -> tuple[str, bool] | None:
-    """Return the instance whose role has changed, and whether it is now a member. None: the change is of no role."""
-    if change.aspect != "role":
-        return None
-    return change.text.partition(" ")[0], not change.text.endswith(_LEFT)
+def memberships_in(changes: Iterable[Change]) -> dict[str, bool]:
+    """Return for each instance whose role has changed whether it is a member after these changes, oldest first."""
+    is_member: dict[str, bool] = {}
+    last_names: dict[str, str] = {}  # by subject, and so by member
+    for change in changes:
+        if change.aspect != "role":
+            continue
+
+        # A member counts only under its last name. Until its first start, the name may be its address.
+        name = change.text.partition(" ")[0]
+        former_name = change.text.partition(_TOOK_OVER)[2] or last_names.get(change.subject)
+        if former_name is not None:
+            is_member[former_name] = False
+        is_member[name] = not change.text.endswith(_LEFT)
+        last_names[change.subject] = name
+
+    return is_member
 
 
 def shows_a_quorum(change: Change) -> bool:
@@ -341,6 +354,8 @@ def _of_members(before: Summary, after: Summary) -> Iterator[tuple[str, str]]:
         for member, row in now.items():
             if member not in was or _is_learner(was[member]) != _is_learner(row):
                 yield f"{member} role", f"{row.instance} is now a {'learner' if _is_learner(row) else 'voter'}"
+            elif was[member].started and was[member].instance != row.instance:  # it has moved with its kept volume
+                yield f"{member} role", f"{row.instance}{_TOOK_OVER}{was[member].instance}"
 
     earlier = {row.instance: row for row in before.members}
     for row in after.members:

@@ -19,6 +19,7 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
 from agent.model.change import ALERT, PROBLEM, Change, Turn
+from agent.model.decision.reasons import Reason
 from agent.summary.changes import SAME_WITHIN, alert_of, of_alert, shows_a_quorum, shows_no_quorum
 from agent.summary.problem_kinds import Kind
 from agent.summary.values import EtcdState, Problem, Summary
@@ -38,11 +39,16 @@ TOLD_OTHERWISE = {
 """The kinds that get no lines here, each with the line of `history` that tells of it, and says more."""
 
 HIDDEN_BY = {
-    Kind.DATABASE_NEARLY_FULL: Kind.DATABASE_FULL,
-    Kind.ARCHIVE_BEHIND: Kind.BACKUPS_DENIED,
-    Kind.BACKUPS_DENIED: Kind.READ_DENIED,  # an agent that starts during the denial cannot even begin a backup
+    Kind.DATABASE_NEARLY_FULL: {Kind.DATABASE_FULL},
+    Kind.ARCHIVE_BEHIND: {Kind.BACKUPS_DENIED, Kind.READ_DENIED},
+    Kind.BACKUPS_DENIED: {Kind.READ_DENIED},  # an agent that starts during the denial cannot even begin a backup
+    Kind.READ_DENIED: {Kind.BACKUPS_DENIED},  # once the cluster needs no repair, only the backups state the denial
+    Kind.NEEDS_OPERATOR: {Kind.AGENT_ALERTS},  # any alert of an agent takes the place of that agent's cause
 }
-"""`status` may show the second kind in place of the first, which has not ended then."""
+"""`status` may show one of the kinds on the right in place of that on the left, which has not ended then."""
+
+HIDDEN_BY_ALERT = {Kind.DISK_LOW: Reason.DISK_FULL, Kind.LOCKED_OUT: Reason.LOCKED_OUT}
+"""Likewise, for the problems that only one alert of an agent replaces."""
 
 OFTEN_BRIEF = frozenset(
     {Kind.NO_QUORUM, Kind.QUORUM_UNKNOWN, Kind.READ_UNREACHABLE, Kind.MEMBER_MISSING, Kind.MEMBERS_REPLACED}
@@ -111,7 +117,9 @@ class ProblemHistory:
         # most problems are not looked for, so their absence proves nothing.
         shown_by = {view.instance: view.problems for view in views} | {summary.instance: shown}
         still_shown = own | {_KINDS.get(label) for labels in shown_by.values() for label in labels or ()}
-        still_shown |= {kind for kind, hiding in HIDDEN_BY.items() if hiding in still_shown}
+        still_shown |= {kind for kind, hiding in HIDDEN_BY.items() if hiding & still_shown}
+        alerts = {problem.entry for problem in summary.problems if Kind.AGENT_ALERTS.matches(problem)}
+        still_shown |= {kind for kind, alert in HIDDEN_BY_ALERT.items() if alert in alerts}
         absent = [kind for kind in open_kinds if kind not in still_shown and summary.no_quorum_since is None]
         absent_since = {kind: self.absent_since.get(kind, now) for kind in absent}
 

@@ -11,9 +11,9 @@ from agent.model.change import Change
 from agent.model.decision import actions
 from agent.model.decision.actions import Action, Decision, Outcome, Result
 from agent.model.host.disk import EtcdStopped
-from agent.summary.changes import merged, reasons_in
+from agent.summary.changes import between, merged, reasons_in
 from tests.kit.examples import cluster as ex
-from tests.kit.examples.cluster import MEMBERS, NOW, B, C
+from tests.kit.examples.cluster import MEMBERS, NOW, B, C, D
 from tests.kit.examples.rounds import round_of
 from tests.summary.scene import Scene
 
@@ -59,6 +59,15 @@ def test_of_another_member_only_the_request_for_its_replacement_is_told() -> Non
 def test_the_reason_can_be_uploaded_before_the_next_summary(scene: Scene) -> None:
     scene.plays(ex.a_broken_member(B), Decision(actions.AskToBeReplaced(), "its disk fails"))
     assert "i-b asked Auto Scaling to replace it: its disk fails" in [c.text for c in scene.agents[B].changes_so_far()]
+
+
+@pytest.mark.parametrize(("had_started", "texts"), [(True, ["i-d took over the member of i-c"]), (False, [])])
+def test_a_member_that_runs_on_another_instance_has_moved(scene: Scene, had_started: bool, texts: list[str]) -> None:
+    summary = scene.summary()
+    *others, row = summary.members
+    before = replace(summary, members=(*others, replace(row, started=had_started)))
+    after = replace(summary, members=(*others, replace(row, instance=D)))
+    assert [change.text for change in between(before, after)] == texts
 
 
 def test_a_silence_that_agents_notice_on_both_sides_of_a_restart_is_one() -> None:

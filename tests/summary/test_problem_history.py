@@ -17,7 +17,7 @@ from agent.model.known import Unknown, UnknownReason
 from agent.summary import changes
 from agent.summary.problem_history import ProblemHistory, line
 from agent.summary.problem_kinds import Kind
-from agent.summary.values import AgentState
+from agent.summary.values import AgentState, Problem
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import NOW, A, B, C
 from tests.summary.scene import Scene
@@ -157,16 +157,27 @@ def test_no_problem_ends_while_there_is_no_quorum_to_show_it(scene: Scene) -> No
     assert ENDED not in dict(story(scene)).values()
 
 
-def test_a_problem_does_not_end_by_giving_way_to_a_graver_one(scene: Scene) -> None:
-    history = [line(Kind.BACKUPS_DENIED, Turn.BEGAN, NOW)]
+@pytest.mark.parametrize(
+    ("kind", "in_its_place"),
+    [
+        (Kind.BACKUPS_DENIED, Kind.READ_DENIED.problem("i-a cannot read the bucket")),
+        (Kind.ARCHIVE_BEHIND, Kind.READ_DENIED.problem("i-a cannot read the bucket")),
+        (Kind.READ_DENIED, Kind.BACKUPS_DENIED.problem("S3 denies the backups")),
+        (Kind.NEEDS_OPERATOR, Kind.AGENT_ALERTS.problem("i-a needs an operator")),
+        (Kind.DISK_LOW, Kind.AGENT_ALERTS.problem("i-a needs an operator", cause_entry=Reason.DISK_FULL)),
+        (Kind.LOCKED_OUT, Kind.AGENT_ALERTS.problem("i-a needs an operator", cause_entry=Reason.LOCKED_OUT)),
+    ],
+)
+def test_a_problem_does_not_end_by_giving_way_to_another(scene: Scene, kind: Kind, in_its_place: Problem) -> None:
+    history = [line(kind, Turn.BEGAN, NOW)]
     state = ProblemHistory()
-    for problems in [(Kind.READ_DENIED.problem("i-a cannot read the bucket"),)] * 3 + [()] * 2:
+    for problems in [(in_its_place,)] * 3 + [()] * 2:
         scene.passes(100)
         state = state.after(replace(scene.summary(), problems=problems), [], history)
         history += state.found
 
-    ends = [change for change in history if change.turn is Turn.ENDED]
-    assert [(change.at - START).total_seconds() for change in ends] == [400, 400]
+    ends = [change for change in history if change.turn is Turn.ENDED and change.aspect == kind.label]
+    assert [(change.at - START).total_seconds() for change in ends] == [400]
 
 
 def test_what_other_lines_tell_gets_none(scene: Scene) -> None:

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from agent.model.bucket.generation import ReportedData
 from agent.model.bucket.provenance import Provenance
 from agent.model.change import Change
-from agent.summary.changes import membership_in
+from agent.summary.changes import memberships_in
 
 
 def fates(proof: Provenance, changes: Iterable[Change]) -> str:
@@ -37,7 +37,7 @@ def _members(proof: Provenance, changes: Iterable[Change]) -> set[str]:
     """Return the instances that had a member when the quorum was lost."""
     listed = {member.name for member in proof.members or () if member.name}
     is_member = dict.fromkeys(listed.difference(proof.former or ()), True)
-    is_member.update(filter(None, map(membership_in, changes)))
+    is_member.update(memberships_in(changes))
     return {name for name in is_member if is_member[name]}
 
 

@@ -33,8 +33,9 @@ def fates(*changes: Change, **evidence: Any) -> str:
     return line(Cause("quorum-lost", proof(**evidence)), *changes).partition("; ")[2]
 
 
-def role(minute: int, text: str) -> Change:
-    return Change(NOW + timedelta(minutes=minute), "1f role", text)
+def role(minute: int, text: str, member: str = "") -> Change:
+    """Return a change of a role. Unless `member` is given, each instance has a member of its own."""
+    return Change(NOW + timedelta(minutes=minute), f"{member or text.split(maxsplit=1)[0]} role", text)
 
 
 @pytest.mark.parametrize(
@@ -70,6 +71,20 @@ def test_the_agents_changes_correct_the_member_list_of_an_old_snapshot() -> None
     ]
     assert fates(*changes, ended=dict.fromkeys((A, B, C, D), TERMINATED)) == "i-b, i-c, i-d were terminated"
     assert fates(*changes, ended=dict.fromkeys((A, B, C), TERMINATED)) == "i-b, i-c were terminated; i-d did not report"
+
+
+@pytest.mark.parametrize(
+    ("texts", "said"),
+    [
+        (["10.0.0.4 is now a learner", "i-d is now a voter"], "i-a, i-b, i-c, i-d were terminated"),
+        (["i-d is now a learner", "10.0.0.4 is no longer a member"], "i-a, i-b, i-c were terminated"),
+        (["i-d took over the member of i-c"], "i-a, i-b, i-d were terminated"),
+    ],
+    ids=["EC2 did not list it at first", "it ended before its first start", "a kept volume has moved"],
+)
+def test_a_member_counts_only_under_its_last_name(texts: list[str], said: str) -> None:
+    changes = [role(10 + minute, text, member="1f") for minute, text in enumerate(texts)]
+    assert fates(*changes, ended=dict.fromkeys((A, B, C, D), TERMINATED)) == said
 
 
 def test_an_operators_recovery_names_them_if_it_had_a_proof() -> None:
