@@ -18,7 +18,8 @@ USUAL_ROOT_GIB = 8
 """The default of the template's root_volume_gib."""
 FREE_LINUX = "Linux/UNIX"
 """What EC2 bills Debian as. Windows, Red Hat, SUSE and Ubuntu Pro have their own values."""
-OTHER_LINUX = re.compile(r"ubuntu|amzn|al2023|amazon.?linux|rhel|centos|rocky|almalinux|fedora|suse", re.IGNORECASE)
+OTHER_LINUX = re.compile(r"(?<![a-z])(ubuntu|amzn|al2023|amazon.?linux|rhel|centos|rocky|almalinux|fedora|(open)?suse)")
+DEBIAN = re.compile(r"debian|deb1[23]|bookworm|trixie")
 ARCHITECTURES = {"x86_64": "amd64"}
 
 
@@ -33,8 +34,8 @@ def require_fit(base: Any, architecture: str) -> None:
     name = f"the base image {base['ImageId']} ({base.get('Name', 'without a name')})"
 
     # Another system has another SSH user, so Packer would only time out, and never reach check-base.
-    words = f"{base.get('Name', '')} {base.get('Description', '')}"
-    names_another_linux = OTHER_LINUX.search(words) and "debian" not in words.lower()
+    words = f"{base.get('Name', '')} {base.get('Description', '')}".lower()
+    names_another_linux = OTHER_LINUX.search(words) and not DEBIAN.search(words)
     if names_another_linux or base.get("PlatformDetails", FREE_LINUX) != FREE_LINUX:
         raise Failed(f"{name} is not Debian 12 or 13. {OTHER_SYSTEMS}")
 

@@ -72,7 +72,15 @@ def test_a_base_version_is_forgotten_only_with_its_debian(tmp_path: Path) -> Non
     assert image_options.chosen(tmp_path, {}, {"debian_version": "13"}).variables == {"debian_version": "13"}
 
 
-@pytest.mark.parametrize("changed", [{}, {"Name": "corp-debian-13", "Description": "replaces our Ubuntu image"}])
+@pytest.mark.parametrize(
+    "changed",
+    [
+        {},
+        {"Name": "corp-debian-13", "Description": "replaces our Ubuntu image"},
+        {"Name": "corp-trixie", "Description": "hardened like our RHEL image"},
+        {"Description": "has the company's sysusers"},
+    ],
+)
 def test_an_image_that_may_be_debian_is_left_to_the_build_instance(changed: dict[str, str]) -> None:
     image_base.require_fit(BASE | changed, "amd64")
 
@@ -82,6 +90,8 @@ def test_an_image_that_may_be_debian_is_left_to_the_build_instance(changed: dict
     [
         ({"Name": "ubuntu/images/hvm-ssd-gp3/ubuntu-noble-24.04-amd64-server"}, "docs/tasks/install.md"),
         ({"Description": "Hardened Amazon Linux 2023"}, "docs/tasks/install.md"),
+        ({"Name": "corp_rhel9"}, "docs/tasks/install.md"),
+        ({"Name": "openSUSE-Leap"}, "docs/tasks/install.md"),
         ({"PlatformDetails": "Windows"}, "docs/tasks/install.md"),
         ({"Architecture": "arm64"}, "is for arm64, but the build for amd64"),
     ],
