@@ -32,8 +32,10 @@ def chosen(variables: Mapping[str, str | None], ready_package: Path | None, *, h
     # The same rule as in packer/etcd.pkr.hcl: the packages decide, and then the base image's version.
     has_base_version = variables.get("base_image_version", "*") != "*"
     preferred = (EARLIER, DEFAULT) if has_base_version else (DEFAULT, EARLIER)
-    packaged = [version for version in preferred if _is_packaged(version, variables.get("packages"), ready_package)]
-    return (packaged or preferred)[0]
+    folder = variables.get("packages")
+    packaged = [version for version in preferred if _is_packaged(version, folder, ready_package)]
+    current = [version for version in packaged if folder and any((ROOT / folder).glob(package.pattern(version)))]
+    return (current or packaged or preferred)[0]
 
 
 def _is_packaged(version: str, folder: str | None, ready_package: Path | None) -> bool:

@@ -61,6 +61,11 @@ def get(ready: Path | None, debian: str, architecture: str) -> Path:
     return folder
 
 
+def pattern(debian: str) -> str:
+    """Return the glob for the packages that this checkout builds for that Debian."""
+    return f"etcd-asg-agent_{_version(debian)}_*.deb"
+
+
 def _version(debian: str) -> str:
     """Return the version of the package that this checkout builds for that Debian."""
     (agent,) = re.findall(r'^__version__ = "(.*)"$', (ROOT / "agent/__init__.py").read_text(), re.MULTILINE)

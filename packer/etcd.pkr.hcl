@@ -42,7 +42,7 @@ variable "tags" {
 }
 
 variable "debian_version" {
-  description = "13 or 12. Empty: the one that `packages` has packages for. If it has both: 13, or 12 with a base_image_version."
+  description = "13 or 12. Empty: the one that `packages` has packages for. If it has both: the one with this checkout's agent, then 13, or 12 with a base_image_version."
   type        = string
   default     = ""
 
@@ -142,7 +142,12 @@ locals {
 
   preferred = var.base_image_version == "*" ? ["13", "12"] : ["12", "13"]
   packaged  = [for each in local.preferred : each if length(local.packages_for[each]) > 0]
-  release   = var.debian_version == "" ? local.packaged[0] : var.debian_version
+
+  # The folder keeps the packages of earlier releases. One of them must not win over the package that was just built.
+  checkouts_agent = replace(regex_replace(try(file("../agent/__init__.py"), ""), "(?s).*__version__ = \"([^\"]*)\".*", "$1"), ".dev", "~dev")
+  current         = [for each in local.packaged : each if length(fileset(abspath(var.packages), "*_${local.checkouts_agent}-*debian${each}_*.deb")) > 0]
+
+  release = var.debian_version == "" ? concat(local.current, local.packaged)[0] : var.debian_version
 
   # A validation cannot compare two variables. So Packer gets the advice as a file's name, and refuses that at once.
   no_package = "(no package: make packages PACKAGES='--target debian${local.release}')"

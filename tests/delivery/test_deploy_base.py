@@ -9,7 +9,7 @@ import pytest
 from deploy import image_base, image_debian, image_options
 from deploy.image_options import OPTIONS_FILE, Options
 from deploy.programs import Failed
-from tests.delivery.debs import DEBIAN_CHOICES, VERSION, empty_deb
+from tests.delivery.debs import BESIDE_A_LEFTOVER, DEBIAN_CHOICES, VERSION, empty_deb
 
 PINNED = {"base_image_version": "20250520-2118"}
 BASE = {
@@ -28,6 +28,12 @@ def test_a_folder_of_packages_decides_as_in_packer(
     for version in packaged.split():
         (tmp_path / f"etcd-asg-agent_1.0~debian{version}_amd64.deb").touch()
     assert image_debian.chosen(variables | {"packages": str(tmp_path)}, None, has_earlier_image=False) == expected
+
+
+def test_an_earlier_releases_package_does_not_decide(tmp_path: Path) -> None:
+    for name in BESIDE_A_LEFTOVER:
+        (tmp_path / name).touch()
+    assert image_debian.chosen({"packages": str(tmp_path)}, None, has_earlier_image=False) == "12"
 
 
 @pytest.mark.parametrize(

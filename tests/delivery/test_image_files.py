@@ -18,7 +18,7 @@ from agent.settings.kinds import FALSE_WORDS, TRUE_WORDS
 from agent.settings.loading import DEFAULT_PATH, load
 from packer.image import data_volume, manifest, volume_handover
 from packer.image.data_volume import EDGE, MIB, SAMPLE, STRIDE, GivenUp, NotBlank, Signature
-from tests.delivery.debs import DEBIAN_CHOICES
+from tests.delivery.debs import BESIDE_A_LEFTOVER, DEBIAN_CHOICES
 from tests.delivery.paths import OLD_PACKER, PACKER
 from tests.delivery.units import DEFAULTS, unit
 
@@ -105,6 +105,15 @@ def test_the_debian_follows_the_variable_the_packages_and_the_base_version(
     assert f" on Debian {expected}: " in checkout.packer("console", *given, asked="local.description").stdout
     uploaded = checkout.packer("console", *given, asked="local.packages").stdout.split('"')[1::2]
     assert uploaded == [PACKAGE.replace("debian13", f"debian{expected}")]
+
+
+@pytest.mark.delivery
+def test_an_earlier_releases_package_does_not_choose_the_debian(checkout: Checkout) -> None:
+    (checkout.root / "agent").symlink_to(PACKER.parent / "agent")
+    for name in BESIDE_A_LEFTOVER:
+        (checkout.root / PACKAGE).with_name(name).touch()
+    uploaded = checkout.packer("console", f"-var={SSH_FROM}", asked="local.packages").stdout.split('"')[1::2]
+    assert uploaded == [f"dist/packages/{BESIDE_A_LEFTOVER[1]}"]
 
 
 @pytest.mark.delivery
