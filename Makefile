@@ -35,7 +35,7 @@ FIRST_TARGETS := demo lab test format ci release-check
 
 .PHONY: help
 help: ## list the targets
-	@awk -F':.*## ' '/^[a-z-]+:.*## / { said[$$1] = sprintf("  make %-18s %s", $$1, $$2); all[++count] = $$1 } END { \
+	@awk -F':.*## ' '/^[a-z0-9-]+:.*## / { said[$$1] = sprintf("  make %-18s %s", $$1, $$2); all[++count] = $$1 } END { \
 		for (at = 1; at <= split("$(FIRST_TARGETS)", first, " "); at++) { print said[first[at]]; delete said[first[at]] } \
 		print "\nLess often:"; for (at = 1; at <= count; at++) if (all[at] in said) print said[all[at]] }' $(MAKEFILE_LIST)
 
@@ -125,7 +125,7 @@ test: one-etcd lint ## for every change: lint, types, the fast tests, and one cl
 ci: etcd setup promtool ## what .ci/run adds to `make test` on every push: coverage, properties, contracts, data safety
 	@$(TOOLS) check ci
 	$(call STEP,lint: shellcheck$(comma) gofmt and actionlint)
-	@shellcheck packer/install-etcd packer/image/provision packer/image/check packer/image/check-base packer/image/drop-backports packer/image/install-ssm-agent .ci/* $(GET_ETCD) $(PROGRESS) $(TOOLS)
+	@shellcheck packer/install-etcd packer/image/provision packer/image/check packer/image/check-base packer/image/drop-backports packer/image/install-ssm-agent .ci/* $(GET_ETCD) $(PROGRESS) $(TOOLS) tests/arm64/unpack
 	@gofmt -d tests | { ! grep ''; }
 	@actionlint .github/workflows/*.yml
 	@$(MAKE) coverage
@@ -246,6 +246,13 @@ clients: $(PATRONI)/.ready ## real Kubernetes and Patroni through each event, wi
 	@$(TOOLS) check clients
 	@$(MAKE) etcd
 	@LAB_ENFORCES_IAM=1 $(PYTEST) --randomly-dont-reorganize --suite=$@ $(CHOSEN) tests/clients -k '$(ONLY)'
+
+.PHONY: arm64
+arm64: setup ## the arm64 package and etcd under qemu: a mixed cluster, a refresh and two recoveries (needs root; minutes)
+	@$(TOOLS) check arm64
+	@$(GET_ETCD) $(ETCD_LINE)
+	@tests/arm64/unpack .cache/arm64 $(ETCD_LINE)
+	@LAB_ENFORCES_IAM=1 $(PYTEST) --suite=$@ $(CHOSEN) tests/arm64
 
 .PHONY: packages
 packages: ## .deb and .rpm for each distribution and processor, into dist/packages (PACKAGES='--target debian13 --arch amd64')

@@ -62,6 +62,7 @@ jobs:
           - terraform
           - delivery
           - clients
+          - arm64
           - chaos
           - bad-day
           - checkout

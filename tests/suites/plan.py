@@ -50,7 +50,7 @@ def night(began: str) -> dict[str, str]:
         return {f"{suite}-{n}": f"suite SUITE={suite} SHARD={n}/{count} SEED={seed}" for n in range(1, count + 1)}
 
     return {
-        **{each: f"{each} SEED={seed}" for each in ("terraform", "delivery", "clients", "chaos")},
+        **{each: f"{each} SEED={seed}" for each in ("terraform", "delivery", "clients", "arm64", "chaos")},
         "bad-day": "bad-day",
         "checkout": f"suite SUITE=checkout SEED={seed}",
         "mutants": "mutants",

@@ -18,7 +18,7 @@ def test_each_night_draws_other_seeds():
 
 
 def test_the_release_check_runs_its_whole_tier():
-    for suite in {*SUITES} - {"checkout"}:  # all of its tests are marked for the night
+    for suite in {*SUITES} - {"checkout", "arm64"}:  # all of their tests are for the night
         assert re.fullmatch(rf"(suite SUITE=)?{suite} TIERS=release SEED=\d+", plan.release_check("0.4.0")[suite])
 
 

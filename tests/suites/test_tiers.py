@@ -61,6 +61,7 @@ def test_a_push_runs_what_mutants_name_but_not_its_further_seeds():
     [
         (case("etcd", marks=["etcd", "every_line"]), "scenarios"),
         (case("end_to_end", marks=["lab"]), "features"),
+        (case("arm64", marks=["lab"]), "arm64"),
         (case("end_to_end", marks=["lab", "every_line"]), "versions"),
         (case("end_to_end", marks=["lab"], arguments=["release"]), "versions"),
         (Case("tests/end_to_end/test_whole_life.py", "test_it", ["lab"]), "versions"),

@@ -6,7 +6,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from enum import Enum, IntEnum, auto
 
-SUITES = ("scenarios", "features", "versions", "terraform", "delivery", "clients", "checkout")
+SUITES = ("scenarios", "features", "versions", "terraform", "delivery", "clients", "checkout", "arm64")
 
 CLIENTS = ("aws", "bucket", "etcd")
 """The folders whose files each give one contract to `make test`."""
@@ -106,6 +106,8 @@ def suite_of(case: Case) -> str:
         return "terraform" if by_terraform else "delivery"
     if case.file == "tests/delivery/test_checkout.py":  # it builds and benchmarks: too long to be drawn for a release
         return "checkout"
+    if case.folder == "arm64":
+        return "arm64"
     if "lab" not in case.marks:
         return "scenarios"
     compares_versions = "release" in case.arguments or "every_line" in case.marks
