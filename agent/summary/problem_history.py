@@ -51,7 +51,14 @@ HIDDEN_BY_ALERT = {Kind.DISK_LOW: Reason.DISK_FULL, Kind.LOCKED_OUT: Reason.LOCK
 """Likewise, for the problems that only one alert of an agent replaces."""
 
 OFTEN_BRIEF = frozenset(
-    {Kind.NO_QUORUM, Kind.QUORUM_UNKNOWN, Kind.READ_UNREACHABLE, Kind.MEMBER_MISSING, Kind.MEMBERS_REPLACED}
+    {
+        Kind.NO_QUORUM,
+        Kind.QUORUM_UNKNOWN,
+        Kind.READ_UNREACHABLE,
+        Kind.MEMBER_MISSING,
+        Kind.MEMBERS_REPLACED,
+        Kind.READ_DENIED,  # a read may fail just before the first backup does, whose problem then stands for both
+    }
 )
 BRIEF = timedelta(seconds=10)
 """An election, a restore or an agent's start shows the kinds in `OFTEN_BRIEF` for a moment. They must last so long."""

@@ -105,7 +105,7 @@ def terminate_all(operator: Operator) -> list[str]:
     names = sorted(instance.id for instance in lab.instances())
     wait_in_archive(lab, 1, operator.writes("last"))
     operator.types(f"aws ec2 terminate-instances --instance-ids {' '.join(names)}")
-    operator.sees("No quorum")
+    operator.sees("Unknown: no agent answers|No quorum")  # the first lasts while the new instances boot
 
     screen = operator.sees(r"Healthy, but running on restored data \(generation 2\)")
     assert len(re.findall(CLOCK_TIME, screen.splitlines()[1])) == 2, "the times between which writes may be lost"

@@ -180,6 +180,15 @@ def test_a_problem_does_not_end_by_giving_way_to_another(scene: Scene, kind: Kin
     assert [(change.at - START).total_seconds() for change in ends] == [400]
 
 
+def test_a_denied_read_just_before_the_denied_backups_is_no_second_story(scene: Scene) -> None:
+    state, history = ProblemHistory(), []
+    for kind in (Kind.READ_DENIED, Kind.BACKUPS_DENIED):
+        scene.passes(1)
+        state = state.after(replace(scene.summary(), problems=(kind.problem("denied"),)), [], history)
+        history += state.found
+    assert [change.text for change in history] == ["problem began: S3 denies the backups"]
+
+
 def test_what_other_lines_tell_gets_none(scene: Scene) -> None:
     all_look(scene)
     scene.states[B] = AgentState.DOWN
