@@ -47,6 +47,7 @@ from agent.model.bucket.log_archive import (
     ChunkHeader,
     CommittedEntries,
     Continuation,
+    ListedChunk,
     NotInLog,
     Series,
     Shipping,
@@ -58,7 +59,7 @@ from agent.model.etcd.cluster import MemberStatus
 from agent.model.etcd.members import LogEnd
 from agent.model.etcd.versions import minor_of, version_needed
 from agent.model.faults import Refused, Unavailable, try_read
-from agent.model.ids import InstanceId
+from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import Unknown, UnknownReason, known_or
 
 log = logging.getLogger("agent.archive")
@@ -116,6 +117,7 @@ class _Progress:
     # What earlier steps have found.
     doubts_end: bool = False  # the last listing showed fewer chunks than expected; the next is believed in any case
     is_own: bool = False  # this process wrote the newest chunk, and has not listed the archive since
+    was_listed: bool = False  # a listing after a denial has shown a chunk
     is_past_3_4: bool = False  # the cluster's version is above 3.4, so it need not be read again
 
     # The check for deleted chunks.
@@ -282,15 +284,27 @@ class Shipper:
         """Publish the failure, and return the pause before the next try."""
         denied = trouble.why is UnknownReason.DENIED
         self._progress.confirmed_at = None  # the failed call may have stored a chunk, so list before the next write
-        self._publish(ShippingState.DENIED if denied else ShippingState.FAILING, trouble)
+        has_lost_access = denied and self._has_chunks()
+        self._publish(ShippingState.DENIED if denied else ShippingState.FAILING, trouble, has_lost_access)
 
         # A role that was never allowed may stay so for years. But after a lost access, an operator is at work on it.
-        was_never_allowed = denied and self._progress.header is None
+        was_never_allowed = denied and not has_lost_access
         pause = min(self._retry, LONGEST_RETRY_IF_NEVER_ALLOWED if was_never_allowed else LONGEST_RETRY)
         self._retry = 2 * pause
         return pause
 
-    def _publish(self, state: ShippingState, trouble: Unknown | None = None) -> None:
+    def _has_chunks(self) -> bool:
+        """Return whether the generation is known to have a chunk.
+
+        A process that began during a denial has read no chunk. But a Deny on the objects still allows their listing.
+        """
+        progress = self._progress
+        if progress.header is None and not progress.was_listed:
+            newest = try_read(lambda: next(self._store.listed(GenerationNumber(self._generation), page_size=1), None))
+            progress.was_listed = isinstance(newest, ListedChunk)
+        return progress.header is not None or progress.was_listed
+
+    def _publish(self, state: ShippingState, trouble: Unknown | None = None, has_lost_access: bool = False) -> None:
         """Replace the state that the loop's thread reads."""
         progress = self._progress
         unsaved_since = progress.saved_at if progress.is_behind else None
@@ -301,6 +315,7 @@ class Shipper:
             trouble=trouble,
             continuation=progress.continuation,
             saved_at=progress.saved_at,
+            has_lost_access=has_lost_access,
         )
 
     def _inherit_saved_at(self, stated_at: datetime, stored_by: datetime) -> None:

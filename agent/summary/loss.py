@@ -176,7 +176,7 @@ def _archive(informed: _Informed, evidence: Evidence) -> LogArchive | None:
     shown = State.SHIPPING if state is State.STANDBY else state
     # A role that was never allowed to write chunks just does not use the archive. But if there is a chunk, the role has
     # lost a permission that it had, and that is a failure.
-    has_lost_access = state is State.DENIED and shipper.chunk > 0
+    has_lost_access = state is State.DENIED and (shipper.has_lost_access or shipper.chunk > 0)
     if has_lost_access:
         shown = State.FAILING
 

@@ -305,6 +305,18 @@ class Kind(Enum):
             kind=None if self.value.entry is Entry.AS_LABEL else self.label,  # None: the entry is the label too
         )
 
+    def with_reason(self, subject: str, reason: str, instances: Collection[str] = ()) -> Problem:
+        """Return a problem whose reason comes as one text, such as that of an agent's alert.
+
+        Such a reason begins with what has happened. If that clause is short enough, it stays in the headline. `what`
+        ends with the reason word for word, because that is how `status` of any release recognises an alert in it.
+        """
+        problem = self.problem(subject, reason, instances=instances)
+        clause, *rest = re.split(r": |; ", reason, maxsplit=1)
+        is_whole = clause.count("(") == clause.count(")") and clause.count("`") % 2 == 0
+        fits = len(f"{subject}: {clause}") <= _LONGEST_HEADLINE
+        return replace(problem, detail="".join(rest)) if problem.detail == reason and is_whole and fits else problem
+
     @classmethod
     def in_general(cls, problem: Problem) -> Problem:
         """Return the problem with the meaning of its kind as the headline, and all its own words as the detail."""
@@ -321,17 +333,6 @@ class Kind(Enum):
 
     def matches(self, problem: Problem) -> bool:
         return problem.label == self.label
-
-
-def first_clause(subject: str, reason: str) -> tuple[str, str]:
-    """Return the arguments `what` and `detail` for a reason that comes as one text, such as that of an agent's alert.
-
-    Such a reason begins with what has happened. If that clause is short enough, it stays in the headline.
-    """
-    clause, *rest = re.split(r": |; ", reason, maxsplit=1)
-    what = f"{subject}: {clause}"
-    is_whole = clause.count("(") == clause.count(")") and clause.count("`") % 2 == 0
-    return (what, "".join(rest)) if is_whole and len(what) <= _LONGEST_HEADLINE else (subject, reason)
 
 
 LABELS_WITHOUT_METRIC = frozenset(kind.label for kind in Kind if not kind.value.is_in_metric)

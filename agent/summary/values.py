@@ -405,11 +405,12 @@ class Problem:
     advice: Advice = ()  # `todo` as steps; `advising` sets both
     kind: str | None = None  # its label; None: `entry` is the label too. It is never taken from another agent's view
     detail: str = ""  # the end of `what`, such as an error. It is too long for the verdict, and is shown below that
+    covers: tuple[str, ...] = ()  # the labels of other problems that it is shown in place of; the metric keeps them
 
     @property
     def headline(self) -> str:
         """`what` without its detail. The verdict adds the time `since` to it."""
-        return self.what.removesuffix(self.detail).removesuffix(": ").removesuffix(", so ")
+        return self.what.removesuffix(self.detail).removesuffix(": ").removesuffix("; ").removesuffix(", so ")
 
     @property
     def label(self) -> str | None:

@@ -297,6 +297,7 @@ class Shipper:
     lacks_chunks: bool = False  # the bucket has lost chunks of the series; only the agent that ships checks this
     saved_at: Time | None = None  # earlier writes are in a chunk
     lacks_statements: bool | None = None  # the instance role lacks the IAM statements of the log archive
+    has_lost_access: bool = False  # it is denied, and the bucket has chunks; an older agent shows that only by `chunk`
 
     def __post_init__(self) -> None:
         # Releases up to 0.3.0 send no `lacks_statements`, so it is recognised by the words of their `trouble`.

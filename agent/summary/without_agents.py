@@ -105,9 +105,9 @@ def summary_from_aws(state: AwsState, policy: Policy) -> Summary:
     # A group terminates its stopped instances, so the advice states when their disks are deleted. The command has not
     # read the ledger, so it cannot tell which disks are kept volumes: hence the caveat. Nor has it read the groups'
     # hooks, so it passes empty `Prerequisites`, and `with_deadline` assumes its default timeout.
-    stopped = (machine for machine in evidence.machines if machine.state not in UP)
+    silent = (machine for machine in evidence.machines if machine.state not in UP or machine.instance in booting)
     advice = with_deadline(
-        _advice(observed.fleet, booting), stopped, observed.wall, Prerequisites(), caveat=", except for kept volumes"
+        _advice(observed.fleet, booting), silent, observed.wall, Prerequisites(), caveat=", except for kept volumes"
     )
 
     # Reports without a leader are worth stating even if they prove nothing.

@@ -511,13 +511,13 @@ def _unsaved_writes(summary: values.Summary, seconds: int) -> str:
 
 
 def _because(why: str, summary: values.Summary) -> str:
-    """Return the end of a row that gives this reason, or "" if a problem above the rows states it."""
-    return "" if is_stated(why, summary) else f": {why}"
+    """Return the end of a row that gives this reason, or that points to a problem above the rows that states it."""
+    return ": see the error above" if is_stated(why, summary) else f": {why}"
 
 
 def is_stated(why: str, summary: values.Summary) -> bool:
-    """Return whether a problem has this text in its detail."""
-    return bool(why) and any(why in problem.detail for problem in summary.problems)
+    """Return whether a problem has this text, in its headline or in its detail."""
+    return bool(why) and any(why in problem.what for problem in summary.problems)
 
 
 def _age(read_at: datetime | None, now: datetime) -> str:

@@ -39,7 +39,6 @@ from agent.model.known import Unknown
 from agent.model.memory import Memory
 from agent.model.observation import Observation, is_settled
 from agent.summary.problem_kinds import LABELS_WITHOUT_METRIC
-from agent.summary.problems.database_space import covered_labels
 from agent.summary.values import AgentState, EtcdState, HandoverPhase, Health, Summary, VolumeState
 
 TASKS = tuple(sorted(external_name(task) for task in get_args(Task)))
@@ -477,12 +476,13 @@ SUMMARY_GAUGES = (
     SummaryGauge(
         "problem",
         "1 for each problem that `status` shows, except `alarm-unsent`, by its label in docs/reference/problems.md; "
-        "no series for the others.",
-        # A problem can be shown in place of an agent's alert. `covered_labels` keeps that alert's label in the metric.
-        lambda summary: (
-            {problem.label or OTHER: 1 for problem in summary.problems if problem.label not in LABELS_WITHOUT_METRIC}
-            | dict.fromkeys(covered_labels(summary), 1)
-        ),
+        "no series for the others. A problem that is shown in place of another keeps that one's label too.",
+        lambda summary: {
+            label: 1
+            for problem in summary.problems
+            for label in (problem.label or OTHER, *problem.covers)
+            if label not in LABELS_WITHOUT_METRIC
+        },
         labels={"problem": ()},
     ),
     # Voters and agents.

@@ -233,6 +233,18 @@ def test_shipping_goes_on_within_seconds_after_a_long_denial(begin: Begin) -> No
     sim.archive_promises.catches_up(within=5)
 
 
+def test_a_denial_of_the_chunks_is_a_lost_access_also_after_a_restart_of_all_agents(begin: Begin) -> None:
+    sim = archived(begin, 0, has_status=True)
+    sim.archive.is_denied = True
+    for name in sim.live():
+        sim.kill_agent(name)
+    sim.run(70)
+    assert sim.leader_agent().summary().verdict.startswith("Degraded: S3 denies the backups")
+
+    sim.archive.is_denied = False
+    sim.run_until(lambda: bool(sim.archive_promises.shippers()), within=5)
+
+
 def test_snapshots_step_in_only_while_the_archive_fails(begin: Begin) -> None:
     sim = archived(begin, 0, tune=lambda policy: replace(policy, snapshot_interval=timedelta(days=1)))
     first = snapshots(sim)

@@ -11,7 +11,7 @@ from agent.cli.status.screen import screen
 from agent.model.faults import Refused
 from agent.summary.evidence import Evidence
 from agent.summary.intake.rounds import Roster
-from agent.summary.problem_kinds import Kind, first_clause
+from agent.summary.problem_kinds import Kind
 from agent.summary.problems.verdict import with_verdict_from_aws
 from agent.summary.values import AgentState, Copy, Summary
 from agent.summary.views import Facts
@@ -51,15 +51,19 @@ def test_a_long_consequence_leaves_its_fact_as_the_headline() -> None:
 
 
 @pytest.mark.parametrize(
-    ("reason", "parts"),
+    ("reason", "headline"),
     [
-        (f"s3:PutObject was denied: {LONG}", ("i-a: s3:PutObject was denied", LONG)),
-        ("it fails (a: b)", ("i-a", "it fails (a: b)")),
-        (LONG, ("i-a", LONG)),
+        (f"s3:PutObject was denied: {LONG}", "i-a: s3:PutObject was denied"),
+        (f"etcd exits; {LONG}", "i-a: etcd exits"),
+        ("etcd exits; it is old", "i-a: etcd exits; it is old"),
+        (f"it fails (a: {LONG})", "i-a"),
+        (LONG, "i-a"),
     ],
 )
-def test_only_a_short_and_whole_first_clause_of_a_reason_stays_in_the_headline(reason, parts) -> None:
-    assert first_clause("i-a", reason) == parts
+def test_only_a_short_and_whole_first_clause_of_a_reason_stays_in_the_headline(reason, headline) -> None:
+    problem = Kind.AGENT_ALERTS.with_reason("i-a", reason)
+    assert problem.headline == headline
+    assert problem.what == f"i-a: {reason}"
 
 
 def test_a_row_that_warns_gives_the_second_line_also_of_an_older_agents_summary(scene: Scene) -> None:

@@ -316,6 +316,7 @@ class Shipping:
     trouble: Unknown | None = None  # why the state is `DENIED` or `FAILING`
     continuation: Continuation | None = None  # the last check of the chunks after the newest snapshot
     saved_at: datetime | None = None  # the archive has every write from before this monotonic time
+    has_lost_access: bool = False  # it is `DENIED`, although the bucket has chunks of this generation
 
     def lacks_chunks_after(self, snapshot: Manifest | Unknown | None) -> bool:
         """Return whether the last check found that the bucket has lost chunks that a replay on this snapshot needs."""

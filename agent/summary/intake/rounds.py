@@ -354,7 +354,11 @@ def _shipper(observed: Observation, memory: Memory) -> views.Shipper:
     # A denial names the IAM statement that would allow the call, if the instance role lacks one.
     role_lacks_statements = denial is not None and denial.sid == "WriteLogArchive"
     shipper = views.Shipper(
-        shipping.state.value, trouble, observed.dated(shipping.unsaved_since), lacks_statements=role_lacks_statements
+        shipping.state.value,
+        trouble,
+        observed.dated(shipping.unsaved_since),
+        lacks_statements=role_lacks_statements,
+        has_lost_access=shipping.has_lost_access,
     )
     if header is None:
         return shipper

@@ -8,12 +8,15 @@ retries.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from datetime import timedelta
 
 from agent.model.decision.advice import repair, run
+from agent.model.known import UnknownReason
 from agent.model.units import time_argument
 from agent.summary import steps
 from agent.summary.evidence import Evidence
+from agent.summary.intake.outages import BUCKET
 from agent.summary.problem_kinds import Kind
 from agent.summary.problems import restore_tests
 from agent.summary.values import Problem, Summary
@@ -31,18 +34,26 @@ def denial(summary: Summary, evidence: Evidence) -> Problem | None:
     A log archive that was never allowed is no problem: the instance role may lack its statements on purpose.
     """
     archive = summary.backups.log_archive
+    errors = {view.instance: view.cause.what for view in evidence.views if view.cause and view.cause.stops_snapshots}
     if archive is not None and archive.has_lost_access:
         problem = Kind.BACKUPS_DENIED.problem("S3 denies the backups", archive.why, since=archive.behind_since)
-        return problem.advising(repair(RESTORE_ACCESS))
-
-    # No cluster is meant to do without snapshots, so their denial counts also if none has ever been stored.
-    errors = {view.instance: view.cause.what for view in evidence.views if view.cause and view.cause.stops_snapshots}
-    if not errors:
+        problem = problem.advising(repair(RESTORE_ACCESS))
+    elif errors:
+        # No cluster is meant to do without snapshots, so their denial counts also if none has ever been stored. The
+        # step names the instances, so that `doctor` reports the denial there.
+        problem = Kind.BACKUPS_DENIED.problem("S3 denies the snapshots", next(iter(errors.values())))
+        problem = problem.advising(repair(RESTORE_ACCESS, *errors))
+    else:
         return None
 
-    # The step names the instances, so that `doctor` reports the denial there.
-    problem = Kind.BACKUPS_DENIED.problem("S3 denies the snapshots", next(iter(errors.values())))
-    return problem.advising(repair(RESTORE_ACCESS, *errors))
+    # It is shown in place of up to three other problems, on whose labels an operator's own alerts may rely.
+    outages = {(outage.service, outage.reason) for view in evidence.views for outage in view.outages}
+    is_covered = {
+        Kind.of_failed_read(UnknownReason.DENIED): (BUCKET, UnknownReason.DENIED) in outages,
+        Kind.NEEDS_OPERATOR: bool(errors),
+        Kind.ARCHIVE_BEHIND: _is_archive_overdue(summary, evidence),
+    }
+    return replace(problem, covers=tuple(str(kind.label) for kind in is_covered if is_covered[kind]))
 
 
 def of_snapshots(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
@@ -96,9 +107,12 @@ def of_vanished(summary: Summary) -> Iterator[Problem]:
 def of_log_archive(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """Yield the problem of a log archive that has stayed behind. A short delay is none, and `denial` has its own."""
     archive = summary.backups.log_archive
-    if archive is None or archive.behind_since is None or archive.has_lost_access:
-        return
-
-    if summary.at - archive.behind_since > evidence.policy.archive_overdue_after:
+    if archive is not None and not archive.has_lost_access and _is_archive_overdue(summary, evidence):
         fix = repair("fix the cause that the line `log archive` gives. Until then, new writes may have no backup")
         yield Kind.ARCHIVE_BEHIND.problem("the log archive has not kept up", since=archive.behind_since).advising(fix)
+
+
+def _is_archive_overdue(summary: Summary, evidence: Evidence) -> bool:
+    archive = summary.backups.log_archive
+    behind_since = None if archive is None else archive.behind_since
+    return behind_since is not None and summary.at - behind_since > evidence.policy.archive_overdue_after

@@ -16,6 +16,7 @@ For an operator, the next step follows from the sizes:
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from datetime import timedelta
 
 from agent.decide.upkeep.maintenance import HINT, ROOM, is_safe_to_defragment
@@ -56,15 +57,10 @@ def covers_alert_of(row: Row) -> bool:
     return alerts and row.etcd is EtcdState.ANSWERS
 
 
-def covered_labels(summary: Summary) -> list[str]:
-    """Return the labels that the metric `problem` must have in addition to those of the summary's problems.
-
-    An agent's alert normally has the label of `AGENT_ALERTS`, and an operator's own alerting rules may rely on that
-    label. So the metric keeps it while the problem of a full database is shown in place of such an alert.
-    """
-    is_full = any(map(Kind.DATABASE_FULL.matches, summary.problems))
-    includes_an_alert = is_full and any(map(covers_alert_of, summary.members))
-    return [str(Kind.AGENT_ALERTS.label)] if includes_an_alert else []
+def _of_alarm(summary: Summary, what: str, detail: str) -> Problem:
+    """Return the problem of the alarm NOSPACE, without advice yet. It may be shown in place of an agent's alert."""
+    covers = (str(Kind.AGENT_ALERTS.label),) if any(map(covers_alert_of, summary.members)) else ()
+    return replace(Kind.DATABASE_FULL.problem(what, detail), covers=covers)
 
 
 def of_full(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
@@ -97,12 +93,12 @@ def of_full(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
             advice = alert.advice if name in recent else unconfirmed(alert.advice, name)
             # `decide/upkeep/maintenance.py` words the reason as "… the database is full …; <why no room is made>".
             why_no_room = alert.because.partition("; ")[2]
-            yield Kind.DATABASE_FULL.problem(what, "; ".join(filter(None, (detail, why_no_room)))).advising(*advice)
+            yield _of_alarm(summary, what, "; ".join(filter(None, (detail, why_no_room)))).advising(*advice)
             return
 
     # 3. If the agents will make room, advise to wait for them. An alert says that they will not.
     by_agents = () if alerts else _wait_for_agents(summary, evidence)
-    yield Kind.DATABASE_FULL.problem(what, detail).advising(*(by_agents or by_hand))
+    yield _of_alarm(summary, what, detail).advising(*(by_agents or by_hand))
 
 
 def of_nearly_full(summary: Summary, evidence: Evidence) -> Iterator[Problem]:

@@ -2,8 +2,8 @@
 
 - **A hold** says that an operator works on the cluster or on that instance. On hold, the agents would not replace a
   terminated member either. The step that ends the hold takes the termination's place, so the advice still leads on.
-- **Another problem** may say to terminate no member, because no replacement could join. While the cluster has a
-  quorum, no member has to be given up before that problem is fixed.
+- **Another problem** may say to terminate no member, because no replacement could join, and no recovery could run.
+  A termination would then only destroy a disk. It is advised again once that problem is fixed.
 """
 
 from __future__ import annotations
@@ -42,10 +42,11 @@ def without_unwanted_terminations(summary: Summary, evidence: Evidence) -> Summa
 def _allowed(advice: Advice, summary: Summary, evidence: Evidence) -> Advice:
     if all(step.do is not Do.TERMINATE for step in advice):
         return advice
-    return tuple(dict.fromkeys(allowed for step in advice for allowed in _in_place_of(step, summary, evidence)))
+    allowed = (each for step in advice for each in _in_place_of(step, summary, evidence, is_first=step is advice[0]))
+    return tuple(dict.fromkeys(allowed))
 
 
-def _in_place_of(step: Step, summary: Summary, evidence: Evidence) -> Iterator[Step]:
+def _in_place_of(step: Step, summary: Summary, evidence: Evidence, *, is_first: bool) -> Iterator[Step]:
     """Yield the step itself, or the steps that must come before it may be advised."""
     if step.do is not Do.TERMINATE:
         yield step
@@ -53,7 +54,11 @@ def _in_place_of(step: Step, summary: Summary, evidence: Evidence) -> Iterator[S
         # The step for an overdue wait needs no substitute yet. It comes here again once the wait is overdue.
         if step.only_if != steps.LATE:
             yield from (_under_condition(steps.release(hold), step.only_if) for hold in holds)
-    elif step.only_if != steps.BEYOND_REPAIR or not _warns_against_terminations(summary):
+    elif warning := _warning_against(step, summary):
+        # A last resort needs no substitute, because the other problem shows its warning. But advice must have a start.
+        if is_first:
+            yield warning
+    else:
         yield step
 
 
@@ -61,7 +66,8 @@ def _under_condition(release: Step, only_if: str) -> Step:
     return replace(release, only_if=f"{only_if}, and {release.only_if}") if only_if else release
 
 
-def _warns_against_terminations(summary: Summary) -> bool:
-    """Return whether a problem says to terminate no member. Without a quorum, a termination may be the only way out."""
-    all_steps = (step for problem in summary.problems for step in problem.advice)
-    return summary.no_quorum_since is None and any(steps.TERMINATE_NONE in step.what for step in all_steps)
+def _warning_against(termination: Step, summary: Summary) -> Step | None:
+    """Return a step that says to terminate no member, unless its fault would end with this termination."""
+    warnings = (step for problem in summary.problems for step in problem.advice if steps.TERMINATE_NONE in step.what)
+    ending = set(termination.instances)
+    return next((step for step in warnings if not step.instances or not ending.issuperset(step.instances)), None)

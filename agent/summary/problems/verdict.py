@@ -28,7 +28,7 @@ from agent.summary.evidence import Evidence
 from agent.summary.foreign_advice import unconfirmed
 from agent.summary.intake.causes import of_waiting_agent
 from agent.summary.intake.outages import BUCKET, NEEDED_TO
-from agent.summary.problem_kinds import LONGEST_VERDICT, Kind, first_clause
+from agent.summary.problem_kinds import LONGEST_VERDICT, Kind
 from agent.summary.problems import (
     backups,
     database_space,
@@ -99,6 +99,7 @@ def with_verdict(summary: Summary, evidence: Evidence, before: Summary | None) -
         no_quorum = tuple(with_ends_of_disks(problem, summary, evidence) for problem in no_quorum)
         alerts = tuple(with_ends_of_disks(problem, summary, evidence) for problem in alerts)
 
+    denial = backups.denial(summary, evidence)
     urgent = (
         *alerts,
         *members.of_lockout(summary, evidence),
@@ -107,7 +108,7 @@ def with_verdict(summary: Summary, evidence: Evidence, before: Summary | None) -
         *_without_certificate(summary, evidence.notices),
         *_causes(summary, evidence),
         *no_quorum,
-        *_outages(summary, evidence),
+        *_outages(summary, evidence, denial),
         *members.of_groups(summary, evidence),
     )
 
@@ -155,7 +156,7 @@ def with_verdict(summary: Summary, evidence: Evidence, before: Summary | None) -
     others = (
         *postponed,
         *of_differences(summary),
-        *filter(None, [backups.denial(summary, evidence)]),
+        *(() if denial is None or denial in urgent else (denial,)),
         *database_space.of_nearly_full(summary, evidence),
         *backups.of_snapshots(summary, evidence),
         *tls_warnings(summary, evidence),
@@ -334,9 +335,8 @@ def _agent_alerts(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
 
     # The alerts with steps come first. One without, such as an older agent's, has only its hint in words.
     for alert, names in sorted(alerting.items(), key=lambda pair: not pair[0].advice):
-        what, detail = _needing_an_operator(names, alert.because)
         advice = unconfirmed(alert.advice, names[0]) if current.isdisjoint(names) else alert.advice
-        problem = Kind.AGENT_ALERTS.problem(what, detail, instances=names, cause_entry=alert.entry)
+        problem = _needing_an_operator(Kind.AGENT_ALERTS, names, alert.because, alert.entry)
         yield problem.advising(*(advice or [repair(alert.hint or "", *names)]))
 
 
@@ -395,20 +395,20 @@ def _causes(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
         if cause.stops_snapshots and not degrades:
             continue  # `backups.denial` states it
 
-        what, detail = _needing_an_operator(names, cause.what)
-        problem = Kind.NEEDS_OPERATOR.problem(what, detail, instances=names, degrades=degrades, cause_entry=cause.entry)
-        yield problem.advising(repair(cause.fix, *names))
+        problem = _needing_an_operator(Kind.NEEDS_OPERATOR, names, cause.what, cause.entry)
+        yield replace(problem, degrades=degrades).advising(repair(cause.fix, *names))
 
 
-def _needing_an_operator(names: Sequence[str], why: str) -> tuple[str, str]:
-    """Return the headline and the detail of a problem whose reason an agent has worded."""
-    return first_clause(f"{listed(names)} {'needs' if len(names) == 1 else 'need'} an operator", why)
+def _needing_an_operator(kind: Kind, names: Sequence[str], why: str, entry: str | None) -> Problem:
+    """Return a problem whose reason these agents have worded, with that reason's `entry` in the runbook."""
+    subject = f"{listed(names)} {'needs' if len(names) == 1 else 'need'} an operator"
+    return replace(kind.with_reason(subject, why, names), entry=entry)
 
 
-def _outages(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
-    """Yield a problem for each service that agents cannot read.
+def _outages(summary: Summary, evidence: Evidence, denial: Problem | None) -> Iterator[Problem]:
+    """Yield a problem for each service that agents cannot read. `denial` is that of the backups, if there is one.
 
-    It degrades a cluster that needs a repair, or in which no agent can read the service.
+    It degrades a cluster that needs a repair, or whose backups have stopped because no agent can read the bucket.
     """
     for service, needed_to in NEEDED_TO.items():
         outages = {
@@ -422,14 +422,17 @@ def _outages(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
         longest = outages[name]
         began = summary.at - timedelta(seconds=min(longest.seconds, A_YEAR))
 
-        # A denial of the whole bucket is one fault. Unless it also stops a repair, the backups' problem states it.
-        is_denied_bucket = (service, longest.reason) == (BUCKET, UnknownReason.DENIED)
-        if is_denied_bucket and backups.denial(summary, evidence) and not _needs_repair(summary):
+        # A denial of the whole bucket is one fault, which the backups' problem states. If it also stops a repair, that
+        # problem takes this place in the order of urgency.
+        if denial is not None and (service, longest.reason) == (BUCKET, UnknownReason.DENIED):
+            if _needs_repair(summary):
+                yield denial
             continue
 
         # A fault of one instance (`OURS`) says nothing about the other agents, which may not have tried since.
-        stops_all_agents = longest.reason != UnknownReason.OURS and not _was_read_since(began, service, evidence)
-        degrades = _needs_repair(summary) or stops_all_agents
+        may_affect_all = longest.reason != UnknownReason.OURS
+        stops_backups = service == BUCKET and may_affect_all and not _has_read_bucket_since(began, evidence)
+        degrades = _needs_repair(summary) or stops_backups
 
         what = f"{listed(list(outages))} cannot read {service}"
         detail = "; ".join(filter(None, (longest.detail, f"an agent needs {service} to {needed_to}")))
@@ -438,10 +441,9 @@ def _outages(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
         yield kind.problem(what, detail, instances=outages, since=began, degrades=degrades).advising(fix)
 
 
-def _was_read_since(moment: datetime, service: str, evidence: Evidence) -> bool:
-    """Return whether any agent has read the service after this moment."""
-    known = evidence.facts
-    facts = (known.generation, known.hold) if service == BUCKET else (known.machines,)
+def _has_read_bucket_since(moment: datetime, evidence: Evidence) -> bool:
+    """Return whether any agent has read the bucket after this moment."""
+    facts = (evidence.facts.generation, evidence.facts.hold)
     return any(fact is not None and fact.read_at > moment for fact in facts)
 
 

@@ -2,6 +2,8 @@
 
 import pytest
 
+from agent.model.decision.actions import AlertOperator, Decision
+from agent.model.decision.reasons import Reason
 from agent.model.hold import Hold
 from agent.summary.values import AgentState
 from agent.telemetry.json_values import plain
@@ -32,6 +34,14 @@ def test_an_idle_agent_shows_its_decision_only_on_request(scene):
 @pytest.mark.parametrize("action", ["Wait", "RemoveMember", "CallHuman"])
 def test_an_agent_that_does_or_awaits_something_says_why(scene, action):
     assert "because  it is so" in shown(scene, decision={"action": action, "because": "it is so"})
+
+
+def test_an_alert_that_the_verdict_states_is_not_repeated(scene):
+    because = "etcd keeps exiting; its disk is full"
+    scene.quiet_round(C, Decision(AlertOperator(hint="make room", reason=Reason.DISK_FAILS), because))
+    lines = shown(scene, decision={"action": "CallHuman", "because": because, "details": {"hint": "make room"}})
+    assert "its disk is full" not in lines
+    assert "make room" not in lines
 
 
 def test_a_decision_from_before_the_loss_of_the_quorum_is_not_shown(scene):

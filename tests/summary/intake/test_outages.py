@@ -60,10 +60,13 @@ def test_a_brief_failure_says_that_the_agent_retries() -> None:
     assert (summary.health, summary.todo) == (Health.HEALTHY, "Wait: a read of EC2 has failed, and the agent retries.")
 
 
-@pytest.mark.parametrize(("another_reads", "health"), [(False, Health.DEGRADED), (True, Health.HEALTHY)])
-def test_an_outage_degrades_a_whole_cluster_if_no_agent_reads_the_service(another_reads: bool, health: Health) -> None:
+@pytest.mark.parametrize(
+    ("service", "another_reads", "health"),
+    [("bucket", False, Health.DEGRADED), ("bucket", True, Health.HEALTHY), ("ec2", False, Health.HEALTHY)],
+)
+def test_a_whole_cluster_is_degraded_if_no_agent_reads_the_bucket(service, another_reads, health) -> None:
     scene = Scene()
     scene.passes(100)
-    scene.plays(failing(ex.a_healthy_three(A), "ec2", first=-30, last=-95))
+    scene.plays(failing(ex.a_healthy_three(A), service, first=-30, last=-95).seeing(hold=ex.NOT_ASKED))
     summary = scene.summary(B, watched=another_reads)
     assert (summary.health, summary.problems[0].entry) == (health, "unknown-timeout")

@@ -61,10 +61,31 @@ def test_a_denial_stays_one_problem_and_ends_with_the_next_chunk(scene: Scene) -
     for seconds in (0, 70):
         scene.passes(seconds)
         ships(scene, State.DENIED, DENIED)
-        assert scene.exported() == {"backups-denied"}
+        assert [problem.label for problem in scene.summary().problems] == ["backups-denied"]
 
     ships(scene, State.SHIPPING, None)
     assert lines_of(scene)[:2] == ["Healthy: 3 of 3 voters answer.", "Nothing to do."]
+
+
+def test_the_metric_keeps_the_labels_of_the_problems_that_a_denial_stands_for(scene: Scene) -> None:
+    ships(scene, State.DENIED, DENIED, snapshots=DENIED)
+    assert scene.exported() == {"backups-denied", "needs-operator"}
+
+    scene.passes(70)
+    ships(scene, State.DENIED, DENIED, head=DENIED)
+    assert scene.exported() == {"backups-denied", "unknown-denied", "EtcdLogArchiveBehind"}
+
+
+def test_a_denied_bucket_beside_a_stopped_member_is_stated_once_and_first(scene: Scene) -> None:
+    ships(scene, State.DENIED, DENIED, head=DENIED)
+    scene.loses(C)
+    assert [problem.label for problem in scene.summary().problems] == ["backups-denied", "EtcdMemberMissing"]
+    assert "\n".join(lines_of(scene)).count(ERROR) == 1
+
+
+def test_a_row_points_to_its_error_if_that_stands_above(scene: Scene) -> None:
+    ships(scene, State.DENIED, DENIED)
+    assert "log archive  failing: see the error above" in "\n".join(lines_of(scene))
 
 
 def test_a_log_archive_that_was_never_allowed_is_no_problem(scene: Scene) -> None:

@@ -58,6 +58,14 @@ def summary(example, *, counts_down=False, hooks=NOT_ASKED, named_hooks=()):
     return scene.agents[D].refresh(witnesses, watched=False)
 
 
+def test_without_any_agent_an_instance_that_boots_in_its_hook_keeps_the_deadline() -> None:
+    fleet = ex.fleet(*(replace(ex.instance(name), launched_at=NOW, **ENDING) for name in (A, B, C)))
+    state = AwsState(Observation(NOW, ex.OLD_NONCE, OPERATOR, fleet=fleet))
+    todo = summary_from_aws(state, ex.a_healthy_three(A).policy).todo
+    assert todo.startswith("Wait: systemd")
+    assert "before AWS deletes their disks at about 12:09:00 UTC" in todo
+
+
 def test_a_stopped_majority_gets_the_time_and_a_heartbeat_for_each() -> None:
     todo = summary(with_both(**STOPPED, **ENDING)).todo
     assert todo.startswith("Start i-b and i-c, or AWS deletes their disks at about 12:09:00 UTC.")

@@ -13,9 +13,10 @@ from agent.model.decision.reasons import Reason
 from agent.model.hold import Hold
 from agent.model.known import Unknown, UnknownReason
 from agent.summary.values import Summary
-from tests.kit.examples.cluster import NOW, A, C
+from tests.kit.examples.cluster import NOW, A, B, C
 from tests.summary.scene import Scene
 
+DENIED = Unknown(UnknownReason.DENIED, "s3:GetObject")
 UNFIT = Decision(AlertOperator.advising(Reason.UNFIT_INSTANCE, terminate(C)), "its etcd cannot run")
 
 
@@ -61,9 +62,22 @@ def test_an_agents_alert_terminates_nothing_on_hold(scene: Scene) -> None:
     assert summary.todo.startswith("If the hold is no longer needed, run `etcd-asg-agent hold off`")
 
 
-def test_no_member_is_given_up_while_another_problem_warns_against_that(scene: Scene) -> None:
-    scene.loses(C)
-    scene.quiet_round(A, head=Unknown(UnknownReason.DENIED, "s3:GetObject"))
+@pytest.mark.parametrize("lost", [(C,), (A, C)], ids=["with a quorum", "without"])
+def test_no_member_is_given_up_while_another_problem_warns_against_that(scene: Scene, lost) -> None:
+    for name in lost:
+        scene.loses(name)
+    scene.quiet_round(B, head=DENIED)
     summary = scene.summary()
-    assert "terminate no member" in summary.todo
+    assert any("terminate no member" in problem.todo for problem in summary.problems)
     assert not terminates(summary)
+
+
+def test_that_warning_takes_the_place_of_an_agents_order_to_terminate(scene: Scene) -> None:
+    scene.quiet_round(C, UNFIT)
+    scene.quiet_round(A, head=DENIED)
+    assert scene.summary().todo.endswith("terminate no member until this is fixed.")
+
+
+def test_an_instances_own_fault_does_not_keep_it_from_being_replaced(scene: Scene) -> None:
+    scene.quiet_round(C, UNFIT, head=DENIED)
+    assert scene.summary().todo == "Terminate i-c."

@@ -59,6 +59,7 @@ class StoredArchive:
         self.deleted: dict[tuple[int, int], StoredChunk] = {}  # by `harm`, by generation and number
         self.requests: Counter[str] = Counter()
         self.is_read_only = False  # as for the instance role of the first release
+        self.is_denied = False  # a policy denies the chunks themselves; their listing is a request on the bucket
         self.is_unreadable = False  # although the rest of the bucket is readable
         self.stage_bytes = 5000  # about 25 entries
         self._serials: dict[Entry, int] = {}
@@ -105,7 +106,7 @@ class SimChunks:
 
     def _write(self, effect: Callable[[], None]) -> None:
         self._archive.requests.update((self._counted_as, "write"))
-        if self._archive.is_read_only:
+        if self._archive.is_read_only or self._archive.is_denied:
             raise Refused("s3 denies writes below log/")
         effect() if self._via is None else self._via.write(effect)
 
@@ -134,6 +135,8 @@ class SimChunks:
         self, generation: GenerationNumber, number: int, *, trust_404: bool = False
     ) -> ChunkHeader | Damaged | Archived | None:
         self._read()
+        if self._archive.is_denied:
+            raise Refused("s3 denies reads below log/")
         found = self._archive.of(generation).get(number)
         if found is None:
             return None
