@@ -25,7 +25,7 @@ from tests.delivery.paths import Debian
 from tests.delivery.units import AGENT, ETCD
 from tests.kit.etcd import versions
 from tests.kit.etcd.versions import default
-from tests.kit.lab.harness import stays, wait_until
+from tests.kit.lab.harness import stays, summary_of, wait_until
 from tests.kit.lab.recovery import wait_snapshot
 from tests.kit.manual.pages import Blocks, runs
 
@@ -179,9 +179,15 @@ def of_known_bugs() -> dict[str, str]:
     return {"etcd-version": "warning"} if bugs_of(default().number) else {}
 
 
+def archive_keeps_up(instance: Instance) -> bool:
+    archive = summary_of(instance).get("backups", {}).get("log_archive") or {}
+    return archive.get("state") == "shipping" and archive.get("behind_since") is None
+
+
 def test_the_doctor_passes_a_healthy_instance(machine: Booted, lab: Lab, instance: Instance) -> None:
     """As root, and as etcd's user, which cannot read polkit's rules. A cluster of one member gives a warning."""
     wait_snapshot(lab, 1)  # the estimate of the costs needs one
+    wait_until(lambda: archive_keeps_up(instance), 90, "the log archive, which begins after the member serves")
     before = pid(machine, ETCD), contents(machine)
     unsaid = {"permissions-untried": "unknown", "capacity": "warning", "exposure": "warning"}
     for missing in ("lifecycle-hooks", "replacement-order", "client-endpoint"):  # the lab's group has none
