@@ -122,7 +122,7 @@ def test_an_operator_starts_reboots_and_gives_up_a_majority_as_the_page_says(
 
     for each in two:
         lab.hang(each)
-    advice_with("No quorum", cast.leader)
+    wait_until(lambda: prod.type(looks).startswith("No quorum"), WITHIN_S, "the loss of the quorum", 2)
     prod.type(holds)
     prod.type(reboots.filled(examples))
     for each in two:
