@@ -9,6 +9,7 @@ cannot disagree (`without_problems`).
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 from datetime import datetime, timedelta
 from enum import StrEnum
@@ -34,6 +35,9 @@ MOST_NAMED = 3
 
 MOST_CLIENTS = 5
 """The most client certificates that get a line of their own."""
+
+_DENIED_BY_S3 = re.compile(r"\bs3:\w+ on .+ was denied")
+"""Matches the error that `aws/errors.py` words for such a request."""
 
 OLD_AFTER = timedelta(seconds=15)
 """A fact that is older than this is shown with its age."""
@@ -516,8 +520,14 @@ def _because(why: str, summary: values.Summary) -> str:
 
 
 def is_stated(why: str, summary: values.Summary) -> bool:
-    """Return whether a problem has this text, in its headline or in its detail."""
-    return bool(why) and any(why in problem.what for problem in summary.problems)
+    """Return whether a problem has this text, in its headline or in its detail.
+
+    One policy denies many requests to the bucket, each with an error of its own. So any of those errors stands for all.
+    """
+    stated = [problem.what for problem in summary.problems]
+    if _DENIED_BY_S3.search(why) and any(map(_DENIED_BY_S3.search, stated)):
+        return True
+    return bool(why) and any(why in what for what in stated)
 
 
 def _age(read_at: datetime | None, now: datetime) -> str:

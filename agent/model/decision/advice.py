@@ -69,8 +69,11 @@ class Step:
     def __str__(self) -> str:
         return self.sentence()
 
-    def sentence(self, *, names: str = "", command: str = "") -> str:
-        """Return the step in words. If given, `names` and `command` are printed for its instances and its command."""
+    def sentence(self, *, names: str = "", command: str = "", now: datetime | None = None) -> str:
+        """Return the step in words. If given, `names` and `command` are printed for its instances and its command.
+
+        With `now`, a time of today is printed without its date.
+        """
         names = names or " and ".join(self.instances)
         command = command or f"`{shlex.join(self.command)}`"
         instruction = self._instruction(names, command)
@@ -78,7 +81,8 @@ class Step:
         text = f"if {self.only_if}, {instruction}" if self.only_if else instruction
         warning = " Writes may be lost." if self.may_lose_writes else ""
         # A wait's end is a generous limit. In the wait's own sentence, it would be taken for the expected time.
-        limit = "" if self.until is None else f" If that is not done by {timestamp(self.until)}, this advice changes."
+        until = None if self.until is None else timestamp(self.until, now)
+        limit = "" if until is None else f" If that is not done by {until}, this advice changes."
         return f"{text[:1].upper()}{text[1:]}.{warning}{limit}"
 
     def _instruction(self, names: str, command: str) -> str:

@@ -166,7 +166,7 @@ class _Writer:
             command = shlex.join(step.command) if step.instances else self._typed(step.command)
             return Instruction(replace(step, what=effect).sentence(command="this"), (f"# {self._who(step)}", command))
 
-        return Instruction(str(step))
+        return Instruction(step.sentence(now=self._summary.at))
 
     def _typed(self, words: Sequence[str]) -> str:
         """Return the command as the reader must type it, with the options that name the cluster."""

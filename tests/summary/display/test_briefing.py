@@ -1,13 +1,14 @@
 """Which steps the screen shows, and which commands are ready to paste."""
 
 from dataclasses import replace
+from datetime import timedelta
 
 import pytest
 
 from agent.cli.status.screen import screen
 from agent.model.aws.fleet import InstanceState
 from agent.model.aws.location import Location
-from agent.model.decision.advice import Do, Step, exclusion, repair, run, start, terminate
+from agent.model.decision.advice import Do, Step, exclusion, repair, run, start, terminate, wait
 from agent.summary.display.briefing import Instruction, briefings
 from agent.summary.display.remote_wording import Reader
 from agent.summary.problem_kinds import Kind
@@ -110,6 +111,14 @@ def test_two_alternatives_show_and_every_usual_step(scene):
 )
 def test_a_deadline_shows_also_for_a_further_problem(scene, deadline):
     assert "aws beat" in str(briefed(scene, [repair("look")], [*ALTERNATIVES, deadline])[1])
+
+
+def test_a_waits_limit_has_no_date_if_it_is_today(scene):
+    step = replace(wait("the agents", "add a voter", timedelta(minutes=5)), until=scene.now + timedelta(minutes=5))
+    (briefing,) = briefed(scene, [step])
+    assert sentences(briefing) == [
+        "Wait: the agents will add a voter. If that is not done by 12:06:00 UTC, this advice changes."
+    ]
 
 
 def test_no_step_shows_twice(scene):

@@ -11,7 +11,7 @@ from agent.model.bucket.log_archive import Shipping
 from agent.model.bucket.log_archive import ShippingState as State
 from agent.model.known import Denial, Unknown, UnknownReason
 from agent.summary.alarm import alarming
-from agent.summary.values import Health
+from agent.summary.values import ClientCertificates, Health
 from agent.telemetry.json_values import plain
 from agent.telemetry.page import page
 from tests.kit.examples import cluster as ex
@@ -86,6 +86,21 @@ def test_a_denied_bucket_beside_a_stopped_member_is_stated_once_and_first(scene:
 def test_a_row_points_to_its_error_if_that_stands_above(scene: Scene) -> None:
     ships(scene, State.DENIED, DENIED)
     assert "log archive  failing: see the error above" in "\n".join(lines_of(scene))
+
+
+@pytest.mark.parametrize(
+    ("why", "shown"),
+    [
+        ("access denied: s3:ListBucket on bucket acme was denied: look for a Deny", "see the error above"),
+        ("timed out: s3:ListBucket on bucket acme", "timed out: s3:ListBucket on bucket acme"),
+    ],
+)
+def test_a_row_repeats_no_further_denial_of_the_bucket(scene: Scene, why: str, shown: str) -> None:
+    ships(scene, State.DENIED, DENIED)
+    summary = replace(scene.summary(), client_certificates=ClientCertificates(scene.now, (), why))
+    assert f"           clients  certificates unknown: {shown}" in [
+        line.text for line in screen({"summary": plain(summary)})
+    ]
 
 
 def test_a_log_archive_that_was_never_allowed_is_no_problem(scene: Scene) -> None:
