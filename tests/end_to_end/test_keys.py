@@ -172,7 +172,7 @@ def test_status_on_a_follower_names_the_largest_prefix_of_a_nearly_full_database
 
     said = wait_until(status_with_a_prefix, 60, "status to name a prefix", every_s=1)
     assert re.search(r"over 90% of its quota: its largest prefix is /registry/events/ with about \d+%", said), said
-    assert "`etcd-asg-agent space`" in said
+    assert "\n    etcd-asg-agent space\n" in said
 
 
 def test_keys_are_given_back_over_tls(make_lab: MakeLab, tmp_path: Path) -> None:

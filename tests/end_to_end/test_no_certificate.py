@@ -23,13 +23,14 @@ DENIED = {"service": "ssm", "status": 400, "code": "AccessDeniedException"}
 
 
 def says(status, *texts: str) -> None:
-    """Wait until the first line has all these texts."""
+    """Wait until the first line has the first text. Each other text must be there too, or in that line's detail."""
     lines = []
 
     def has_them() -> bool:
         done = status()
-        lines.append((done.stdout or done.stderr).partition("\n")[0])
-        return all(each in lines[-1] for each in texts)
+        first, *below = (done.stdout or done.stderr).partition("\nMore: ")[0].split("\n")
+        lines.append("".join([first, *(line for line in below if line.startswith("    "))]))
+        return texts[0] in first and all(each in lines[-1] for each in texts)
 
     try:
         wait_until(has_them, 60, " and ".join(texts), every_s=2)
