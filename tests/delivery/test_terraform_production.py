@@ -255,7 +255,7 @@ class Operator:
 
 def wait_scraped(user: User, server: prometheus.Prometheus) -> None:
     """Ask the page's own query, and see that it counts the present instances."""
-    (query,) = re.findall(r"Scraping works when the query `(.*?)`", prometheus.PAGE)
+    (query,) = re.findall(r"It has worked when the query `(.*?)`", prometheus.PAGE)
 
     def is_scraped() -> bool:
         is_current = server.query('up{job="prod"}').keys() == {each.id for each in user.lab.instances()}
