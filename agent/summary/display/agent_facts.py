@@ -18,6 +18,7 @@ from typing import Any
 
 from agent.model.aws.hazards import needs_an_administrator
 from agent.model.decision import plain_names
+from agent.model.decision.advice import Do
 from agent.model.etcd.cluster import quorum_of
 from agent.model.known import UnknownReason, cause_in_words
 from agent.model.units import counted, size, timestamp_in
@@ -39,6 +40,8 @@ def agent_facts(status: Mapping[str, Any], *, verbose: bool = False) -> Iterator
     recovery = status.get("recovery")
     if summary is not None and summary.stands_aside:
         recovery = None  # before an adoption or after a release, the cluster is not this fleet's to recover
+    if summary is not None and _is_forming(summary) and not verbose:
+        recovery = None  # these blockers are of the new generation's loss, for which nothing waits yet
 
     for label, lines in _own_work(status, recovery, summary, verbose=verbose):
         yield from ((label, Text(line)) for line in lines)
@@ -50,6 +53,12 @@ def agent_facts(status: Mapping[str, Any], *, verbose: bool = False) -> Iterator
     # An error that a problem has stated is not repeated.
     for line in unknown_facts(status.get("observation") or {}, recovery, stated=None if verbose else summary):
         yield "unknown", Text(line)
+
+
+def _is_forming(summary: Summary) -> bool:
+    """Return whether the verdict is about a generation whose members are starting, and are not late yet."""
+    is_waiting = bool(summary.advice) and summary.advice[0].do is Do.WAIT
+    return is_waiting and any(map(Kind.FORMING.matches, summary.problems[:1]))
 
 
 def _own_work(

@@ -1,10 +1,15 @@
 """Which of its own lines an agent shows below the verdict."""
 
+from dataclasses import replace
+from datetime import timedelta
+
 import pytest
 
 from agent.model.decision.actions import AlertOperator, Decision
+from agent.model.decision.advice import repair, wait
 from agent.model.decision.reasons import Reason
 from agent.model.hold import Hold
+from agent.summary.problem_kinds import Kind
 from agent.summary.values import AgentState
 from agent.telemetry.json_values import plain
 from tests.kit.examples.cluster import NOW, A, C
@@ -48,6 +53,20 @@ def test_a_decision_from_before_the_loss_of_the_quorum_is_not_shown(scene):
     scene.loses(A)
     scene.loses(C)
     assert "decision  none since the quorum was lost" in shown(scene, decision=IDLE, verbose=True)
+
+
+@pytest.mark.parametrize(
+    ("kind", "step", "shows"),
+    [
+        (Kind.FORMING, wait("the agents", "restore", timedelta(minutes=10)), False),
+        (Kind.FORMING, repair("see the logs"), True),
+        (Kind.NO_QUORUM, wait("the agents", "recover", timedelta(minutes=10)), True),
+    ],
+)
+def test_no_recovery_is_said_to_wait_while_a_generation_forms_in_time(scene, kind, step, shows):
+    summary = replace(scene.summary(), problems=(kind.problem("it is so").advising(step),), advice=(step,))
+    recovery = {"proven_lost": False, "blockers": [{"who": A, "why": "it has not reported"}]}
+    assert ("recovery waits" in "\n".join(agent_lines({"summary": plain(summary), "recovery": recovery}))) == shows
 
 
 def hold(scene):
