@@ -80,8 +80,12 @@ def loss(
     if serves_unrecorded_data:
         return Loss(None, archive, is_protected=False)
 
-    # 2. The snapshots have not been listed, so nothing is known.
-    if snapshots is None:
+    # 2. Nothing is known: the snapshots have not been listed, or the members that serve may not be theirs. Until the
+    # newest generation has formed, only an identity file tells its members from those that it replaces.
+    head = evidence.facts.generation
+    is_forming = head is not None and head.number > 0 and not head.formed
+    may_be_replaced = bool(statuses) and is_forming and evidence.roster.generation is None
+    if snapshots is None or may_be_replaced:
         return Loss(None, archive)
 
     # 3. Without a quorum, only the bucket shows until when the writes are saved.

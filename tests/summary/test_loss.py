@@ -305,6 +305,19 @@ def test_a_cluster_that_is_replaced_before_the_disk_names_it_is_known_as_replace
     assert scene.summary().verdict == "Degraded: generation 2 has replaced generation 1, whose members still serve."
 
 
+def test_the_risk_is_unknown_while_the_members_that_serve_may_be_replaced() -> None:
+    scene, disk = Scene(first_rounds=False), Disk(None, Data.PRESENT)
+    scene.plays(ex.a_healthy_three(A))
+    scene.plays(ex.a_healthy_three(C))
+    head = ex.record(A, B, C, generation=2)
+    members = ex.membership(*map(ex.voter, (A, B, C)))
+    scene.plays(
+        ex.a_new_instance().seeing(me=ex.me(B), head=head, formed=None, disk=disk, membership=members, snapshots=())
+    )
+    assert scene.summary().backups.snapshots is not None
+    assert scene.summary().backups.unsaved_seconds is None
+
+
 @pytest.mark.parametrize(("generation", "old"), [(1, "generation 1"), (0, "the cluster that it starts from")])
 def test_members_that_only_the_source_snapshot_names_are_known_as_replaced(generation: int, old: str) -> None:
     scene, members = Scene(first_rounds=False), tuple(map(ex.entry, (A, B, C)))
