@@ -31,6 +31,9 @@ LONGEST_VERDICT = 160
 
 _LONGEST_HEADLINE = LONGEST_VERDICT - len("Healthy, but .")
 
+_END_OF_A_CLAUSE = re.compile(r": |; | (?=\([^)]*\)$)")
+"""Matches a colon, a semicolon, or the space before a last remark in brackets, such as an error."""
+
 
 class Entry(Enum):
     """Where a row gets its runbook entry from, if the row does not give the entry's name."""
@@ -312,7 +315,7 @@ class Kind(Enum):
         ends with the reason word for word, because that is how `status` of any release recognises an alert in it.
         """
         problem = self.problem(subject, reason, instances=instances)
-        clause, *rest = re.split(r": |; ", reason, maxsplit=1)
+        clause, *rest = _END_OF_A_CLAUSE.split(reason, maxsplit=1)
         is_whole = clause.count("(") == clause.count(")") and clause.count("`") % 2 == 0
         fits = len(f"{subject}: {clause}") <= _LONGEST_HEADLINE
         return replace(problem, detail="".join(rest)) if problem.detail == reason and is_whole and fits else problem

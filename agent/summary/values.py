@@ -410,7 +410,7 @@ class Problem:
     @property
     def headline(self) -> str:
         """`what` without its detail. The verdict adds the time `since` to it."""
-        return self.what.removesuffix(self.detail).removesuffix(": ").removesuffix("; ").removesuffix(", so ")
+        return self.what.removesuffix(self.detail).removesuffix(", so ").rstrip(":; ")
 
     @property
     def label(self) -> str | None:

@@ -56,7 +56,8 @@ def test_a_long_consequence_leaves_its_fact_as_the_headline() -> None:
         (f"s3:PutObject was denied: {LONG}", "i-a: s3:PutObject was denied"),
         (f"etcd exits; {LONG}", "i-a: etcd exits"),
         ("etcd exits; it is old", "i-a: etcd exits; it is old"),
-        (f"it fails (a: {LONG})", "i-a"),
+        (f"it fails (a: {LONG})", "i-a: it fails"),
+        (f"it (a: {LONG}) fails", "i-a"),
         (LONG, "i-a"),
     ],
 )
