@@ -161,6 +161,11 @@ def check_layout(page: Page, name: str) -> None:
 
 @pytest.mark.tier("release")
 def test_healthy(fleet: Lab, browser: Browser) -> None:
+    def all_know_of_a_backup() -> bool:
+        """Until then, the advice is to wait for the first one."""
+        return all(summary_of(each).get("todo") == "Nothing to do." for each in fleet.instances())
+
+    wait_until(all_know_of_a_backup, PATIENCE_S, "the first backup")
     told = all_agree(fleet, browser, recovery.roles(fleet).one, "healthy", "Healthy: 3 of 3 voters answer", "healthy")
     assert (told.todo, told.voters) == ("Nothing to do.", (3, 3, 3))
     assert sorted(row[3] for row in told.members) == ["leader", "voter", "voter"]

@@ -89,6 +89,12 @@ def doctors_levels(production: Production) -> dict[str, str]:
     return {finding["check"]: finding["level"] for finding in json.loads(done.stdout)["findings"]}
 
 
+def put_rule(production: Production, action: dict[str, Any]) -> None:
+    """Make this the only lifecycle rule of the bucket. It applies to every object."""
+    rule = {"ID": "save-money", "Status": "Enabled", "Filter": {"Prefix": ""}, **action}
+    production.lab.aws("s3").put_bucket_lifecycle_configuration(Bucket=BUCKET, LifecycleConfiguration={"Rules": [rule]})
+
+
 def test_suspended_processes(production: Production) -> None:
     processes = ["HealthCheck", "ReplaceUnhealthy", "Launch"]
     production.lab.aws("autoscaling").suspend_processes(**GROUP, ScalingProcesses=processes)
@@ -133,15 +139,21 @@ def test_a_deleted_ca(production: Production) -> None:
 
 @pytest.mark.parametrize(
     "action",
-    [{"NoncurrentVersionExpiration": {"NoncurrentDays": 365}}, {"Expiration": {"Days": 365}}],
+    [
+        {"NoncurrentVersionTransitions": [{"NoncurrentDays": 365, "StorageClass": "GLACIER"}]},
+        {"Expiration": {"Days": 365}},
+    ],
     ids=["old-versions", "current-objects"],
 )
 def test_a_rule_for_the_whole_bucket(production: Production, action: dict[str, Any]) -> None:
-    s3 = production.lab.aws("s3")
-    rule = {"ID": "save-money", "Status": "Enabled", "Filter": {"Prefix": ""}, **action}
-    s3.put_bucket_lifecycle_configuration(Bucket=BUCKET, LifecycleConfiguration={"Rules": [rule]})
+    put_rule(production, action)
     warning_of(production, "lifecycle rule 'save-money'", "0.5.0")
-    s3.delete_bucket_lifecycle(Bucket=BUCKET)
+
+    # No recovery reads an old version. So of a rule that only expires those, only `doctor` warns.
+    put_rule(production, {"NoncurrentVersionExpiration": {"NoncurrentDays": 365}})
+    wait_quiet(production)
+    assert doctors_levels(production)["bucket-lifecycle"] == "warning"
+    production.lab.aws("s3").delete_bucket_lifecycle(Bucket=BUCKET)
 
 
 def test_rules_that_may_not_be_read(production: Production) -> None:

@@ -209,8 +209,11 @@ def with_policy(lab: Lab, statements: list[dict[str, Any]]) -> Iterator[None]:
 
 
 def needs_an_operator(instance: Instance) -> bool:
-    named = (each for each in summary_of(instance)["problems"] if each["kind"] == "needs-operator")
-    return any(instance.id in step["instances"] for each in named for step in each["advice"])
+    """Return whether the summary has a problem that `doctor` would repeat, or a denial that may hide such a problem."""
+    found = summary_of(instance)["problems"]
+    steps = (step for each in found if each["kind"] == "needs-operator" for step in each["advice"])
+    is_denied = any(each["kind"] == "backups-denied" for each in found)
+    return is_denied or any(instance.id in step["instances"] for step in steps)
 
 
 OF_VOLUMES = [each.sid for each in PERMISSIONS if each.only is Feature.KEPT_VOLUMES and each.sid in ATTEMPTS]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
@@ -48,7 +49,8 @@ def named(lab: Lab, sid: str) -> list[str]:
     if sid == "SeeHazards":  # its three reads share one line, which does not print the statement
         return [line for line in found if "the instance role needs the statement SeeHazards" in line]
     cause = "cannot use the CA's KMS key" if sid == "UseAuthorityKey" else "was denied"
-    return [line for line in found if f'{{\\"Sid\\":\\"{sid}\\"' in line and f"{cause}: add" in line]
+    advice = re.compile(f"{cause}: (look for a Deny [^;]*; without one, )?add")  # S3 gives no reason for a HEAD
+    return [line for line in found if f'{{\\"Sid\\":\\"{sid}\\"' in line and advice.search(line)]
 
 
 def named_by_its_own_work(lab: Lab, sid: str) -> list[str]:
