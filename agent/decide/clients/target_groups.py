@@ -23,6 +23,8 @@ after each attempt to register or deregister.
   without an answer from EC2, none is known to remain.
 - A spot notice is visible only on its own instance, and every instance may have one. So such a target is deregistered
   only after its member has left, which the last voter never does.
+- AWS has no conditional deregistration. An agent that is stopped between its decision and its request may therefore
+  remove the last target. That target is then a terminating instance, or one without a vote.
 - Deregistration never blocks a termination. The agent makes one attempt per target group and minute (`may_try`), and
   the later rules act in between.
 """

@@ -25,7 +25,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
 from agent.model.aws.dns import RecordSet, RecordType
@@ -377,7 +377,11 @@ class Promises:
         goes = _goes(machine) or self._has_only_imds(machine)
         if machine.id in {each.name for each in self._voters()} and not goes:
             raise Broken(f"{machine.id} deregisters, but stays a voter")
-        if not self.sim.targets[group] - {machine.id}:
+
+        # The request cannot be made conditional. So an agent whose process was stopped after its decision is not to
+        # blame for the targets whose instances have ended meanwhile.
+        was_stopped = self.sim.now - self.sim.agents[machine.id].round_began > timedelta(minutes=1)
+        if not self.sim.targets[group] - {machine.id} and not was_stopped:
             raise Broken(f"{machine.id} was the last target of {group}")
 
     def at_completing_launch(self, machine: Machine) -> None:
