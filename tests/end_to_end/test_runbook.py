@@ -32,7 +32,7 @@ from tests.kit.lab.instance_role import RolePolicy
 from tests.kit.lab.named_clusters import succeeded
 from tests.kit.lab.observation import sample, wait_idle
 from tests.kit.lab.production import OBSERVER, QUICKER, MakeProduction, Production, merged, production_lab
-from tests.kit.manual.pages import Blocks, joined, runs
+from tests.kit.manual.pages import Blocks, blocks_to_run, joined, runs, text_to_save
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
@@ -304,19 +304,51 @@ def test_the_records_of_an_emptied_bucket_are_written_anew(make_production: Make
 def test_a_full_database_takes_writes_again(prod: Production, blocks: Blocks, place: str) -> None:
     """It takes over 100 writes. With fewer, a later test's new member would repeat them, and be full too."""
     block = joined(blocks)
-    lab, prefix = prod.lab, "/app/no-longer-needed/"
-    cast, keys = recovery.roles(lab), (f"{prefix}{number}" for number in range(1000))
-    type_in = partial(prod.type_on, cast.one.id) if place == "an instance" else prod.type
+    prefix = "/app/no-longer-needed/"
+    type_in = partial(prod.type_on, recovery.roles(prod.lab).one.id) if place == "an instance" else prod.type
 
-    def alarms() -> str:
-        return succeeded(lab.etcdctl("alarm", "list", f"--user={OBSERVER}:{OBSERVER}", "--command-timeout=20s"))
-
-    while "NOSPACE" not in alarms():
-        members.put(cast.leader.address, next(keys), "x" * 100_000, 20, lab.tls)
+    fill_the_database(prod.lab, prefix)
     type_in(block.filled({"/no-longer-needed/": prefix}))
+    assert_has_room(prod.lab)
+
+
+def test_a_full_database_takes_writes_again_with_a_larger_quota(make_production: MakeProduction) -> None:
+    """It has its own cluster, because the quota stays."""
+    section = "operate.md#the-database-is-full"
+    *_, disarms = blocks_to_run(section)
+    prod = make_production(SETTINGS)
+    lab = prod.lab
+    fill_the_database(lab, "/app/needed/")
+
+    for instance in lab.instances():
+        file = instance.folder / "config.toml"
+        without_a_quota = re.sub(r".*quota_backend_bytes.*\n", "", file.read_text())
+        file.write_text(without_a_quota.replace("[etcd]\n", text_to_save(section)))
+        prod.type_on(instance.id, "systemctl restart etcd-asg-agent")
+
+    def is_due() -> bool:
+        return "It applies the changed quota" in prod.type_on("any", "etcd-asg-agent restart --dry-run || true")
+
+    wait_until(is_due, 60, "agents with the new quota")
+    prod.type_on("any", "etcd-asg-agent restart", answers=["restart"])
+    prod.type_on("any", disarms)
+    assert_has_room(lab)
+
+
+def alarms_of(lab: Lab) -> str:
+    return succeeded(lab.etcdctl("alarm", "list", f"--user={OBSERVER}:{OBSERVER}", "--command-timeout=20s"))
+
+
+def fill_the_database(lab: Lab, prefix: str) -> None:
+    leader, keys = recovery.roles(lab).leader, (f"{prefix}{number}" for number in range(1000))
+    while "NOSPACE" not in alarms_of(lab):
+        members.put(leader.address, next(keys), "x" * 100_000, 20, lab.tls)
+
+
+def assert_has_room(lab: Lab) -> None:
     for each in lab.instances():  # a member that is still full would raise the alarm again
         assert members.put(each.address, "after", "x" * 1_000_000, 20, lab.tls), each.id
-    assert alarms() == ""
+    assert alarms_of(lab) == ""
 
 
 @runs("security.md#a-compromised-instance")
