@@ -288,7 +288,7 @@ delivery: setup ## the built packages and images on a booted Debian 13 and 12 (n
 OF_TARGET = $(DELIVERY)/$(TARGET)
 
 .PHONY: delivery-image
-delivery-image: # one Debian's tree, package and image
+delivery-image: ## one Debian's tree, package and image; `make delivery` calls it (TARGET=debian13 CODENAME=trixie)
 	@[ -d $(OF_TARGET)/tree ] || { mkdir -p $(OF_TARGET) && rm -rf $(OF_TARGET)/tree.new && \
 		mmdebstrap --quiet --variant=minbase --include=$(TREE) $(CODENAME) $(OF_TARGET)/tree.new && \
 		mv $(OF_TARGET)/tree.new $(OF_TARGET)/tree; }
