@@ -433,7 +433,8 @@ def written_bytes() -> int:
 def test_a_test_with_a_replay_fetches_once_and_writes_the_database_twice_at_a_pace(
     rig: ArchiveRig, gateway: Gateway
 ) -> None:
-    put(rig.where.endpoint, [f"large{number}" for number in range(16)], bytes(1_000_000))
+    # The replay rewrites the last leaf of etcd's tree. With values of a megabyte, that alone could be half a database.
+    put(rig.where.endpoint, [f"large{number}" for number in range(160)], bytes(100_000))
     manifest, clock = scheduled(rig), StandingClock()
     rig.ship(manifest)
     put(rig.where.endpoint, ["later"])
