@@ -98,7 +98,7 @@ class Decisions:
             self._failing_tasks.pop(task, None)
         else:
             self._failing_tasks[task] = work.task
-            is_new = self._repeats.is_first((task, outcome, outage_kind(work.trouble.why)), work.at, LONG_GAP)
+            is_new = self._repeats.is_first((task.__name__, outcome, outage_kind(work.trouble.why)), work.at, LONG_GAP)
             level = logging.WARNING if is_new else logging.DEBUG
 
         seconds = (work.at - work.since).total_seconds()
@@ -145,7 +145,7 @@ class Decisions:
         action = decision.action
         outcome = result.outcome
         # Actions of one type, on the same member and with the same outcome, count as repetitions of each other.
-        kind = (type(action), getattr(action, "member", None), outcome)
+        kind = (type(action).__name__, getattr(action, "member", None), outcome)
 
         # etcd often refuses these steps of a join at first. Log that once, and only if it goes on.
         if isinstance(action, actions.AddLearner | actions.PromoteMember) and outcome is actions.Outcome.REFUSED:

@@ -68,7 +68,8 @@ class RepeatFilter(logging.Filter):
         with suppress(Exception):  # if the logged exception came from the metrics, counting it may raise again
             self._count(getattr(record, "facts", {}).get("where", Where.OTHER))
         kind, _, stack = record.exc_info
-        return self._is_due((kind, *((frame.f_code.co_filename, line) for frame, line in traceback.walk_tb(stack))))
+        places = tuple((frame.f_code.co_filename, line) for frame, line in traceback.walk_tb(stack))
+        return self._is_due((repr(kind), places))
 
     def _is_due(self, key: Hashable) -> bool:
         """Return whether no equal event was logged within `AGAIN_AFTER_SECONDS`. If so, note this one as logged."""

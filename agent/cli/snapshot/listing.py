@@ -53,7 +53,7 @@ def show_list(
     # The rows, newest first. Snapshots that a rollback has undone can have the highest revisions, but come last in
     # their generation. Each row has the fields of `_row`, and those that need a manifest or `of`.
     shown = sorted(listed, key=lambda one: (one.name.generation, not one.undone, history_order(one)), reverse=True)
-    rows = [
+    rows: list[dict[str, Any]] = [
         _row(bucket, head, snapshot, snapshot.name == best, too_new)
         | {"replayed": _replayed(manifests.get(snapshot.name))}
         for snapshot in shown

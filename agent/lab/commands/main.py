@@ -425,11 +425,11 @@ def _status(args: argparse.Namespace) -> int:
 def _status_json(lab: Lab) -> dict[str, object]:
     from dataclasses import asdict
 
-    found = lab.status() | {"page": lab.page}
+    found = lab.status()
     for instance in found["instances"]:
         member = lab.member(lab.instance(instance["id"])) if instance["etcd_pids"] else None
         instance["etcd"] = asdict(member) | {"role": member.role} if member else None
-    return found
+    return found | {"page": lab.page}
 
 
 def _table(lab: Lab) -> str:
