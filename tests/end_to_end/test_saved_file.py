@@ -1,9 +1,11 @@
-"""A backup of the production setup is restored by hand, in the shell that still names the cluster."""
+"""A saved backup of the production setup is restored by hand, and into another cluster."""
 
 import shutil
 
 import pytest
 
+from tests.kit.lab import recovery
+from tests.kit.lab.production import production_lab
 from tests.kit.manual.pages import runs
 from tests.kit.prometheus import host_of
 
@@ -32,3 +34,28 @@ def test_a_saved_file_is_opened_without_a_password(make_production, blocks):
     assert "/app/hello\nworld\n" in production.type(READ.format(host=host))
     assert not list(production.administrator.home.glob("way-in.*"))
     assert "permission denied" in production.type("etcdctl get /other", code=1), "the cluster is unchanged"
+
+
+@pytest.fixture
+def staging(tmp_path_factory, etcd_binary):
+    with production_lab(tmp_path_factory.mktemp("staging"), etcd_binary, instances=1) as production:
+        yield production
+
+
+@runs("restore.md#copy-data-to-another-cluster")
+def test_an_operator_copies_the_data_into_another_cluster(make_production, staging, blocks):
+    """The two clusters are in two labs, so both have the name prod. Each has its own CA, and authentication is on."""
+    saves, restores = blocks
+    source = make_production(instances=1)
+    source.type("etcdctl put /app/hello of-production && etcd-asg-agent snapshot take")
+    staging.type("etcdctl put /app/only-in-staging yes")
+
+    source.type(saves)
+    shutil.copy(source.operator.home / "prod.db", staging.operator.home)
+    staging.type(restores.filled({"staging": "prod"}), answers=["prod"])
+    recovery.wait_formed(staging.lab, 2, 180)
+    staging.wait_healthy()
+
+    assert staging.type("etcdctl get --prefix /app/") == "/app/hello\nof-production\n"
+    source.type("etcdctl put /app/hello still-serves")
+    assert recovery.head(source.lab) == 1
