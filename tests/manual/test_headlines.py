@@ -59,7 +59,7 @@ def test_the_deadlines_for_hung_instances_are_those_of_the_examples_grace():
     irreversible, deleted = row("benchmarks.md", grace, below="## Time to save a hung instance")
     for page in ("hung.md", "operate.md"):
         assert f"within {round(irreversible)} minutes of the hang" in text(page)
-        assert f"within {round(deleted)} minutes" in text(page)
+        assert f"booted within {int(deleted)} minutes of the hang" in text(page)
     for page in BOTH:
         assert f"about {round(deleted)} " in text(page)
 
