@@ -47,7 +47,7 @@ from werkzeug.serving import make_server
 
 from agent.lab import capacity_units, refusals
 from agent.lab.addresses import Block, claim_block
-from agent.lab.aws import account, cbor, foundation
+from agent.lab.aws import account, foundation
 from agent.lab.aws.autoscaling import api as autoscaling_api
 from agent.lab.aws.autoscaling import attached_targets, hazards, lifecycle
 from agent.lab.aws.calls import USER, Call
@@ -120,7 +120,7 @@ class Cloud:
         self._enforcement = Enforcement(backends, checks_identities=spec.enforces_iam)
         self.interruptions = interruptions.Interruptions()
         control = Control(self, lambda: self.gateway.faults, lambda: self.gateway.calls)
-        moto = account.in_front_of(cbor.in_front_of(DomainDispatcherApplication(create_backend_app)))
+        moto = account.in_front_of(DomainDispatcherApplication(create_backend_app))
         self.gateway = Gateway(
             moto, control, self.lock, self.settle, self._caller_of, self._denial, self._in_place_of_moto
         )
