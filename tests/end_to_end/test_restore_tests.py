@@ -21,7 +21,7 @@ from tests.kit.forgeries import FAULTS, RIGHT, rewritten
 from tests.kit.lab import production as kit
 from tests.kit.lab.api_server_load import api_server_load
 from tests.kit.lab.cluster_bucket import ClusterBucket
-from tests.kit.lab.harness import metrics, wait_until
+from tests.kit.lab.harness import metrics, stop_agent, wait_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
@@ -43,6 +43,8 @@ def test_restore_tests_compare_keys_and_find_what_is_wrong(make_production, tmp_
         assert f"as on {tested.instance}" not in record["detail"]
         by = lab.instance(record["instance"])
         wait_until(lambda: (metrics(by) or {}).get("etcd_asg_agent_drill_last_compared_keys") == 1, 60, "the metric")
+
+        stop_agent(lab, by)  # it begins a task every few seconds, and the command refuses to run beside one
 
         def fails(manifest: Manifest) -> str:
             return production.type_on(by.id, f"sudo -u etcd etcd-asg-agent snapshot drill {manifest.name}", code=1)
