@@ -38,7 +38,7 @@ from agent.model.bucket.generation import (
 from agent.model.bucket.snapshot import BAD, DATA, MANIFEST, Manifest, SnapshotName
 from agent.model.decision.actions import Launch
 from agent.model.decision.tasks import RestoreSource, TaskRunning
-from agent.model.etcd.cluster import Alarm, Member, voter_target
+from agent.model.etcd.cluster import MOST_VOTERS, Alarm, Member, voter_target
 from agent.model.etcd.members import LogEnd
 from agent.model.etcd.versions import minor_of
 from agent.model.faults import Refused
@@ -914,11 +914,12 @@ class Sim:
             return False
         serving = self.serving(alive[0])
         names = {each.name for each in alive[0].members.values()}
+        most_members = MOST_VOTERS + 1  # with the standby learner: a ninth instance waits for good
         return (
             len(alive[0].voters) >= voter_target(self.desired)  # a voter that scale-in left over is kept
             and set(serving) == set(alive[0].members)
             and names == {each.id for each in serving.values()} <= {*self.live()}
-            and len(names) >= min(self.desired, len(self.live()))
+            and len(names) >= min(self.desired, len(self.live()), most_members)
             and all(each.settled for each in self.agents.values() if each.name in names)
         )
 
