@@ -23,6 +23,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(1200)]
 BOOT_S = 20
 """Long enough for `status` to be asked several times while an instance boots."""
 AT_ONCE_S = 30
+DENIAL_ENDED = "problem ended: S3 denies the backups"
 CLOCK_TIME = r"\d\d:\d\d:\d\d"
 
 
@@ -78,6 +79,10 @@ def deny_s3_and_allow_it(operator: Operator) -> str:
     recovery.report("(S3 allows it again)")
     operator.sees("Healthy: .*\nNothing to do")
     wait_in_archive(lab, 1, revision)
+
+    # The agents record the end once they have compared their views, which takes seconds. If an instance stopped before
+    # that, they would wait 90 s for its view, and the last incident terminates them sooner.
+    wait_until(lambda: DENIAL_ENDED in operator.production.type("etcd-asg-agent history"), AT_ONCE_S, "its end", 1)
     return re.findall(CLOCK_TIME, screen)[0]
 
 
@@ -128,7 +133,7 @@ def test_status_is_right_at_each_step_and_history_tells_all_of_it(make_productio
 
     story = [
         "problem began: S3 denies the backups",
-        "problem ended: S3 denies the backups",
+        DENIAL_ENDED,
         f"{stopped} fell silent",
         f"{stopped} answers again",
         f"the agents proved that generation 1 had lost its quorum; {', '.join(terminated)} were terminated",
