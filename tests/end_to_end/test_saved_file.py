@@ -45,11 +45,12 @@ def staging(tmp_path_factory, etcd_binary):
 @runs("restore.md#copy-data-to-another-cluster")
 def test_an_operator_copies_the_data_into_another_cluster(make_production, staging, blocks):
     """The two clusters are in two labs, so both have the name prod. Each has its own CA, and authentication is on."""
-    saves, restores = blocks
+    takes, saves, restores = blocks
     source = make_production(instances=1)
-    source.type("etcdctl put /app/hello of-production && etcd-asg-agent snapshot take")
+    source.type("etcdctl put /app/hello of-production")
     staging.type("etcdctl put /app/only-in-staging yes")
 
+    source.type(takes)
     source.type(saves)
     shutil.copy(source.operator.home / "prod.db", staging.operator.home)
     staging.type(restores.filled({"staging": "prod"}), answers=["prod"])
