@@ -20,7 +20,7 @@ from agent.model.etcd.etcdctl_options import divided
 from tests.kit.checkout import ROOT
 from tests.kit.etcd import versions
 from tests.kit.manual.calls import calls_of
-from tests.kit.manual.pages import NOT_RUN, all_blocks, blocks_to_run, tokens
+from tests.kit.manual.pages import NOT_RUN, all_blocks, blocks_to_run, text_to_save, tokens
 
 # ---- blocks ---------------------------------------------------------------------------------------------------------
 
@@ -43,6 +43,14 @@ def test_every_block_runs_in_a_test_or_says_why_not() -> None:
         run.update(blocks_to_run(*places))
     left = [each.section for each in all_blocks() if each not in run and not each.why_not]
     assert not left, "no test runs these: name them in a test's @runs, such as one in tests/end_to_end/test_runbook.py"
+
+
+def test_each_file_text_that_a_slow_test_takes_from_a_page_is_there() -> None:
+    sources = "".join(path.read_text() for path in ROOT.glob("tests/**/test_*.py"))
+    sections = re.findall(r'text_to_save\("([\w.#-]+)"\)', sources)
+    assert sections
+    for section in sections:
+        assert text_to_save(section)
 
 
 def test_only_a_few_blocks_are_left_out_because_they_need_aws() -> None:

@@ -108,8 +108,9 @@ def blocks_to_run(*places: str) -> list[Block]:
 
 def text_to_save(section: str) -> str:
     """Return the section's one block that belongs in a file, such as lines of `main.tf` or a program."""
-    (text,) = (token.content for place, token in tokens() if place == section and token.info in ("hcl", "toml", "go"))
-    return text
+    texts = [token.content for place, token in tokens() if place == section and token.info in ("hcl", "toml", "go")]
+    assert len(texts) == 1, f"{section} must have exactly one block for a file: give a further one its own heading"
+    return texts[0]
 
 
 AWS_CLI = ROOT / ".cache/awscli/bin/aws"
