@@ -324,6 +324,8 @@ def go_through_the_checklist(operator: Operator, server: prometheus.Prometheus) 
     assert "world" not in operator.types(without_certificate, code=1)
     rows.take("Authentication is on")
     assert "permission denied" in operator.types("etcdctl get /other", code=1)
+    etcd_version = versions.pinned(versions.default_line())
+    assert agent("etcd has no known bug").count(f" {etcd_version} ") >= 3, "status shows each member's version"
 
     rows.take("Failing backups")
     assert "EtcdNoSnapshot" in str(server.get("rules"))
