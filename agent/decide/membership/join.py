@@ -27,6 +27,8 @@ from agent.decide.recovery.outage import alert_if_it_blocks_recovery, describe_o
 from agent.decide.shared.differences import await_sound_leader
 from agent.decide.shared.fitness import REMOVE_DEAD, why_needed
 from agent.decide.situation import Situation, do, wait
+from agent.model.aws.fleet import SHUTTING_DOWN_OR_TERMINATED
+from agent.model.aws.lifecycle import LifecyclePhase, phase_of
 from agent.model.bucket.generation import Claim, GenerationRecord
 from agent.model.decision.actions import (
     AddLearner,
@@ -56,6 +58,9 @@ def join(s: Situation) -> Decision | None:
         return wait(Blocker.UNKNOWN_FACT, f"cannot join yet: the newest generation is {record}")
     if s.in_warm_pool:
         return wait(Blocker.TERMINATING, "not joining: this instance is in the warm pool, or moving there")
+    # A learner that dies with its instance keeps the only learner slot, and so delays the replacement by minutes.
+    if _is_listed_as_ending(s):
+        return wait(Blocker.TERMINATING, "not joining: this instance is being terminated")
 
     # A learner can be added only through a quorum of this generation's own cluster, whose ID is in `formed.json`. The
     # member list is known only if a quorum has confirmed it.
@@ -79,6 +84,19 @@ def join(s: Situation) -> Decision | None:
         return do(AlertOperator(hint, Reason.OTHER_CLUSTER_ANSWERS), why)
 
     return _join(s, record, s.observed.membership)
+
+
+def _is_listed_as_ending(s: Situation) -> bool:
+    """Return whether EC2 or the group has listed this instance as being terminated, which is never reversed.
+
+    `s.terminating` is not enough, because it rests on IMDS. IMDS does not announce a termination through EC2, and AWS
+    does not document what IMDS says once the group has dropped an instance that still runs.
+    """
+    fleet = s.memory.ec2.known_fleet
+    here = None if fleet is None else fleet.find(s.me.instance)
+    if here is not None and here.state in SHUTTING_DOWN_OR_TERMINATED:
+        return True
+    return phase_of(s.memory.lifecycle.state) in (LifecyclePhase.TERMINATING, LifecyclePhase.WARMED_TERMINATING)
 
 
 def _join(s: Situation, record: GenerationRecord, membership: Membership) -> Decision:

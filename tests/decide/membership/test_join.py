@@ -181,6 +181,22 @@ class TestWaiting:
     def test_an_instance_on_its_way_to_a_warm_pool_joins_nothing(self) -> None:
         assert a_new_instance().seeing(lifecycle_target="Warmed:Stopped").action == Wait(Blocker.TERMINATING)
 
+    @pytest.mark.parametrize(
+        ("last_state", "action"),
+        [
+            ("Terminating:Wait", Wait(Blocker.TERMINATING)),
+            ("Warmed:Terminating:Wait", Wait(Blocker.TERMINATING)),
+            ("Detaching", AddLearner(peer(D))),
+        ],
+    )
+    def test_a_terminating_instance_does_not_join_once_its_group_has_dropped_it(self, last_state, action) -> None:
+        dropped = about_to_join().seeing(lifecycle_target=None, fleet=fleet(instance(A), instance(B)))
+        assert dropped.remembering(lifecycle_state=last_state).action == action
+
+    def test_an_instance_that_ec2_shuts_down_joins_nothing(self) -> None:
+        listed = fleet(instance(A), instance(B), instance(D, state=InstanceState.SHUTTING_DOWN))
+        assert about_to_join().seeing(fleet=listed).remembering(fleet=listed).action == Wait(Blocker.TERMINATING)
+
     def test_an_unknown_lifecycle_state_does_not_block(self) -> None:
         assert about_to_join().seeing(lifecycle_target=TIMEOUT).action == AddLearner(peer(D))
 
