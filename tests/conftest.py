@@ -23,6 +23,7 @@ pytest_plugins = ["tests.kit.fixtures", "tests.suites.plugin"]
 settings.register_profile(
     "ours",
     deadline=None,
+    derandomize=False,  # otherwise Hypothesis ignores `--hypothesis-seed` where the variable CI is set
     print_blob=True,
     database=DirectoryBasedExampleDatabase(ROOT / ".cache" / "hypothesis"),
 )

@@ -5,6 +5,7 @@ from __future__ import annotations
 import copy
 from dataclasses import replace
 from datetime import timedelta
+from random import Random
 
 import pytest
 from hypothesis import HealthCheck, Phase, event, find, given, settings
@@ -29,7 +30,7 @@ from tests.properties.wild import FIELDS, POLICY, member, situations
 MANY = settings(
     max_examples=400, deadline=None, suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large]
 )
-FOUND = settings(MANY, max_examples=3000, phases=(Phase.generate,), derandomize=True, database=None)
+FOUND = settings(MANY, max_examples=3000, phases=(Phase.generate,), database=None)
 SOME = settings(MANY, max_examples=100)
 pytestmark = pytest.mark.timeout(300)  # generating examples is slow on a busy machine
 NAMES = {rule.name for rule in RULES} | {LOCAL_STATE_UNKNOWN, HOLD}
@@ -118,4 +119,5 @@ def test_a_round_can_always_be_remembered_paced_and_followed_by_another(example:
 )
 def test_the_random_examples_reach_this_action(action: type) -> None:
     """Otherwise the oracle's conditions for it would go untested. test_crossbred.py reaches rarer actions."""
-    find(situations(), lambda example: isinstance(example.action, action), settings=FOUND)
+    # The search is the same with every `--hypothesis-seed`, so that bad luck cannot fail it.
+    find(situations(), lambda example: isinstance(example.action, action), settings=FOUND, random=Random(0))

@@ -114,3 +114,9 @@ def test_a_skip_fails_and_a_stopped_run_goes_on(workers, tmp_path):
     assert noted() == first
     assert [run(tmp_path, *options).returncode for _ in range(2)] == [0, 0]
     assert noted() == [*first, ("is_stopped", True)]
+
+
+def test_the_seed_decides_the_examples_on_a_ci_service_too():
+    program = "import hypothesis, tests.conftest; print(hypothesis.settings().derandomize)"
+    env = {**os.environ, "CI": "true"}
+    assert subprocess.check_output([sys.executable, "-c", program], cwd=ROOT, env=env, text=True) == "False\n"
