@@ -5,6 +5,7 @@ A `Sim` holds closures and generators, so it cannot be copied as a value.
 
 from __future__ import annotations
 
+import gc
 import os
 import pickle
 import signal
@@ -42,9 +43,7 @@ def of_raft(sim: Sim) -> Iterator[None]:
 def of_everything(sim: Sim, happen: Callable[[], T]) -> tuple[T, list[str]]:
     """Return what `happen` returns in a forked process, and the timeline there. An exception becomes Broken."""
     reading, writing = os.pipe()
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore", DeprecationWarning)  # about pytest's threads, whose locks the child never takes
-        child = os.fork()
+    child = _fork()
     if not child:
         try:
             with os.fdopen(writing, "wb") as pipe:
@@ -63,6 +62,27 @@ def of_everything(sim: Sim, happen: Callable[[], T]) -> tuple[T, list[str]]:
         sim.story += story
         raise Broken(f"in a copy of the world: {error}")
     return found, story
+
+
+def _fork() -> int:
+    """Fork, and exempt all that the child inherits from its garbage collection.
+
+    The child has none of the other threads. An earlier test's garbage, such as a zstd compressor, may wait for its own
+    threads when it is freed, and that would crash the child.
+    """
+    was_collecting = gc.isenabled()
+    gc.disable()  # a collection could otherwise start between the fork and the freeze
+    try:
+        with warnings.catch_warnings():
+            # The warning is about pytest's threads, whose locks the child never takes.
+            warnings.simplefilter("ignore", DeprecationWarning)
+            child = os.fork()
+        if not child:
+            gc.freeze()
+        return child
+    finally:
+        if was_collecting:
+            gc.enable()
 
 
 def _outcome(sim: Sim, happen: Callable[[], T]) -> tuple[T | None, list[str], str]:
