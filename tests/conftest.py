@@ -12,6 +12,7 @@ from hypothesis.database import DirectoryBasedExampleDatabase
 
 from tests.kit.checkout import ROOT
 from tests.kit.manual.pages import Blocks, blocks_to_run
+from tests.kit.releases import LAST_RELEASE, Release
 
 # Shows the compared values when an `assert` fails in these parts of the kit.
 pytest.register_assert_rewrite(
@@ -63,6 +64,12 @@ def no_logs_of_etcd_are_left(tmp_path_factory: pytest.TempPathFactory) -> Iterat
     yield
     for log in list(tmp_path_factory.getbasetemp().glob("**/wal")):
         shutil.rmtree(log, ignore_errors=True)
+
+
+@pytest.fixture
+def release() -> Release:
+    """Return the release whose agents and commands must work beside ours. `suites/tiers.py` notes its use."""
+    return LAST_RELEASE
 
 
 @pytest.fixture
