@@ -45,13 +45,18 @@ PROCESS = (
 
 def page() -> Iterator[str]:
     yield from ("# Metrics", INTRODUCTION)
-    collectors = Metrics(version="", rules=(), blockers=()).registry._collector_to_names
-    metrics = {_name(each): each for each in collectors if isinstance(each, MetricWrapperBase)}
+    metrics = declared_metrics()
     for section in (CLUSTER, ROUND, AGENT):
         yield f"## {section}"
         yield bullets(_entry(metrics[name]) for name in sorted(metrics) if SECTION_OF.get(name, AGENT) == section)
     yield "## The agent's process"
     yield bullets(f"**`{name}`** ({kind}): {text}" for name, kind, text in PROCESS)
+
+
+def declared_metrics() -> dict[str, MetricWrapperBase]:
+    """Return the agent's metrics by their full names."""
+    collectors = Metrics(version="", rules=(), blockers=()).registry._collector_to_names
+    return {_name(each): each for each in collectors if isinstance(each, MetricWrapperBase)}
 
 
 def _name(metric: MetricWrapperBase) -> str:

@@ -22,6 +22,11 @@ METHODS = """\
 GET, HEAD and OPTIONS get the same status, with or without a trailing slash. An unknown route gets 404.
 `/livez` and `/readyz` do not queue behind other pages."""
 
+OBSERVATION = """\
+Under `observation`, `/status` has the facts of the agent's last round, as do `status --json` and `plan --json`. Scripts
+can rely on `observation.head`, the newest generation, with its `generation`, `founders`, `cause` and `seed`. The rest
+of `observation` is for diagnosis, and may change with any release. So may the `details` of a decision, and `/view`."""
+
 OF_ETCD = {
     "/metrics": "etcd's metrics.",
     "/readyz": "200 if the member is a voter, serves a linearizable read, and has no CORRUPT alarm. The Terraform "
@@ -34,7 +39,7 @@ def page() -> Iterator[str]:
     ports = ((str(port), name, f"[`{key}`](settings.md#{key.replace('.', '')})") for port, name, key in PORTS)
     yield from (table(("default port", "name", "setting"), ports), ACCESS)
     yield from ("## The agent", f"Port {Http().listen.port} serves HTTP, or HTTPS with `http.tls`.\n{METHODS}")
-    yield _table(ROUTES)
+    yield from (_table(ROUTES), OBSERVATION)
     yield from ("## etcd", f"Port {Etcd().metrics_port} serves etcd's own routes, always without TLS. These are used:")
     yield _table(OF_ETCD)
 
