@@ -13,6 +13,7 @@ from agent.model.addresses import url_of
 from agent.model.aws.dns import DnsNames
 from agent.model.etcd.cluster import Member, MemberStatus
 from agent.model.ids import ClientUrl
+from agent.model.releases import OLDEST_RELEASE
 from agent.model.window import Window
 
 DEFAULT_GRACE = timedelta(seconds=30)
@@ -35,7 +36,7 @@ class Policy:
     """The operator's choices for the rules. Too short an interval wastes work; too long a one delays reactions."""
 
     cluster: str  # the cluster's name
-    agent_version: str = "0"
+    agent_version: str = OLDEST_RELEASE
     client_scheme: str = "http"  # `https` with TLS
     client_port: int = 2379
 

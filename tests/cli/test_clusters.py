@@ -56,7 +56,7 @@ def test_each_cluster_has_its_line_whatever_happens_to_the_others(cluster, gatew
     head, *lines = (re.split(r"  +", each) for each in capsys.readouterr().out.splitlines())
     found = {each[0]: each[1:] for each in lines}
     assert head == ["cluster", "verdict", "voters", "etcd", "agent", "at risk", "detail"]
-    assert found.pop("good") == ["Healthy", "3 of 3", "3.5.30", "0", "4 min"]
+    assert found.pop("good") == ["Healthy", "3 of 3", "3.5.30", "0.7.0", "4 min"]
     assert found.pop("limping")[:2] == ["Degraded", "2 of 3"]
     assert all(each[:5] == ["Unknown", "?", "?", "?", "?"] for each in found.values())
     details = {

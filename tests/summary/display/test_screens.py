@@ -55,8 +55,8 @@ If it is beyond repair, terminate it: the group then replaces it.
 More: etcd-asg-agent runbook EtcdMemberMissing
 
 instance  zone    EC2      role    behind  database          etcd          agent
-i-a       zone-a  running  leader  -       976 KiB of 2 GiB  3.5.30        0
-i-b       zone-b  running  voter   0       976 KiB of 2 GiB  3.5.30        0
+i-a       zone-a  running  leader  -       976 KiB of 2 GiB  3.5.30        0.7.0
+i-b       zone-b  running  voter   0       976 KiB of 2 GiB  3.5.30        0.7.0
 i-c       zone-c  stopped  voter   ?       ?                 silent 4 min  ?
 Last known members, confirmed 4 min ago. EC2 was read 4 min ago.
 
@@ -285,6 +285,11 @@ def test_a_view_arrives_as_it_was_sent(scene: Scene) -> None:
     [
         (404, {}, AgentState.OLDER),
         (503, {}, AgentState.STARTING),
+        (200, {"version": "0.6.0"}, AgentState.OLDER),
+        (200, {"version": "0.6.0", "facts": []}, AgentState.OLDER),
+        (200, {"version": "0.7.0"}, AgentState.RUNNING),
+        (200, {"version": "latest"}, AgentState.UNKNOWN),
+        (200, {"version": 0.6}, AgentState.UNKNOWN),
         (200, {"stuck": True}, AgentState.STUCK),
         (200, {"a_field_of_a_later_version": 1}, AgentState.RUNNING),
         (200, {"quota_bytes": 10**400}, AgentState.UNKNOWN),
@@ -298,7 +303,9 @@ def test_other_answers(scene: Scene, code: int, change: dict[str, object], state
     view = plain(scene.agents[B].view())
     assert isinstance(view, dict)
     with answering(code, json.dumps(view | change).encode()) as port:
-        assert ask_for_view(listening_at("0.0.0.0", port), "127.0.0.1", 60).state is state
+        answer = ask_for_view(listening_at("0.0.0.0", port), "127.0.0.1", 60)
+    assert answer.state is state
+    assert (answer.view is not None) == (state in (AgentState.RUNNING, AgentState.STUCK))
 
 
 def test_an_agent_that_listens_on_loopback_is_asked_from_its_own_instance(scene: Scene) -> None:

@@ -1,0 +1,26 @@
+"""The oldest release of the agent that this one works beside, and what is said about an older agent.
+
+An older agent is only named. Its view and its summary are never read, and no rule depends on it: agents go on joining
+and healing beside it, because a replacement that stayed out would cost the cluster a voter.
+"""
+
+from __future__ import annotations
+
+import re
+
+_OLDEST = (0, 7, 0)
+OLDEST_RELEASE = ".".join(map(str, _OLDEST))
+
+_VERSION = re.compile(r"(\d{1,9})\.(\d{1,9})\.(\d{1,9})(?P<early>(\.dev|a|b|rc)\d+)?([.+][\w.]+)?", re.ASCII)
+"""A version as Python packages write it, such as `1.2.0`, `1.2.0.dev0` or `1.2.0+build.5`."""
+
+
+def is_too_old(version: str) -> bool | None:
+    """Return whether an agent of this version is older than `OLDEST_RELEASE`. None if the text is no version."""
+    match = _VERSION.fullmatch(version)
+    if match is None:
+        return None
+
+    number = tuple(map(int, match.group(1, 2, 3)))
+    # A development version comes before its release, and may lack a part of it.
+    return number < _OLDEST or (number == _OLDEST and match["early"] is not None)

@@ -1,0 +1,21 @@
+import pytest
+
+from agent import __version__
+from agent.model.releases import is_too_old
+
+
+@pytest.mark.parametrize("version", ["0.1.0", "0.6.0", "0.6.12", "0.6.0+build.5", "0.7.0.dev0", "0.7.0rc1"])
+def test_these_are_too_old(version: str) -> None:
+    assert is_too_old(version) is True
+
+
+@pytest.mark.parametrize(
+    "version", ["0.7.0", "0.7.0+build.5", "0.7.1.dev0", "0.8.0.dev0", "0.10.0", "1.0.0", "1.0.0rc1", __version__]
+)
+def test_these_are_not(version: str) -> None:
+    assert is_too_old(version) is False
+
+
+@pytest.mark.parametrize("text", ["", "0", "0.6", "v0.6.0", "0.6.0\n", "0.6.x", "-1.0.0", "٠.٦.٠", "0.6." + "1" * 5000])
+def test_other_texts_say_nothing(text: str) -> None:
+    assert is_too_old(text) is None
