@@ -62,7 +62,7 @@ from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import Unknown, UnknownReason, known_or
 
-log = logging.getLogger("agent.archive")
+log = logging.getLogger(__name__)
 
 CHUNK_BYTES = 4 << 20
 """A chunk ends with the entry that reaches this size, uncompressed."""

@@ -33,7 +33,7 @@ def _run(args: argparse.Namespace) -> NoReturn:
     except (SettingsError, CallError):
         raise  # raised before the first round; `main` prints them
     except Exception:
-        logging.getLogger("agent").exception("unexpected exception")
+        logging.getLogger(__name__).exception("unexpected exception")
         code = EXIT_FAILED
 
     logging.shutdown()

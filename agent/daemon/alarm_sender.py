@@ -22,7 +22,7 @@ from agent.summary.values import Summary
 from agent.summary.views import Facts, SentMetric
 from agent.telemetry.log import facts
 
-log = logging.getLogger("agent.daemon")
+log = logging.getLogger(__name__)
 
 START_POLL = timedelta(seconds=1)
 WITHOUT_THE_METRIC = "the alarm needs-operator stays silent unless another agent sends it; this agent keeps trying"

@@ -20,7 +20,7 @@ from agent.model.aws.hazards import AwsSettings
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import Unknown, UnknownReason
 
-log = logging.getLogger("agent.lookout")
+log = logging.getLogger(__name__)
 
 TICK = timedelta(minutes=1)
 """How often the thread looks for a due check. It begins with this pause: forming the cluster comes first."""

@@ -25,7 +25,7 @@ from agent.summary.changes import asks_for_replacement
 from agent.summary.keeping import Pace, unsaved
 from agent.telemetry.log import facts
 
-log = logging.getLogger("agent.daemon")
+log = logging.getLogger(__name__)
 
 CHECK_SECONDS = 1.0
 AFTER_EXCEPTION_SECONDS = 300.0

@@ -22,7 +22,7 @@ from agent.model.containment import OnException, Where, attempt
 from agent.model.faults import CallError
 from agent.telemetry.log import facts
 
-log = logging.getLogger("agent.daemon")
+log = logging.getLogger(__name__)
 
 RENEW_AFTER = LAPSES_AFTER / 4  # early enough that a failed write can be repeated before the notice lapses
 CHECK_INTERVAL = timedelta(seconds=1)

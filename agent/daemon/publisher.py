@@ -30,7 +30,7 @@ from agent.model.faults import CallError
 from agent.model.observation import Observation
 from agent.telemetry.log import facts
 
-log = logging.getLogger("agent.daemon")
+log = logging.getLogger(__name__)
 
 AFTER_FAILURE = timedelta(minutes=1)
 LEADERLESS_FOR = timedelta(minutes=1)

@@ -27,7 +27,7 @@ from agent.telemetry.exceptions import ENTRY, log_exception
 from agent.telemetry.log import facts
 from agent.telemetry.status import CannotListen
 
-log = logging.getLogger("agent.daemon")
+log = logging.getLogger(__name__)
 
 EXIT_FAILED = 1  # systemd restarts the agent
 EXIT_REFUSED = 2  # systemd does not, because the setup must be fixed first

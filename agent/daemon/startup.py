@@ -24,7 +24,7 @@ from agent.tls.certificate_sets import STATE_DIRECTORY
 from agent.wiring.instance import InstanceWiring, wire
 from agent.wiring.tls_files import certificate_sets
 
-log = logging.getLogger("agent.daemon")
+log = logging.getLogger(__name__)
 
 RETRY_INTERVAL = timedelta(seconds=1)
 

@@ -15,7 +15,7 @@ from datetime import timedelta
 
 from agent.telemetry.log import facts
 
-log = logging.getLogger("agent.daemon")
+log = logging.getLogger(__name__)
 
 STOP_WITHIN = timedelta(seconds=12)
 """It is below the unit's TimeoutStopSec=, and above the sum of the waits for the threads in `threads.py`."""

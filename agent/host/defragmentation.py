@@ -22,7 +22,7 @@ from agent.model.host.needs import HEADROOM_BYTES
 from agent.model.known import UnknownReason
 from agent.model.units import size
 
-log = logging.getLogger("agent.world.errands")
+log = logging.getLogger(__name__)
 
 NEARLY_FULL = 0.8
 """From this share of the quota on, a database is rewritten even if that only packs its partly used pages."""

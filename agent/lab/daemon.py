@@ -74,7 +74,7 @@ from agent.lab.routing.endpoints import Endpoints, with_certificate_names
 from agent.lab.spec import ACCOUNT, CLOUD_PORT, OPERATOR_KEY, REGION, ROLE, LabError, LabSpec, Pace
 from agent.system import signals
 
-log = logging.getLogger("agent.lab.cloud")
+log = logging.getLogger(__name__)
 
 TICK_S = 0.1
 TARGET = "meta-data/autoscaling/target-lifecycle-state"

@@ -37,7 +37,7 @@ from agent.tasks.restore_test import RestoreTests
 from agent.tasks.runner import OnBytes
 from agent.tasks.snapshot import SnapshotTasks
 
-log = logging.getLogger("agent.world.errands")
+log = logging.getLogger(__name__)
 
 STALE_UPLOAD_AGE = timedelta(days=1)
 """The age at which an unfinished upload counts as abandoned. It is far beyond every upload timeout."""

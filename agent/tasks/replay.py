@@ -34,7 +34,7 @@ from agent.model.known import Unknown
 from agent.model.policy import Policy
 from agent.tasks.runner import OnBytes
 
-log = logging.getLogger("agent.archive")
+log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,7 +24,7 @@ from agent.model.decision.tasks import NoTask, RestoreTest, Task, TaskEnded, Tas
 from agent.model.faults import Refused, Unavailable, Unusable
 from agent.model.known import Unknown, UnknownReason
 
-log = logging.getLogger("agent.world.workshop")
+log = logging.getLogger(__name__)
 
 OnBytes = Callable[[int], None]
 """A function that a task calls with the number of bytes that it has processed so far."""

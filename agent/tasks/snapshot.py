@@ -43,7 +43,7 @@ from agent.tasks.comparison import compare_with, refuse_if_it_differs
 from agent.tasks.context import TaskContext
 from agent.tasks.runner import OnBytes
 
-log = logging.getLogger("agent.world.taking")
+log = logging.getLogger(__name__)
 
 
 class SnapshotTasks:

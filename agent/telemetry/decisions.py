@@ -20,9 +20,11 @@ from agent.model.decision.tasks import Task, TaskEnded
 from agent.model.round import Round
 from agent.telemetry import descriptions
 from agent.telemetry.log import facts
-from agent.telemetry.outages import STARTUP, Outages, log, outage_kind
+from agent.telemetry.outages import STARTUP, Outages, outage_kind
 from agent.telemetry.repeats import Repeats
 from agent.telemetry.silences import Silences
+
+log = logging.getLogger(__name__)
 
 # An event that recurs within such a gap is a repetition.
 SHORT_GAP = timedelta(minutes=1)

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import logging
+
 from agent.model.ids import MemberId
 from agent.model.memory.differences import Differences
 from agent.telemetry.log import facts
-from agent.telemetry.outages import log
+
+log = logging.getLogger(__name__)
 
 RUNBOOK = "docs/operate.md#etcdmemberdiffers"
 

@@ -16,6 +16,9 @@ log = logging.getLogger(__name__)
 AGAIN_AFTER_SECONDS = 3600.0
 ENTRY = "docs/operate.md#etcdagentexceptions"  # the runbook's entry for an unexpected exception
 
+_LOG_EACH_CALL = ("agent.bucket.", "agent.host.", "agent.tasks.dispatch")
+"""The loggers of the code that keeps no state between its calls, and so repeats a warning with each call."""
+
 
 def log_exception(where: Where, error: BaseException | None) -> None:
     """Log an unexpected exception. `where` names the step that caught it, and becomes the label of its count.
@@ -33,8 +36,8 @@ class RepeatFilter(logging.Filter):
     Two kinds of log record pass only once in `AGAIN_AFTER_SECONDS`:
 
     - Those exceptions. Two are equal if their type and stack are equal, because the text may differ each time.
-    - Warnings and errors of libraries, and of the agent's clients of external systems (the loggers `agent.world.*`).
-      These log once per failed call. Two are equal if the same line of code has logged them.
+    - Warnings and errors of libraries, and of the agent's modules in `_LOG_EACH_CALL`. Two are equal if the same line
+      of code has logged them.
     """
 
     def __init__(self, count: Callable[[Where], None], elapsed: Callable[[], float]) -> None:
@@ -61,7 +64,7 @@ class RepeatFilter(logging.Filter):
 
         # Any record but an exception of the agent passes, unless it repeats a warning of a library or a client.
         if not from_agent or not record.exc_info or record.levelno < logging.ERROR:
-            per_call = record.levelno >= logging.WARNING and (not from_agent or record.name.startswith("agent.world."))
+            per_call = record.levelno >= logging.WARNING and (not from_agent or record.name.startswith(_LOG_EACH_CALL))
             return not per_call or self._is_due((record.pathname, record.lineno))
 
         # Every exception is counted, even if it is not logged again.

@@ -20,8 +20,7 @@ from agent.model.known import Unknown, UnknownReason
 from agent.model.observation import FACTS, Observation
 from agent.telemetry.log import facts
 
-log = logging.getLogger("agent.telemetry.teller")  # the `logger` field that operators filter on
-"""The logger for what the rounds show. The logs of decisions, silences and differences use it too."""
+log = logging.getLogger(__name__)
 
 TRANSIENT = frozenset({UnknownReason.TIMEOUT, UnknownReason.UNREACHABLE, UnknownReason.THROTTLED, UnknownReason.FAILED})
 """The reasons that alternate during one outage of a service, and so count as one kind of outage.

@@ -55,7 +55,7 @@ from agent.telemetry.repeats import Repeats
 from agent.telemetry.tls import TlsWarnings
 from agent.telemetry.versions import version_notes
 
-log = logging.getLogger("agent.telemetry.teller")  # the first release's name, which operators filter on
+log = logging.getLogger(__name__)
 
 HAZARD_RUNBOOK = "docs/operate.md#etcdquorumendangered"
 HEALING_RUNBOOK = "docs/operate.md#etcdcannotheal"

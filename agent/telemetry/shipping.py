@@ -13,7 +13,7 @@ from agent.model.bucket.log_archive import Shipping, ShippingState
 from agent.telemetry.log import facts
 from agent.telemetry.repeats import Repeats
 
-log = logging.getLogger("agent.archive")
+log = logging.getLogger(__name__)
 
 FAILS_FOR = timedelta(seconds=30)
 """Shorter failures are normal: an election, or a restart of etcd."""

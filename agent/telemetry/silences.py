@@ -7,6 +7,7 @@ steadily, so that it does not get two lines for each change.
 
 from __future__ import annotations
 
+import logging
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
@@ -14,8 +15,10 @@ from agent.model.etcd.cluster import Member, Membership
 from agent.model.ids import MemberId
 from agent.model.round import Round
 from agent.telemetry.log import facts
-from agent.telemetry.outages import STARTUP, Outages, log
+from agent.telemetry.outages import STARTUP, Outages
 from agent.telemetry.repeats import Repeats
+
+log = logging.getLogger(__name__)
 
 RUNBOOK = "docs/operate.md#etcdmembermissing"
 STEADY = timedelta(minutes=1)

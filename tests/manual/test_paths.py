@@ -17,7 +17,7 @@ PAGES = sorted(path for folder in ("", "docs/**/", "contributing/", "tests/**/")
 FILE = re.compile(r"`((?:\w+/)*[a-z_0-9]+\.py)(?:::\w+)?`")
 FOLDER = re.compile(r"`((?:agent|tests)/(?:[a-z_0-9]+/)*)`")
 DOTTED = re.compile(r"`((?:agent|tests)(?:\.\w+)+)`")
-LOGGERS = ("agent.world.", "agent.log", "agent.key", "agent.crt")  # and files that look like modules
+NO_MODULES = ("agent.log", "agent.key", "agent.crt")  # files that look like modules
 
 
 @cache
@@ -41,7 +41,7 @@ def missing_in(path: Path) -> list[str]:
     return [
         *(each for each in FILE.findall(text) if each not in endings()),
         *(each for each in FOLDER.findall(text) if not (ROOT / each).is_dir()),
-        *(each for each in DOTTED.findall(text) if not each.startswith(LOGGERS) and not is_defined(each)),
+        *(each for each in DOTTED.findall(text) if not each.startswith(NO_MODULES) and not is_defined(each)),
     ]
 
 

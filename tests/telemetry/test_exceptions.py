@@ -8,7 +8,10 @@ from typing import Any
 
 import pytest
 
+from agent.bucket import client
+from agent.host import defragmentation
 from agent.model.containment import Where, attempt
+from agent.tasks import dispatch, replay
 from agent.telemetry.exceptions import AGAIN_AFTER_SECONDS, RepeatFilter, log_exception
 from agent.telemetry.metrics import Metrics
 from agent.telemetry.reporter import Reporter
@@ -34,7 +37,7 @@ def test_each_exception_is_counted_and_a_distinct_one_is_logged_once_an_hour(
     def three_bugs() -> None:
         attempt(Where.RULE, lambda: int(f"text at {now}"), log_exception)
         attempt(Where.RULE, lambda: int("another place"), log_exception)
-        logging.getLogger("agent.world.workshop").error("a task", exc_info=KeyError())
+        logging.getLogger("agent.tasks.runner").error("a task", exc_info=KeyError())
 
     logged = []
     for now in (0, 1, AGAIN_AFTER_SECONDS - 1, AGAIN_AFTER_SECONDS):  # noqa: B007 - the filter's clock reads it
@@ -44,7 +47,16 @@ def test_each_exception_is_counted_and_a_distinct_one_is_logged_once_an_hour(
     assert [metric_value(metrics, "exceptions_total", where=each) for each in ("rule", "other", "read")] == [8, 4, 0]
 
 
-@pytest.mark.parametrize(("logger", "lines"), [("botocore", 1), ("agent.world.errands", 1), ("agent.daemon", 5)])
+@pytest.mark.parametrize(
+    ("logger", "lines"),
+    [
+        ("botocore", 1),
+        (client.log.name, 1),
+        (defragmentation.log.name, 1),
+        (dispatch.log.name, 1),
+        (replay.log.name, 5),
+    ],
+)
 def test_a_warning_that_comes_with_each_call_is_logged_once(metrics: Metrics, logger: str, lines: int) -> None:
     once = RepeatFilter(metrics.raised, lambda: 0)
     records = [logging.LogRecord(logger, logging.WARNING, "a.py", 1, f"try {n}", (), None) for n in range(5)]

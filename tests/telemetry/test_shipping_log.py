@@ -33,7 +33,7 @@ CANNOT, AGAIN = "cannot ship the log archive", "can ship the log archive again"
 )
 def test_lines(states: list[Shipping], every_seconds: int, lines: list[str], caplog: pytest.LogCaptureFixture) -> None:
     log = ShippingLog()
-    with caplog.at_level(logging.INFO, "agent.archive"):
+    with caplog.at_level(logging.INFO, "agent.telemetry.shipping"):
         for number, state in enumerate(states):
             log.note(state, NOW + timedelta(seconds=number * every_seconds))
     assert caplog.messages == lines

@@ -25,7 +25,7 @@ from agent.model.round import Round
 from agent.summary.values import Health, Summary
 from agent.telemetry.log import facts
 
-log = logging.getLogger("agent.daemon")
+log = logging.getLogger(__name__)
 
 # The time between refreshes while no operator is looking.
 INTERVAL_SECONDS = 10.0

@@ -27,7 +27,7 @@ from agent.lab.aws.iam.bulk_deletes import NOTHING_DELETED, take_out_denied, wit
 from agent.lab.aws.refusals.bucket_owner import expects_another
 from agent.lab.aws.refusals.ec2 import Reply
 
-log = logging.getLogger("agent.lab.gateway")
+log = logging.getLogger(__name__)
 
 Headers = list[tuple[str, str]]
 Environ = dict[str, Any]

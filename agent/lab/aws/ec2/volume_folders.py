@@ -12,7 +12,7 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 from pathlib import Path
 
-log = logging.getLogger("agent.lab.volume_folders")
+log = logging.getLogger(__name__)
 
 
 class VolumeFolders:
