@@ -42,7 +42,7 @@ class Hold:
     """The generation whose writes `recover` stops with this hold. None for an ordinary hold.
 
     The followers' agents then stop their etcd, which ends the quorum. The leader keeps running, so that its agent can
-    ship the last entries to the log archive. Older agents ignore the field.
+    ship the last entries to the log archive.
     """
 
     @property

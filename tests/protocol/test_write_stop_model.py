@@ -31,20 +31,19 @@ def violation(folder: Path, variant: str) -> str | None:
     return None
 
 
-@pytest.mark.parametrize("variant", ["", "OLD_HOLD"])
-def test_new_commands_lose_nothing_and_report_a_loss_that_a_released_one_causes(variant, tmp_path):
+@pytest.mark.parametrize("variant", ["", "OVERWRITE"])
+def test_commands_lose_nothing_and_report_a_loss_that_an_overwritten_hold_causes(variant, tmp_path):
     assert violation(tmp_path, variant) is None
 
 
 @pytest.mark.parametrize(
     ("variant", "reached"),
     [
-        ("OLD_HOLD OLD_RECOVER", "lost&&succeeded"),
-        ("OLD_HOLD NO_SECOND_LOOK", "lost&&succeeded"),
+        ("OVERWRITE NO_SECOND_LOOK", "lost&&succeeded"),
         ("NO_SWAP", "lost&&record"),
         ("NO_TAKEOVER", "lost&&record"),
         ("WITNESS", "succeeded"),
     ],
 )
-def test_the_search_finds_the_released_race_and_one_for_each_rule_that_is_left_out(variant, reached, tmp_path):
+def test_the_search_finds_a_race_for_each_rule_that_is_left_out(variant, reached, tmp_path):
     assert violation(tmp_path, variant) == reached

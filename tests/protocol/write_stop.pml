@@ -4,8 +4,7 @@
  * its fence. The model has one stop of three voters, whose agents can read the bucket. A client deletes, which needs
  * only a quorum. The leader never stops, which is the worst case. So one follower decides the quorum, and stands for both.
  *
- *   OLD_RECOVER   `recover` is that of release 0.3.0
- *   OLD_HOLD      one colleague has `hold` of that release
+ *   OVERWRITE     one colleague's `hold off` cannot read the hold, and so overwrites it without a swap
  *   NO_...        leaves out one rule, to show that it is needed
  *   WITNESS       claims that no command succeeds, to show that one does
  */
@@ -54,15 +53,6 @@ active proctype client() { end: atomic { has_quorum && has_last_entry -> lost = 
 
 /* A swap that is tried until it holds is one step. A guard that never holds is a command that fails. */
 active proctype recover() provided (!are_killed) {
-#ifdef OLD_RECOVER
-  d_step { write_hold(held, 0, false) }
-  hold == held;
-  d_step { write_hold(stops, 0, false) }
-  d_step { !has_quorum -> has_last_entry = true }
-  hold == stops;
-  record = true;
-  succeeded = true
-#else
   d_step { write_hold(held, _pid, false) }
   d_step { writer == _pid -> write_hold(stops, _pid, false) }
   d_step { !has_quorum -> has_last_entry = true }
@@ -80,7 +70,6 @@ active proctype recover() provided (!are_killed) {
   false;
 undo:
   atomic { writer == _pid -> write_hold(none, 0, false) }
-#endif
 }
 
 inline complete_stop() {
@@ -118,8 +107,8 @@ active [2] proctype colleague() provided (!are_killed) {
   fi
 }
 
-#ifdef OLD_HOLD
-active proctype old_hold() provided (!are_killed) { atomic { write_hold(none, 0, false) } }
+#ifdef OVERWRITE
+active proctype overwriting_colleague() provided (!are_killed) { atomic { write_hold(none, 0, false) } }
 #endif
 
 /* At any step all commands are killed. One more `hold off` must then get to its end. */
@@ -130,7 +119,7 @@ active proctype last_operator() {
 
 active proctype way_out() { atomic { are_killed && hold != none -> assert(hold == none) } }
 
-#ifdef OLD_HOLD
+#ifdef OVERWRITE
 active proctype promise() { atomic { lost && succeeded -> assert(!(lost && succeeded)) } }
 #else
 active proctype promise() { atomic { lost && record -> assert(!(lost && record)) } }

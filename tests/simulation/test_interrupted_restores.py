@@ -30,10 +30,10 @@ from tests.simulation.scenes.restore_scenes import (
     kill,
     last_lines,
     lost_network,
+    overwritten_hold,
     planned,
     planned_again,
     planned_to_undo,
-    released_hold_off,
     second_run,
     serving,
     with_writes,
@@ -93,7 +93,7 @@ def interrupt(scene: Scene, fault: Fault, write: int) -> None:
         cluster = follow_to_the_end(scene, scene.recover("bob"))
     original, *restored = clusters(sites)
     assert restored == [cluster], f"{len(restored)} restored clusters have run"
-    assert scene.saved is saved or fault is released_hold_off, "a planned move gives writes up"
+    assert scene.saved is saved or fault is overwritten_hold, "a planned move gives writes up"
     wanted = acknowledged(original.committed) if scene.saved is None else scene.saved
     assert wanted
     lost = wanted - acknowledged(cluster.committed)

@@ -19,7 +19,6 @@ from tests.simulation.scenes.restore_scenes import (
     clusters,
     denial,
     from_copy,
-    hold,
     is_fenced,
     is_restored,
     kill,
@@ -87,18 +86,20 @@ def test_after_its_fence_a_move_needs_only_the_buckets_and_reports_the_last_stat
     )
 
 
-@pytest.mark.parametrize(("stops", "is_ended", "code"), [(1, False, 0), (1, True, 0), (7, False, 1)])
-def test_the_stop_of_a_released_move_shows_that_its_fence_lost_nothing(stops: int, is_ended: bool, code: int) -> None:
+def test_a_fence_whose_stop_names_no_record_is_completed_without_planned() -> None:
     scene, fence = planned(), with_writes(planned)[1].index("old/generations/000002.json")
     scene.recover("ann", {fence: kill})
     scene.sites.run(1)  # an import's name has whole seconds
     old = scene.sites.old
-    old.store("hold.json", Hold("ann", STOP_REASON, old.now, stops).to_json())
-    if is_ended:
-        assert "DOES NOT COME BACK" in hold(scene.sites, "off").screen.getvalue()
-    done = scene.recover("bob")
-    assert done.code == code, done.screen.getvalue()
-    assert is_restored(scene.sites) == (old.held_since is None) == (code == 0)
+    old.store("hold.json", Hold("ann", STOP_REASON, old.now, 1).to_json())
+
+    refused = scene.recover("bob")
+    assert (refused.code, is_restored(scene.sites)) == (1, False)
+    assert "without --planned" in refused.screen.getvalue()
+
+    done = Process(scene.sites, "bob").run(scene.sites.new, *FROM_COPY)
+    assert done.code == 0, done.screen.getvalue()
+    assert scene.sites.new.newest().seed.revision == clusters(scene.sites)[0].committed.revision
 
 
 @pytest.mark.parametrize(("begin", "ahead"), [(as_of, 1000), (from_copy, 1000), (planned, 0)])

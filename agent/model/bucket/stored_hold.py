@@ -9,8 +9,8 @@ compare-and-swap (`agent.cli.shared.hold_changes`). Such a *stop* has three stag
    brought back. The whole record is stored, so that another command can write it if `recover` is killed.
 3. Once that record is in `generations/`, the hold is replaced, and `completed` keeps the record's nonce.
 
-Commands of release 0.3.0 and older write none of these three fields, and may overwrite the hold at any stage.
-So `recover` asks `has_held_for` after it has written the record.
+A command that cannot read the hold overwrites it at any stage, and so drops these three fields. So `recover` asks
+`has_held_for` after it has written the record.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from agent.model.documents import Document, dump, load
 from agent.model.hold import Hold, released
 
 STOP_REASON = "`recover --at` stops the cluster. If that command no longer runs, `hold off` brings the cluster back"
-"""The beginning of the reason of every stop. Older commands recognise a stop by it, so it must not change.
+"""The beginning of the reason of every stop. A stop without a `writer` is recognised by it, so it must not change.
 
 The stops of `--from` and `--planned` have it too, although it names `--at`.
 """
@@ -44,7 +44,10 @@ class StoredHold:
 
     @property
     def is_stop(self) -> bool:
-        """Whether it is the hold of a `recover` that stops the cluster. An older command's stop has only the reason."""
+        """Whether it is the hold of a `recover` that stops the cluster.
+
+        A stop has only its reason if one of its fields is invalid, or if release 0.3.0 or older has stored it.
+        """
         return self.hold is not None and (bool(self.writer) or self.hold.why.startswith(STOP_REASON))
 
     def has_held_for(self, record: GenerationRecord) -> bool:

@@ -87,7 +87,7 @@ def test_either_the_colleague_or_the_command_wins_and_the_other_is_told(state, c
     assert winners == {"colleague", "command"}
 
 
-def test_a_released_hold_off_is_noticed_and_the_later_writes_are_named():
+def test_an_overwritten_hold_is_noticed_and_the_later_writes_are_named():
     resumed = [(world, ended) for world, ended in at_each_request(release_by_hand) if world.has_resumed]
     assert 0 not in [ended for _, ended in resumed]
     ((world, ended),) = [(world, ended) for world, ended in resumed if world.written]
@@ -162,12 +162,13 @@ def test_an_undo_that_fails_ends_with_the_command_that_brings_the_cluster_back()
     assert (hold(world, "off"), world.stopping, world.written) == (0, False, [])
 
 
-def test_the_stop_of_a_released_recover_ends_with_a_warning(capsys):
+def test_a_stored_stop_without_a_writer_blocks_another_stop_until_hold_off(capsys):
     world = World()
     why = "`recover --at` stops the cluster. If that command no longer runs, `hold off` brings the cluster back"
-    world.aws.put(Hold("alice", why, NOW - timedelta(hours=1), 1))
+    world.aws.put(Hold("alice", why, NOW - timedelta(hours=1)))
+    assert "another `recover` runs, or was killed" in outcome(recover_living, world)
     assert (hold(world, "off"), world.held) == (0, None)
-    assert "MAKE SURE THAT IT HAS EXITED" in capsys.readouterr().err
+    assert "cancelled" not in capsys.readouterr().err, "its command may have written a record"
 
 
 def test_a_hold_that_cannot_be_read_is_overwritten_with_a_warning(capsys):

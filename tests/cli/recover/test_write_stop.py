@@ -102,7 +102,7 @@ def test_a_confirmed_stop_is_not_skipped() -> None:
     assert steps(world) == ["snapshot"]
 
 
-@pytest.mark.parametrize("changes", [{"voters": (A,)}, {"obeying": (B,)}], ids=["one voter", "an older agent"])
+@pytest.mark.parametrize("changes", [{"voters": (A,)}, {"obeying": (B,)}], ids=["one voter", "an agent is down"])
 def test_a_lasting_quorum_is_held_until_it_is_fenced(changes: Any, capsys: pytest.CaptureFixture[str]) -> None:
     world = World(**changes)
     assert recover_living(world) == 0

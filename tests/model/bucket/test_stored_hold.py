@@ -27,7 +27,7 @@ def test_an_invalid_or_released_hold_decides_nothing(change):
     assert StoredHold.from_json(json.dumps(json.loads(DECIDED.to_json()) | change), "etag").decided is None
 
 
-def test_a_stop_has_a_writer_or_the_reason_of_a_released_command():
+def test_a_stop_has_a_writer_or_only_its_reason():
     holds = (DECIDED, StoredHold(replace(HOLD, why=STOP_REASON)), StoredHold(HOLD), RELEASED)
     assert [each.is_stop for each in holds] == [True, True, False, False]
 

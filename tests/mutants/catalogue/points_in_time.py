@@ -82,7 +82,7 @@ MUTANTS = (
     ),
     Mutant(
         "released-with-a-quorum",
-        "An older leader's agent disarms the alarm, and the replaced cluster takes puts again.",
+        "A leader's agent that has not read the record disarms the alarm, and the replaced cluster takes puts again.",
         COMMAND,
         skips("WriteStopper.stop_and_write", "await_fencing"),
     ),
@@ -93,7 +93,7 @@ MUTANTS = (
         returns("_is_unwritten", "False"),
     ),
     Mutant(
-        "a-released-hold-off-is-missed",
+        "an-overwritten-hold-is-missed",
         "The command reports success, although the old cluster has later writes.",
         DECISION,
         returns("StoredHold.has_held_for", "True"),

@@ -166,8 +166,8 @@ def hold_on(process: Process, effect: Effect) -> object:
     return stall(process, effect, partial(hold, process.sites, "on", "--why", "maintenance"))
 
 
-def released_hold_off(process: Process, effect: Effect) -> object:
-    """Up to release 0.3.0, `hold off` overwrites any hold."""
+def overwritten_hold(process: Process, effect: Effect) -> object:
+    """A `hold off` that cannot read the hold overwrites it, whatever it is."""
     return stall(process, effect, process.sites.old.release)
 
 
@@ -180,7 +180,7 @@ def hold(sites: Sites, *words: str) -> Process:
 
 
 FAILURES = (kill, ctrl_c, lost_request, lost_reply, closed_connection, lost_network, expired_credentials, denial)
-COLLEAGUES = (hold_off, hold_on, released_hold_off, second_run)
+COLLEAGUES = (hold_off, hold_on, overwritten_hold, second_run)
 
 
 # ---- the truth

@@ -102,7 +102,7 @@ def test_a_cluster_that_goes_on_releasing_locks_is_brought_back() -> None:
     assert_undone(files.world)
 
 
-def test_the_hold_names_its_command_and_begins_as_an_older_command_expects() -> None:
+def test_the_hold_names_its_command_and_begins_like_every_stop() -> None:
     seen = list[str]()
     files = FakeLockDatabases(while_merging=lambda world: seen.append(world.held.why if world.held else ""))
     assert files.from_snapshot(living(), CERTAIN, LOCKS) == 0

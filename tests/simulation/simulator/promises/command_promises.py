@@ -12,8 +12,8 @@ replaced cluster may also take writes until its agents fence it, unless the plan
 6. `restart` stops only the etcd process that a recent request names, and never a leader or one of two voters.
 7. `replace` ends no disk that the quorum needs.
 
-A colleague's `hold on` or `hold off` excuses nothing. Up to release 0.3.0 they overwrite the hold unconditionally, as
-`Sim.hold` and `Sim.release` do. A stopped cluster may then take writes, but the command must not exit with 0.
+A colleague's `hold on` or `hold off` excuses nothing. If they cannot read the hold, they overwrite it unconditionally,
+as `Sim.hold` and `Sim.release` do. A stopped cluster may then take writes, but the command must not exit with 0.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ class CommandPromises:
         self.stopping: set[GenerationNumber | None] = set()  # that a hold of `recover --at` has named
         self._replaced: list[Lineage] = []  # all that began before the last ordered generation
         self._source: Entry | None = None  # of that generation
-        self._overwritten_at: datetime | None = None  # the hold, by an older release
+        self._overwritten_at: datetime | None = None  # the hold, without a compare-and-swap
 
     def given_up(self) -> set[Entry]:
         """Return the acknowledged writes that the last source which an operator named does not have."""

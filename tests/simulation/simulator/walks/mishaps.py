@@ -177,7 +177,7 @@ class Mishaps(OperatorFaults):
     def _change_the_hold(self) -> None:
         line = self.random.choice(HOLD_COMMANDS)
         if self.random.random() < 0.25:
-            self._note(COLLEAGUE, " with an older release")
+            self._note(COLLEAGUE, " by overwriting it")
             self.sim.release() if line == "hold off" else self.sim.hold()
         else:
             self._note(COLLEAGUE, f" with `{line.partition(' --')[0]}`")
