@@ -65,8 +65,8 @@ def test_what_a_new_generation_ends_or_does_not_need_is_no_obstacle(view: AgentV
 
 
 def test_the_agents_are_asked_only_while_the_cluster_has_a_leader() -> None:
-    found = with_agents(living(), lambda _: AgentAnswer(AgentState.RUNNING, replace(VIEW, always_fences=True))).agents
-    assert found[A] == AgentCondition(always_fences=True)
+    found = with_agents(living(), lambda _: AgentAnswer(AgentState.RUNNING, VIEW)).agents
+    assert found[A] == AgentCondition()
     assert isinstance(found[B], Unknown), "another instance's agent answered at its address"
     assert with_agents(NO_DATA, lambda _: pytest.fail("asked")).agents == {}
 

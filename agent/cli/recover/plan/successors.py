@@ -9,7 +9,7 @@ disk space, quota and login, and that the operator's AWS credentials last. An *o
 - An etcd that is newer than the supported lines must not come in with a first cluster, or in place of a living one.
 
 `facts.installations` has what each agent says of its own etcd, disk and login. An agent that is missing there has not
-been reached, or is too old to say. `backup` is the inspection of the source, and `access` is from this command's
+been reached, or has not said it. `backup` is the inspection of the source, and `access` is from this command's
 settings. A planned move that is still *ahead* (`is_move_ahead`) has yet to stop and fence the old site.
 """
 
@@ -284,7 +284,7 @@ def _doubts(facts: RecoveryReport, members: Sequence[InstanceId], needed: str, a
     if untold := ", ".join(name for name in members if name not in known):
         yield (
             f"the restore tool, disk space, quota and login of {untold} are unchecked: their agents cannot be asked, "
-            "or are of release 0.3.0 or older, which omits them. Run `doctor` there first"
+            "or have not described them. Run `doctor` there first"
         )
     yield from _by_instances({name: list(_doubts_about(installation, access)) for name, installation in known.items()})
 

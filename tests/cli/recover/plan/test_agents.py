@@ -18,9 +18,9 @@ from tests.kit.examples.cluster import SILENT, A, B, C, D, Example
 from tests.kit.examples.points import POINT, living, seeing_too
 
 ALARM = ("memberID:12 alarm:CORRUPT ",)
-NEW, OLD = AgentCondition(always_fences=True), AgentCondition()
+FOLLOWS = AgentCondition()
 DOWN = AgentCondition(Obstacle("the agent does not run", "start it"))
-CANNOT_START = replace(NEW, obstacle=Obstacle("TLS fails", "replace those files", fences=True))
+CANNOT_START = replace(FOLLOWS, obstacle=Obstacle("TLS fails", "replace those files", fences=True))
 AT = Source.of_point(POINT)
 
 
@@ -42,43 +42,40 @@ def warnings(report: RecoveryReport) -> str:
 
 
 @pytest.mark.parametrize("source", [AT, Source.of_snapshot(cluster.manifest()), EMPTY])
-@pytest.mark.parametrize("others", [OLD, SILENT])
-def test_a_corrupt_cluster_is_refused_unless_most_agents_are_known_to_follow(
-    source: Source, others: AgentCondition | Unknown
-) -> None:
-    why = refusal(with_agents(NEW, others, others, errors=ALARM), source)
+def test_a_corrupt_cluster_is_refused_if_most_agents_do_not_run(source: Source) -> None:
+    why = refusal(with_agents(FOLLOWS, DOWN, DOWN, errors=ALARM), source)
     assert why.startswith(f"nothing was changed, because the agents would not stop the old cluster: on {B}, {C}, ")
-    assert "`etcd-asg-agent etcdctl alarm disarm`" in why
 
 
-def test_a_corrupt_cluster_is_replaced_if_they_do() -> None:
-    said = warnings(with_agents(NEW, NEW, OLD, errors=ALARM))
-    assert f"on {C}, an older agent does nothing under a CORRUPT alarm" in said
+@pytest.mark.parametrize("others", [FOLLOWS, SILENT], ids=["they follow", "they cannot be asked"])
+def test_a_corrupt_alarm_is_no_obstacle(others: AgentCondition | Unknown) -> None:
+    said = warnings(with_agents(FOLLOWS, others, others, errors=ALARM))
+    assert "follow the record" not in said
     assert "from before the members' data diverged" in said
 
 
 def test_agents_that_do_not_run_are_named() -> None:
-    assert f"on {A}, {B}, the agent does not run (start it)" in refusal(with_agents(DOWN, DOWN, NEW))
-    assert f"on {A}, the agent does not run (start it)" in warnings(with_agents(DOWN, OLD, NEW))
-    assert "does not run" in refusal(seeing_too(with_agents(DOWN, DOWN, NEW), membership=SILENT), EMPTY)
+    assert f"on {A}, {B}, the agent does not run (start it)" in refusal(with_agents(DOWN, DOWN, FOLLOWS))
+    assert f"on {A}, the agent does not run (start it)" in warnings(with_agents(DOWN, FOLLOWS, FOLLOWS))
+    assert "does not run" in refusal(seeing_too(with_agents(DOWN, DOWN, FOLLOWS), membership=SILENT), EMPTY)
 
 
 @pytest.mark.parametrize("formed", [None, Unknown(UnknownReason.MALFORMED)])
 def test_the_agents_count_also_if_the_cluster_id_is_not_recorded(formed: Unknown | None) -> None:
-    assert "does not run" in refusal(seeing_too(with_agents(DOWN, DOWN, NEW), formed=formed), EMPTY)
+    assert "does not run" in refusal(seeing_too(with_agents(DOWN, DOWN, FOLLOWS), formed=formed), EMPTY)
 
 
 def test_another_cluster_id_counts_only_if_a_later_generation_has_lost_its_record() -> None:
-    report = with_agents(DOWN, DOWN, NEW, cluster_id=cluster.OTHER_CLUSTER)
+    report = with_agents(DOWN, DOWN, FOLLOWS, cluster_id=cluster.OTHER_CLUSTER)
     assert not isinstance(plan_recovery(report, EMPTY, (), None), Refusal)
     later = replace(report, listed=(cluster.a_snapshot(cluster.snapshot_name(generation=2)),))
     assert "does not run" in refusal(later, EMPTY)
 
 
 def test_a_generation_that_could_not_start_is_refused() -> None:
-    assert "would not start the next generation" in refusal(with_agents(DOWN, CANNOT_START, NEW))
-    assert "would not start the next" in refusal(with_agents(NEW, NEW, NEW, version="3.5.2"))
-    assert "would not stop the old" in refusal(with_agents(OLD, OLD, OLD, version="3.5.2"))
+    assert "would not start the next generation" in refusal(with_agents(DOWN, CANNOT_START, FOLLOWS))
+    assert "would not start the next" in refusal(with_agents(FOLLOWS, FOLLOWS, FOLLOWS, version="3.5.2"))
+    assert "would not start the next" in refusal(with_agents(SILENT, SILENT, SILENT, version="3.5.2"))
 
 
 def test_a_cluster_without_a_leader_is_never_refused_for_its_agents() -> None:
@@ -86,8 +83,8 @@ def test_a_cluster_without_a_leader_is_never_refused_for_its_agents() -> None:
 
 
 def test_agents_that_cannot_be_asked_only_give_a_warning() -> None:
-    assert f"the agents of {B}, {C} cannot be asked" in warnings(with_agents(NEW, SILENT, SILENT))
-    assert "cannot be asked" not in warnings(with_agents(NEW, OLD, OLD))
+    assert f"the agents of {B}, {C} cannot be asked" in warnings(with_agents(FOLLOWS, SILENT, SILENT))
+    assert "cannot be asked" not in warnings(with_agents(FOLLOWS, FOLLOWS, FOLLOWS))
 
 
 @pytest.mark.parametrize(("value", "holds"), [("true", True), ("adopt", False)])
@@ -141,7 +138,7 @@ def test_a_new_quorum_that_leaves_the_old_one_is_a_warning() -> None:
 
 
 def test_only_an_excluded_instance_whose_agent_may_not_follow_must_be_stopped() -> None:
-    report = with_agents(NEW, DOWN, SILENT)
+    report = with_agents(FOLLOWS, DOWN, SILENT)
     assert advice_on_excluded(report, (A,)) == ()
     assert advice_on_excluded(report, (A, B, C))[0].startswith(f"stop or terminate {B} and {C}: ")
 

@@ -121,11 +121,11 @@ def test_a_finished_handover_needs_no_exclusion():
     assert planned(other_head=ADOPTION, other_handover=replace(CLOSED, generation=2)).generation == 2
 
 
-def test_an_entry_about_a_handover_that_is_hard_to_follow_is_named():
+def test_an_entry_about_a_handover_that_cannot_be_followed_is_refused():
     def after(number):
         return planned(exclude=STOPPED, other_handover=GARBAGE, handover_number=number)
 
-    assert ["release 0.2.0" in said(after(each)) for each in (999_998, 999_999, MAX_UINT64 - 1)] == [False, True, True]
+    assert after(MAX_UINT64 - 1).generation == 2
     assert f"generations/handover/{MAX_UINT64}.json" in after(MAX_UINT64).why
 
 

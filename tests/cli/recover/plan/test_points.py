@@ -69,22 +69,22 @@ def test_a_time_is_shown_beside_the_state_that_it_selects() -> None:
     assert "written in the 3 min until now" in at_noon
 
 
-NEW, OLD = AgentCondition(always_fences=True), AgentCondition()
-BLIND = replace(NEW, obstacle=Obstacle("the agent cannot read the bucket", "see `status`"))
+FOLLOWS = AgentCondition()
+BLIND = replace(FOLLOWS, obstacle=Obstacle("the agent cannot read the bucket", "see `status`"))
 
 
 def test_a_cluster_with_working_agents_gets_no_warning() -> None:
-    assert planned(replace(living(), agents=dict.fromkeys((A, B, C), NEW))).warnings == ()
+    assert planned(replace(living(), agents=dict.fromkeys((A, B, C), FOLLOWS))).warnings == ()
 
 
-@pytest.mark.parametrize("agent", [OLD, BLIND, TIMEOUT], ids=["older", "without the bucket", "not asked"])
+@pytest.mark.parametrize("agent", [BLIND, TIMEOUT], ids=["without the bucket", "not asked"])
 def test_an_agent_that_may_leave_the_leader_its_quorum_is_named(agent: AgentCondition | Unknown) -> None:
-    text = said(replace(living(), agents={A: NEW, B: NEW, C: agent}))
+    text = said(replace(living(), agents={A: FOLLOWS, B: FOLLOWS, C: agent}))
     assert f"the agents of {C} are not known to stop their members" in text
 
 
 def test_a_single_voter_takes_deletes_unless_it_has_a_corrupt_alarm() -> None:
-    alone = replace(seeing_too(living(), membership=cluster.membership(cluster.voter(A))), agents={A: NEW})
+    alone = replace(seeing_too(living(), membership=cluster.membership(cluster.voter(A))), agents={A: FOLLOWS})
     assert "a single voter refuses puts" in said(alone)
     assert "changes to users and roles until it is replaced" in said(alone)
     corrupt = replace(cluster.status(A), errors=("memberID:1 alarm:CORRUPT",))

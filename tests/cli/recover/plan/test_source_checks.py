@@ -26,7 +26,7 @@ LOST, LIVING = RecoveryPlan(FIRST_GENERATION), RecoveryPlan(FIRST_GENERATION, ri
 def check_backup(
     plan: RecoveryPlan, found: BackupInspection, quota_bytes: int, access: Access
 ) -> RecoveryPlan | Refusal:
-    """Check it for released agents, for which the command's settings stand in."""
+    """Check it for agents that describe no installation, so that the command's settings stand in."""
     facts = replace(living(), policy=replace(living().policy, quota_bytes=quota_bytes))
     said = check_successors(plan, facts, LATEST, found, access)
     if isinstance(said, Refusal):

@@ -92,9 +92,9 @@ def test_old_data_that_cannot_move_refuses_even_an_empty_start(bump):
 @pytest.mark.parametrize(
     "other",
     [AgentCondition(), AgentCondition(installation=FIT), Unknown(UnknownReason.UNREACHABLE)],
-    ids=["0.3.0", "0.6.0, which does not look", "unreachable"],
+    ids=["undescribed", "fit", "unreachable"],
 )
-def test_an_older_or_unreachable_agent_is_taken_to_start(other):
+def test_an_agent_without_a_known_obstacle_is_taken_to_start(other):
     mounted = AgentCondition(installation=replace(FIT, problem="data is a mount point", stops_any_start=True))
     outcome = checked(replace(living(), agents={A: mounted, B: other, C: other}), LATEST)
     assert not isinstance(outcome, Refusal)
@@ -112,7 +112,7 @@ def test_what_is_unknown_is_a_warning(way):
     site = new_site(None, None, replace(FIT, free_bytes=None), way=way)
     text = text_of(checked(site, MOVED, access=Access(kms_key_id="alias/other")))
     assert f"login of {A}, {B} are unchecked" in text
-    assert "release 0.3.0 or older" in text
+    assert "Run `doctor` there first" in text
     assert f"on {C}, the agent could not check the disk space" in text
     assert f"on {C}, storage.kms_key_id is not alias/other" in text
     assert stops_a_cluster(planned(site, MOVED)) is (way is OldSiteIs.STOPPED)

@@ -73,7 +73,7 @@ def test_the_records_have_the_reported_generation_and_the_voters_that_answer() -
     assert generation_at(old.taken_at, (record(A), written)) == 3, "`recover --at` must not take an older generation"
 
 
-def test_the_report_of_a_released_agent_names_the_generation() -> None:
+def test_a_report_without_a_cluster_id_names_the_generation() -> None:
     assert planned(facts(filed(A, "intact", generation=2))).record.generation == 2
 
 
