@@ -9,7 +9,10 @@ from pathlib import Path
 import pytest
 
 from agent.cli.recover.plan.access_changes import Replaced
+from agent.cli.recover.plan.agents import advice_on_excluded
+from agent.cli.recover.plan.choice import Refusal, plan_recovery
 from agent.cli.recover.plan.report import AgentCondition, RecoveryReport
+from agent.cli.recover.plan.source import Source
 from agent.cli.recover.replaced_cluster import CHEAP_BYTES, AccountReader, condition_of, with_agents, with_rescues
 from agent.etcd.files.empty_database import empty_snapshot
 from agent.model.bucket.snapshot import BackupInspection
@@ -22,8 +25,8 @@ from agent.model.known import Unknown
 from agent.summary.intake.outages import BUCKET, EC2
 from agent.summary.values import Activity, AgentState
 from agent.summary.views import AgentAnswer, AgentView, Outage, TlsView
-from tests.kit.examples.cluster import NOW, A, B, C, client, manifest
-from tests.kit.examples.points import living, seeing_too
+from tests.kit.examples.cluster import IPS, NOW, A, B, C, client, manifest
+from tests.kit.examples.points import POINT, living, seeing_too
 from tests.kit.examples.recovery import ALIVE, EMPTY_BUCKET, NO_DATA, SURVIVOR
 from tests.kit.recover.desk import FILE_IN_S3, Desk
 
@@ -71,6 +74,42 @@ def test_the_agents_are_asked_only_while_the_cluster_has_a_leader() -> None:
     assert with_agents(NO_DATA, lambda _: pytest.fail("asked")).agents == {}
 
 
+def asked(state: AgentState, *instances: str) -> RecoveryReport:
+    """Return the report on a living cluster whose agents run, except for these, which are in this state."""
+    answers = {IPS[name]: AgentAnswer(AgentState.RUNNING, replace(VIEW, instance=name)) for name in (A, B, C)}
+    answers |= {IPS[name]: AgentAnswer(state) for name in instances}
+    return with_agents(living(), answers.__getitem__)
+
+
+DOWN_OR_OLDER = pytest.mark.parametrize(
+    ("state", "said"),
+    [
+        (AgentState.DOWN, "the agent does not run (start it)"),
+        (AgentState.OLDER, "the agent is older than 0.7.0 (upgrade it to 0.7.0 first)"),
+    ],
+    ids=["down", "older"],
+)
+
+
+@DOWN_OR_OLDER
+def test_a_majority_of_agents_that_are_down_or_older_refuses_the_plan(state: AgentState, said: str) -> None:
+    refusal = plan_recovery(asked(state, B, C), Source.of_point(POINT), (), None)
+    assert isinstance(refusal, Refusal)
+    assert f"may not stop the old cluster: on {B}, {C}, {said}" in refusal.why
+
+
+@DOWN_OR_OLDER
+def test_one_agent_that_is_down_or_older_is_relied_on_for_nothing(state: AgentState, said: str) -> None:
+    report = asked(state, C)
+    plan = plan_recovery(report, Source.of_point(POINT), (), None)
+    assert not isinstance(plan, Refusal)
+
+    warnings = "\n".join(plan.warnings)
+    assert f"on {C}, {said}" in warnings
+    assert f"the agents of {C} are not known to stop their members" in warnings
+    assert advice_on_excluded(report, (B, C))[0].startswith(f"stop or terminate {C}: ")
+
+
 @pytest.mark.parametrize(
     ("entry", "advised", "is_of", "fails"),
     [
@@ -84,7 +123,11 @@ def test_only_its_own_alert_shows_that_a_rescue_fails(entry: str | None, advised
     activity = Activity("CallHuman", "why", entry, "what to do", (run(f"etcd-asg-agent recover --exclude {advised}"),))
     answer = AgentAnswer(AgentState.RUNNING, replace(VIEW, instance=is_of, activity=activity))
     assert with_rescues(SURVIVOR, lambda _: answer, (A,)).failing_rescues == ({A} if fails else set())
-    assert not with_rescues(SURVIVOR, lambda _: AgentAnswer(AgentState.UNKNOWN), (A,)).failing_rescues
+
+
+@pytest.mark.parametrize("state", [AgentState.UNKNOWN, AgentState.DOWN, AgentState.OLDER])
+def test_an_agent_without_a_view_shows_no_failing_rescue(state: AgentState) -> None:
+    assert not with_rescues(SURVIVOR, lambda _: AgentAnswer(state), (A,)).failing_rescues
 
 
 def read(report: RecoveryReport, database: Path, *, streams: bool) -> Replaced | None:
