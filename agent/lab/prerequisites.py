@@ -7,7 +7,7 @@ from importlib.util import find_spec
 
 from agent.lab.spec import LabError
 
-LIBRARIES = ("moto", "flask", "flask_cors", "dns")
+LIBRARIES = ("moto", "flask", "flask_cors", "dns", "tomli_w")
 
 
 def require_prerequisites(platform: str = sys.platform) -> None:

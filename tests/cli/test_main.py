@@ -16,6 +16,7 @@ from typing import NamedTuple
 import pytest
 
 from agent.cli.main import COMMANDS, OTHER_WORDS, main, parser_for
+from agent.lab.prerequisites import LIBRARIES
 from tests.render_docs.commands import all_commands
 
 
@@ -244,6 +245,13 @@ def test_the_agent_starts_without_the_modules_of_other_commands() -> None:
     loaded, _ = loaded_by("import agent.daemon.run; main(['run', '--help'])")
     assert "agent.loop.rounds" in loaded
     assert not loaded & needless
+
+
+def test_completion_needs_no_library_of_the_lab() -> None:
+    """The packages lack those, and the completion script still lists the lab's options."""
+    loaded, output = loaded_by("main(['completion', 'bash'])")
+    assert "--state-dir" in output
+    assert not loaded & set(LIBRARIES)
 
 
 SLOW_LIBRARIES = {"boto3", "botocore", "cryptography", "grpc", "prometheus_client", "tenacity"}

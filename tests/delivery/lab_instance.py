@@ -6,9 +6,10 @@ import json
 import tomllib
 from pathlib import Path
 
+import tomli_w
+
 from agent.lab.client import Instance, Lab
 from agent.lab.spec import IMDS_PORT, REGION
-from agent.lab.toml import render
 from tests.delivery.booted import Booted
 from tests.delivery.units import AGENT, ETCD
 from tests.kit.manual.pages import Block
@@ -29,7 +30,7 @@ def configure(root: Path, lab: Lab, instance: Instance, **etcd: int) -> None:
     """What user data would write on this instance, and the way to the emulated AWS."""
     sections = tomllib.loads((instance.folder / "config.toml").read_text())
     sections["etcd"] = etcd
-    (root / "etc/etcd-asg-agent/config.toml").write_text(render(sections))
+    (root / "etc/etcd-asg-agent/config.toml").write_text(tomli_w.dumps(sections))
     drop_in = root / f"etc/systemd/system/{AGENT}.d/lab.conf"
     drop_in.parent.mkdir(exist_ok=True)
     drop_in.write_text(DROP_IN.format(region=REGION, endpoint=lab.endpoint, address=instance.address, port=IMDS_PORT))

@@ -14,10 +14,10 @@ from pathlib import Path
 from string import Template
 
 import pytest
+import tomli_w
 
 from agent.lab.client import Instance, Lab
 from agent.lab.spec import ACCOUNT, IMDS_PORT, REGION, LabSpec
-from agent.lab.toml import render
 from tests.delivery.booted import Booted, booted, layered
 from tests.delivery.lab_instance import TO_THE_LAB, identity_on, serves, way_to
 from tests.delivery.marks import ON_THE_IMAGE
@@ -67,7 +67,7 @@ class Fleet:
         machine = self.machines[instance.id] = cleanup.enter_context(booted(root, f"etcd-{instance.id}"))
 
         settings = tomllib.loads((instance.folder / "config.toml").read_text()) | {"etcd": {}}
-        values = {"config_toml": render(settings), "account": ACCOUNT, "boot_script": "", "data_volume": "none"}
+        values = {"config_toml": tomli_w.dumps(settings), "account": ACCOUNT, "boot_script": "", "data_volume": "none"}
         machine.run("sh", "-c", Template(USER_DATA.read_text()).substitute(values))
 
     def systems(self) -> list[str]:

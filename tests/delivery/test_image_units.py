@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+import tomli_w
 
 from agent.lab.client import Lab
-from agent.lab.toml import render
 from tests.delivery.booted import Booted, booted, group_of_one, layered
 from tests.delivery.lab_instance import configure, pid, serves
 from tests.delivery.marks import ON_THE_IMAGE
@@ -58,7 +58,9 @@ def launched(debian: Debian, lab: Lab, tmp_path_factory: pytest.TempPathFactory)
     with layered(debian.image, tmp_path_factory.mktemp("image")) as root:
         configure(root, lab, lab.instances()[0])
         settings, etcd = root / "etc/etcd-asg-agent/config.toml", root / "usr/local/bin/etcd"
-        settings.write_text(render(tomllib.loads(settings.read_text()) | {"snapshots": {"archive_interval": "5s"}}))
+        settings.write_text(
+            tomli_w.dumps(tomllib.loads(settings.read_text()) | {"snapshots": {"archive_interval": "5s"}})
+        )
         etcd.rename(etcd.with_name("real-etcd"))
         etcd.write_text(NOTES_ITS_SCORE)
         etcd.chmod(0o755)

@@ -19,11 +19,11 @@ from string import Template
 from typing import Any
 
 import pytest
+import tomli_w
 
 from agent.lab.aws.foundation import grant
 from agent.lab.client import Instance, Lab
 from agent.lab.spec import ACCOUNT, IMDS_PORT, REGION, LabSpec
-from agent.lab.toml import render
 from packer.image.data_volume import LABEL
 from tests.delivery.booted import Booted, booted, layered
 from tests.delivery.lab_instance import IN_A_CONTAINER, TO_THE_LAB, identity_on, serves
@@ -81,7 +81,7 @@ class Site:
 
     def settings(self, instance: Instance, kept: bool = True) -> str:
         sections = tomllib.loads((instance.folder / "config.toml").read_text())
-        return render(sections | {"etcd": QUICK["etcd"], "volumes": {"kept": kept}})
+        return tomli_w.dumps(sections | {"etcd": QUICK["etcd"], "volumes": {"kept": kept}})
 
     def image(self, instance: Instance) -> Path:
         """Return a new root disk whose units reach the emulated AWS, and wait less."""

@@ -56,7 +56,7 @@ def test_by_password_once_every_agent_has_the_right_one(make_lab: MakeLab, tmp_p
     odd = lab.instances()[-1]
     config, secret = (odd.folder / "config.toml").read_text(), str(tmp_path / "secret")
     with members.as_user("root", "secret"), Writer(lab, timeout_s=PATIENT_S) as writer:
-        restart_with(lab, odd, re.sub(r'(?m)^"(user|password_file)" = .*$', "", config))
+        restart_with(lab, odd, re.sub(r"(?m)^(user|password_file) = .*$", "", config))
         missing = auth(lab, "enable", "--yes")
         assert missing.returncode == 1
         assert f"problem: {odd.id}: it has neither a certificate nor a password" in missing.stdout

@@ -6,8 +6,8 @@ import tomllib
 from pathlib import Path
 
 import pytest
+import tomli_w
 
-from agent.lab.toml import render
 from tests.kit.lab.harness import etcd_processes, restart_agents, the_leader, wait_whole
 from tests.kit.load import Writer
 from tests.kit.manual.pages import joined, runs
@@ -28,7 +28,7 @@ def test_a_restart_applies_new_settings_and_loses_no_acknowledged_write(make_pro
             file = each.folder / "config.toml"
             settings = tomllib.loads(file.read_text())
             settings["etcd"]["extra"] = {"max-txn-ops": value}
-            file.write_text(render(settings))
+            file.write_text(tomli_w.dumps(settings))
         restart_agents(lab)
         prod.wait_healthy()
 

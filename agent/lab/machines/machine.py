@@ -23,7 +23,6 @@ from agent.lab.aws.imds.server import Metadata
 from agent.lab.machines import processes
 from agent.lab.machines.volume_units import Devices, Step, VolumeUnits
 from agent.lab.spec import IMDS_PORT, REGION, LabSpec
-from agent.lab.toml import render
 from agent.model.addresses import url_host, url_of
 from agent.tls.certificate_sets import STATE_DIRECTORY
 
@@ -81,9 +80,11 @@ class Machine:
 
     def power_on(self, now: float) -> None:
         """Boot the machine. The agent starts after the boot delay."""
+        import tomli_w  # late: `completion` and `lab --help` import this module, also without the lab's libraries
+
         self.disk.mkdir(parents=True, exist_ok=True)
         settings = self.configuration()
-        self.config.write_text(render(settings))
+        self.config.write_text(tomli_w.dumps(settings))
         self.powered, self.frozen, self.agent_held = True, False, False
         self.start_at = now + self.spec.pace.boot_s
         self.units = None

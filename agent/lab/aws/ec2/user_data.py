@@ -9,14 +9,14 @@ import tomllib
 from collections.abc import Mapping
 from typing import Any
 
-from agent.lab.toml import render
+import tomli_w
 
 WRITES_CONFIG = re.compile(r"^cat >/etc/etcd-asg-agent/config\.toml <<'(\w+)'\n(.*?)^\1$", re.DOTALL | re.MULTILINE)
 
 
 def user_data_with(settings: Mapping[str, Mapping[str, Any]]) -> str:
     """Return user data that writes these settings, in the Base64 that a launch template takes."""
-    script = f"#!/bin/sh\ncat >/etc/etcd-asg-agent/config.toml <<'END'\n{render(settings)}END\n"
+    script = f"#!/bin/sh\ncat >/etc/etcd-asg-agent/config.toml <<'END'\n{tomli_w.dumps(settings)}END\n"
     return base64.b64encode(script.encode()).decode()
 
 
