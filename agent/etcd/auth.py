@@ -9,8 +9,8 @@ from `Tokens.metadata`. If the call fails, `Tokens.renew` logs in, and says whet
 - A learner accepts tokens but issues none, so it is sent a token from another member.
 - A token names the raft index at which it was issued, and etcd waits until it has applied that index. A token from an
   earlier cluster may name an index that the new cluster has not reached, and then blocks each call. So a token is
-  dropped when its member falls silent, or another cluster answers at its endpoint. A restore normally prevents that
-  block by raising the raft index, but not if most initial members run older agents.
+  dropped when its member falls silent, or another cluster answers at its endpoint. A restore prevents that block by
+  raising the raft index, but a cluster that begins empty or was adopted has a low one.
 - The password is read from its file on each use and never kept.
 - A wrong password is a local fault, not a cluster failure. It is retried only after a pause, because each attempt costs
   etcd 0.1 s of CPU (bcrypt).

@@ -95,8 +95,8 @@ def restore_source(
 ) -> None:
     """Turn a generation's source snapshot into an initial member's data directory, for this etcd binary.
 
-    The raft log begins at `raft_index`, or where the tool puts it if that is 0. Everything else is as in
-    `restore_in_place`: the snapshot's file is moved, and it stays as it is if the tool or a check fails.
+    The raft log begins at `raft_index`. Everything else is as in `restore_in_place`: the snapshot's file is moved, and
+    it stays as it is if the tool or a check fails.
     """
     tool = restore_tool(binary)
 

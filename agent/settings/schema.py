@@ -358,8 +358,7 @@ class Timing:
     founding_grace: timedelta = setting(
         _duration("1s", "1h"),
         timedelta(minutes=2),
-        "how long to wait for reports from all instances before a majority forms the first cluster, "
-        "and for the claims of a recovery's initial members",
+        "how long to wait for reports from all instances before a majority forms the first cluster",
     )
     report_interval: timedelta = setting(
         _duration("500ms", "5m"),

@@ -118,7 +118,7 @@ class Worker:
         disk.stamp(Identity(CLUSTER, instance, FIRST, Stage.STARTING, nonce, where), prepare=True)
         tasks.run(FetchSource(manifest), lambda _: None)
         seed = SourceSnapshot(manifest.name.manifest_key, manifest.name.revision, manifest.sha256, "snapshot")
-        tasks.run(RestoreSource(seed, nonce, instance, where, token, ((instance, where),)), lambda _: None)
+        tasks.run(RestoreSource(seed, nonce, instance, where, token, ((instance, where),), 10**15), lambda _: None)
         disk.put_in_place(nonce)
 
 

@@ -97,7 +97,7 @@ class Simulated:
         assert data.applied is not None
         self._sim.contents["ab"], self._sim.alarmed["ab"] = data.applied, frozenset()
         source = SourceSnapshot("", data.applied.revision, "ab", "operator")
-        task = RestoreSource(source, nonce, ME, self.peer_url, "restored", ((ME, self.peer_url),))
+        task = RestoreSource(source, nonce, ME, self.peer_url, "restored", ((ME, self.peer_url),), 10**15)
         self._machine.restored[nonce] = task
 
     def kept(self) -> int:

@@ -47,7 +47,7 @@ RESCUE = told.rescue_of(told.data_report(A, B, C))
 RESCUED = told.a_lost_three(A).seeing(work=TaskEnded(TakeSnapshot(FIRST_GENERATION), NOW, NOW, manifest=RESCUE))
 SAVED = told.a_lost_three(A).seeing(process=EtcdStopped(), lifecycle_target="Terminated", manifest=RESCUE)
 VERIFIED = told.all_terminated().seeing(disk=Disk(None, Data.ABSENT, seeds=frozenset({told.manifest().sha256})))
-CLAIMED = told.with_its_claim().seeing(claims=told.claims_of(A, B), formed=None)
+RESTORE = RestoreSource(told.seed(RESCUE), told.NONCE, A, peer(A), "token", (), told.next_record().start_index)
 FULL = Alarm(MEMBERS[A], AlarmKind.NOSPACE)
 STOP_WRITES = Hold("ops", "a recovery", NOW, stops_generation=FIRST_GENERATION)
 STALLED = {MEMBERS[C]: Standstill(900, LONG_AGO, (peer(C),))}
@@ -81,9 +81,8 @@ def with_two_copies():
 ALLOWED: dict[str, tuple[do.Action, Example]] = {
     "first generation": (do.CreateGeneration(told.record(A, B, C)), told.before_the_first_generation()),
     "claim": (do.WriteClaim(FIRST_GENERATION, told.claim(A)), told.ready_to_claim()),
-    "claim of another": (do.WriteClaim(FIRST_GENERATION, replace(told.claim(C, told.NONCE), raised=True)), CLAIMED),
     "start as new": (do.StartEtcd(NEW), told.with_its_claim()),
-    "restore": (do.BeginTask(RestoreSource(told.seed(RESCUE), told.NONCE, A, peer(A), "token", ())), CLAIMED),
+    "restore": (do.BeginTask(RESTORE), told.ready_to_restore()),
     "put in place": (do.PutInPlace(told.OLD_NONCE), told.with_restored_data()),
     "add": (do.AddLearner(peer(D)), told.about_to_join()),
     "stop a new learner": (do.StopEtcd(do.StopReason.PUBLISH), an_unpublished_learner()),
@@ -172,9 +171,7 @@ UNCHECKED = {
 PASSES_WITHOUT = {
     "first generation": "fleet",
     "claim": "fleet",
-    "claim of another": "fleet",
     "start as new": "fleet",
-    "restore": "fleet formed",
     "add": "etcd_version fleet head",
     "stop a new learner": "fleet",
     "promote": "fleet head",
@@ -245,7 +242,6 @@ LOST_WITHOUT = {
     ("membership", "no quorum answered"),
     ("membership", "all local data is in a snapshot"),
     ("membership", "no data on this disk is needed"),
-    ("membership", "the generation has not formed"),
     ("membership", "the other voters are a quorum"),
     # Deliberate: without it, EC2 must know the members' instances, unless they report or are excluded.
     ("location", "the cluster is in this account and region"),

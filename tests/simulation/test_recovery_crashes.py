@@ -224,21 +224,3 @@ def test_initial_members_that_moved_right_after_their_claim_withdraw_it(begin: B
 
 def _moves(sim: Sim, name: InstanceId, ip: str) -> None:
     sim.reboot(name, ip=ip)
-
-
-@pytest.mark.parametrize("seed", seeds(2))
-@pytest.mark.parametrize("harm", ["terminated", "late"])
-def test_a_restore_does_not_wait_for_ever_for_the_claims_of_the_others(begin: Begin, seed: int, harm: str) -> None:
-    sim = backed_up(begin, seed)
-    lose(sim, *sim.live())
-    replace_the_lost(sim, within=20)
-    sim.run_until(lambda: 2 in sim.records, within=WITHIN)
-    _, *others = sorted(sim.records[2].founders)
-    for name in others:
-        assert f"generations/000002/claims/{name}.json" not in sim.objects
-        if harm == "late":
-            sim.kill_agent(name, after=200)
-        else:
-            the_instance_is_terminated(sim, name)
-    recovers(sim, 2 if harm == "late" else 3, within=WITHIN)
-    assert all(sim.machines[each].data.applied.index > sim.newest().start_index for each in sim.live())

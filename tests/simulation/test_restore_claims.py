@@ -7,7 +7,16 @@ from dataclasses import replace
 import pytest
 
 from agent.model.decision.tasks import RestoreSource, TaskRunning
-from tests.simulation.scenes.scenarios import Begin, backed_up, lose, recovers, replace_the_lost, seeds
+from tests.simulation.scenes.scenarios import (
+    Begin,
+    backed_up,
+    lose,
+    recovers,
+    replace_the_lost,
+    seeds,
+    source,
+    the_instance_is_terminated,
+)
 from tests.simulation.simulator.fakes.fake_host import SimHost
 from tests.simulation.simulator.sim import Sim
 
@@ -48,8 +57,51 @@ def test_a_lone_member_lets_the_next_generation_begin_once_the_others_are_exclud
     sim.run_until(lambda: 3 in sim.records, within=400)
 
 
+@pytest.mark.parametrize("seed", seeds(2))
+def test_a_lone_member_starts_and_its_log_is_the_next_source_if_its_partners_are_terminated(
+    begin: Begin, seed: int
+) -> None:
+    sim, (lone, *others) = with_second_record(begin, seed)
+    for name in others:
+        assert f"generations/000002/claims/{name}.json" not in sim.objects
+        the_instance_is_terminated(sim, name)
+    recovers(sim, 3)
+    assert not sim.formed(2)
+    assert source(sim) == f"survivor {lone}"
+    assert sim.records[3].seed.revision == sim.records[2].known_revision
+
+
+@pytest.mark.parametrize("seed", seeds(2))
+def test_a_lone_member_forms_the_generation_with_its_late_partners(begin: Begin, seed: int) -> None:
+    sim, (lone, *others) = with_second_record(begin, seed)
+    for name in others:
+        sim.kill_agent(name, after=200)
+    sim.run_until(lambda: sim.machines[lone].data is not None, within=150)
+    recovers(sim, 2)
+
+
+def test_only_its_own_agent_commits_the_entry_that_an_initial_member_awaits(begin: Begin) -> None:
+    """The others serve meanwhile, and any write would end the wait too."""
+    sim, (*_, member) = with_second_record(begin, 0)
+    machine = sim.machines[member]
+    machine.publishes_after = 10**18
+    sim.run_until(lambda: sim.formed(2) and machine.data is not None, within=300)
+    sim.run(30)
+
+    sim.kill_agent(member, after=60)
+    sim.raft.idle = True
+    last = sim.current().committed
+    machine.publishes_after = last.index
+    sim.run(50)
+    assert sim.current().committed is last
+    assert not machine.answers
+
+    sim.run_until(lambda: machine.answers, within=50)
+    recovers(sim, 2)
+
+
 @pytest.mark.parametrize("seed", seeds(1))
-def test_an_invalid_report_of_its_own_costs_a_member_only_its_slot(begin: Begin, seed: int) -> None:
+def test_an_invalid_report_of_its_own_holds_no_member_back(begin: Begin, seed: int) -> None:
     sim, founders = with_second_record(begin, seed)
     sim.kill_agent(founders[0], after=0)
     sim.objects[f"assembly/000002/{founders[0]}.json"] = ("{}", sim.now)

@@ -354,7 +354,7 @@ def formed(
         host.stamp(Identity("prod", name, GenerationNumber(2), Stage.STARTING, Nonce("n1"), url), prepare=True)
         assert member.run(FetchSource(manifest)) == manifest
         assert host.disk().seeds == {manifest.sha256}
-        member.run(RestoreSource(source, Nonce("n1"), name, url, "prod-2", peers))
+        member.run(RestoreSource(source, Nonce("n1"), name, url, "prod-2", peers, raft_index=10**15))
         assert host.disk().restored == {Nonce("n1")}
         host.put_in_place(Nonce("n1"))
         running_etcds.callback(host.stop)

@@ -75,7 +75,7 @@ def restored(rig: TaskRig, manifest: Manifest) -> Path:
     source = SourceSnapshot(manifest.name.manifest_key, manifest.name.revision, manifest.sha256, "snapshot")
     url = PeerUrl("http://127.0.0.1:9")
     rig.run(FetchSource(manifest))
-    rig.run(RestoreSource(source, Nonce("n1"), ME, url, "t", ((ME, url),)))
+    rig.run(RestoreSource(source, Nonce("n1"), ME, url, "t", ((ME, url),), raft_index=10**15))
     return rig.root.restored(Nonce("n1")) / "member" / "snap" / "db"
 
 

@@ -98,7 +98,7 @@ def rescue(backend: Backend) -> RescueLog:
 
 def restoring(backend: Backend, manifest: Manifest) -> RestoreSource:
     source = SourceSnapshot(manifest.name.manifest_key, manifest.name.revision, manifest.sha256, "survivor")
-    return RestoreSource(source, NONCE, ME, backend.peer_url, "second", ((ME, backend.peer_url),))
+    return RestoreSource(source, NONCE, ME, backend.peer_url, "second", ((ME, backend.peer_url),), raft_index=10**15)
 
 
 def test_a_snapshot_is_taken_of_an_etcd_that_runs(backend: Backend) -> None:

@@ -401,17 +401,6 @@ def _facts(observed: Observation, memory: Memory, policy: Policy) -> _Facts | No
     return NotProven(tuple(unread) or (Blocked("the newest generation", "there is none"),))
 
 
-def written_off(names: Iterable[InstanceId], observed: Observation, memory: Memory, policy: Policy) -> list[InstanceId]:
-    """Return those of the instances that a proof would not wait for, because they are terminated or excluded.
-
-    Return none of them if a fact of the proof is unknown, so that the caller goes on waiting for all.
-    """
-    facts = _facts(observed, memory, policy)
-    if isinstance(facts, NotProven):
-        return []
-    return [name for name in names if name in facts.excluded_ids or facts.termination(name) is not None]
-
-
 def sign_of_life(observed: Observation, fleet: Fleet, generation: GenerationNumber) -> str:
     """Return evidence that instances unknown to EC2 may still be running, or "" if there is none.
 

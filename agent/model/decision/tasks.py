@@ -81,7 +81,7 @@ class RestoreSource:
     peer_url: PeerUrl
     token: str  # etcd's --initial-cluster-token
     initial_cluster: tuple[tuple[str, PeerUrl], ...]  # member names and peer URLs
-    raft_index: int = 0  # at which the raft log begins; 0: where etcd's restore tool puts it
+    raft_index: int  # at which the raft log begins
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,14 +7,17 @@ from typing import Any
 
 import pytest
 
+from agent.model.aws.fleet import InstanceState
 from agent.model.decision.actions import AlertOperator, BeginTask, PutInPlace, StampIdentity, StartEtcd, Wait
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.decision.tasks import FetchSource, RestoreSource, TaskRunning
+from agent.model.etcd.cluster import Answers
 from agent.model.host.disk import Data, Disk, Stage
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory import remember
 from agent.model.memory.tasks import TaskMemory
 from tests.kit.examples.cluster import (
+    MEMBERS,
     NONCE,
     NOW,
     OLD_NONCE,
@@ -25,15 +28,21 @@ from tests.kit.examples.cluster import (
     E,
     Example,
     a_new_instance,
+    fleet,
     for_each,
     identity,
+    instance,
     manifest,
+    membership,
     next_record,
     peer,
     ready_to_restore,
     seed,
     snapshot_name,
+    status,
     task_ended,
+    voter,
+    with_restored_data,
 )
 from tests.kit.examples.decisions import orders
 
@@ -182,3 +191,30 @@ class TestFailures:
 
     def test_an_unknown_etcd_version_does_not_prevent_the_fetch(self) -> None:
         assert isinstance(ready_to_restore().seeing(etcd_version=TIMEOUT).action, BeginTask)
+
+
+def beside_a_quorum(example: Example, committed_index: int) -> Example:
+    """A and E have formed the generation, and have committed this much."""
+    statuses = {MEMBERS[each]: replace(status(each), committed_index=committed_index) for each in (A, E)}
+    return example.seeing(membership=membership(voter(A), voter(D), voter(E)), answers=Answers(statuses))
+
+
+class TestTheRaftIndex:
+    def test_a_member_restores_although_its_partners_are_terminated(self) -> None:
+        """Its data is then a source like any other, so it needs no rule of its own."""
+        listed = fleet(instance(A, InstanceState.TERMINATED), instance(D), instance(E, InstanceState.TERMINATED))
+        assert with_the_source(fleet=listed).after_round().action == BeginTask(RESTORE)
+
+    @pytest.mark.parametrize("index", [0, RESTORE.raft_index + 1])
+    def test_the_safety_check_allows_only_the_index_of_the_record(self, index: int) -> None:
+        assert with_the_source().checks_against(BeginTask(replace(RESTORE, raft_index=index)))
+
+    def test_a_late_member_follows_the_others(self) -> None:
+        assert beside_a_quorum(with_restored_data(), RESTORE.raft_index).action == PutInPlace(OLD_NONCE)
+
+    def test_a_member_gives_up_its_slot_beside_members_that_began_at_a_lower_index(self) -> None:
+        """With the longer log, it would acknowledge entries that it lacks."""
+        example = beside_a_quorum(with_restored_data(), RESTORE.raft_index - 1)
+        assert example.rule == "give-up-seat"
+        assert example.action.identity.stage is Stage.ADDING
+        assert example.checks_against(PutInPlace(OLD_NONCE))

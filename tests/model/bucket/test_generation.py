@@ -1,0 +1,48 @@
+"""The raft index of a restore is above every earlier one, and a claim says that its member restores at it."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+
+from agent.decide.formation.first_generation import record_of
+from agent.model.bucket.generation import Cause, Claim, GenerationRecord
+from agent.model.ids import GenerationNumber
+from tests.kit.examples.cluster import NOW, OLD_NONCE, A, D, next_record, ready_to_restore, record
+
+HEAD = next_record()
+
+
+def test_the_index_follows_the_clock_and_fits_a_float() -> None:
+    later = replace(HEAD, created_at=HEAD.created_at + timedelta(seconds=1))
+    assert later.start_index - HEAD.start_index == 1_000_000
+    assert 10**15 < HEAD.start_index < replace(HEAD, created_at=NOW.replace(year=2250)).start_index < 2**53
+
+
+@pytest.mark.parametrize("ahead", [timedelta(0), timedelta(days=400)])
+def test_a_writer_whose_clock_is_behind_still_begins_above_the_last_generation(ahead: timedelta) -> None:
+    example, last = ready_to_restore(), replace(HEAD, created_at=NOW + ahead)
+    for number in map(GenerationNumber, (3, 4)):
+        observed = example.seeing(head=last).observed
+        written = record_of(observed, example.policy, number, HEAD.founders, Cause("operator", {}), HEAD.seed)
+        read = GenerationRecord.from_json(written.to_json())
+        assert read.start_index >= last.start_index + 10**10
+        last = read
+
+
+def test_an_index_near_the_end_of_rafts_numbers_is_invalid() -> None:
+    with pytest.raises(ValueError, match="least_index"):
+        GenerationRecord.from_json(replace(HEAD, least_index=2**64 - 5).to_json())
+
+
+def test_the_claim_of_a_restore_has_the_suffix_that_the_last_release_waits_for() -> None:
+    written = ready_to_restore().seeing(claim=None).action.claim
+    assert json.loads(written.to_json()) == {"instance": D, "nonce": f"{OLD_NONCE}.raised"}
+    assert Claim.from_json(written.to_json()) == written
+
+
+def test_the_claim_of_an_empty_start_has_none() -> None:
+    assert json.loads(record(A).claim_of(A, OLD_NONCE).to_json()) == {"instance": A, "nonce": OLD_NONCE}
