@@ -6,10 +6,9 @@ import pytest
 
 from agent.aws.objects import Objects
 from agent.bucket.client import S3Bucket
-from agent.model.bucket.generation import Exclusion
-from agent.model.bucket.handover import GUARD, Phase
+from agent.model.bucket.handover import Phase
 from agent.model.faults import Unavailable
-from tests.kit.aws.bucket_contents import CLUSTER, ONE, Folder, record
+from tests.kit.aws.bucket_contents import CLUSTER, Folder
 from tests.kit.aws.moto_server import REAL, Calls, Gateway
 from tests.kit.examples.handover import OLD, handover
 
@@ -33,14 +32,6 @@ def test_of_two_commands_in_opposite_directions_one_wins(bucket: S3Bucket, folde
     assert [bucket.write_handover(each) for each in (FIRST, finish, back, finish)] == [True, True, False, True]
     folder.place("generations/handover/notes.txt")
     assert bucket.handover() == finish
-
-
-def test_an_entry_comes_with_a_guard_that_only_older_agents_stumble_over(bucket: S3Bucket, folder: Folder) -> None:
-    bucket.create_generation(record())
-    bucket.write_handover(FIRST)
-    with pytest.raises(ValueError, match="instance"):
-        Exclusion.from_json(folder.read(f"generations/000001/excluded/{GUARD}").decode())
-    assert (bucket.exclusions(ONE), bucket.head(None)) == ((), record())
 
 
 @pytest.mark.parametrize("body", ["{", FIRST.to_json()], ids=["no JSON", "another number"])

@@ -9,11 +9,10 @@ import pytest
 from agent.aws.objects import Objects
 from agent.bucket.client import S3Bucket
 from agent.host.disk import DataRoot
-from agent.model.bucket.kept_volumes import GUARD
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
 from agent.system.clock import SystemClock
-from tests.kit.aws.bucket_contents import CLUSTER, ONE, Folder, record
+from tests.kit.aws.bucket_contents import CLUSTER, Folder
 from tests.kit.aws.moto_server import REAL, Calls, Gateway
 from tests.kit.examples.cluster import NOW, A, B, D
 from tests.kit.examples.kept_volumes import VOLUMES, first_use, taken_over
@@ -46,16 +45,6 @@ def test_of_a_takeover_and_a_retirement_one_wins(bucket: S3Bucket) -> None:
     assert not bucket.write_volume_entry(first_use(B).retirement("too late", NOW))
     assert bucket.write_volume_entry(taken_over(B, D)), "a repeated write is recognised"
     assert bucket.volumes() == (taken_over(B, D),)
-
-
-def test_a_use_writes_the_guard_which_this_agent_does_not_mistake_for_anything(
-    bucket: S3Bucket, folder: Folder
-) -> None:
-    bucket.create_generation(record())
-    bucket.write_volume_entry(first_use(A))
-    assert b"Upgrade the agent" in folder.read(f"generations/000001/excluded/{GUARD}")
-    assert bucket.exclusions(ONE) == ()
-    assert bucket.head(None) == record()
 
 
 @pytest.mark.parametrize("body", ["{", first_use(A).to_json()], ids=["no JSON", "about another volume"])

@@ -9,7 +9,6 @@ import pytest
 from agent.aws.permissions import Scope, policy
 from agent.lab.aws.iam.policies import Request, allowed
 from agent.model.aws.ebs import CLUSTER_TAG, RETIRED_TAG, Owner
-from agent.model.bucket.kept_volumes import GUARD
 from tests import render_policy
 
 OWNER, OTHER = Owner("prod", "acme/etcd"), Owner("prod", "acme")
@@ -81,12 +80,12 @@ def test_only_ec2_uses_the_key() -> None:
     assert policy(replace(PLAIN, volumes_key_id=KEY)) == policy(PLAIN)
 
 
-def test_the_ledger_and_the_guard_need_no_further_right_in_the_bucket() -> None:
+def test_the_ledger_needs_no_further_right_in_the_bucket() -> None:
     added = [each for each in policy(KEPT)["Statement"] if each not in policy(PLAIN)["Statement"]]
     assert not any(action.startswith("s3:") for each in added for action in each["Action"])
-    for key in ("generations/volumes/vol-1/000001.json", f"generations/000001/excluded/{GUARD}"):
-        assert allows("s3:PutObject", f"arn:aws:s3:::acme/etcd/prod/{key}", ONCE)
-        assert not allows("s3:PutObject", f"arn:aws:s3:::acme/etcd/prod/{key}", {})
+    entry = "arn:aws:s3:::acme/etcd/prod/generations/volumes/vol-1/000001.json"
+    assert allows("s3:PutObject", entry, ONCE)
+    assert not allows("s3:PutObject", entry, {})
 
 
 def test_an_instance_may_make_way_for_a_volume() -> None:

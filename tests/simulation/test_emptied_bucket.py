@@ -321,7 +321,7 @@ def test_an_open_handover_stays_open_and_can_be_ended(naming: Naming, command: s
     sim.run(PROOF)
     assert sim.phase is Phase.SHARED
     assert len(sim.listed(unmanaged=True)) == 3
-    assert "founders" not in sim.objects["generations/000001.json"][0], "release 0.1.0 must not read it"
+    assert sim.records[1].is_adopted
     operator.finishes(command)
     check_outcome(sim)
 

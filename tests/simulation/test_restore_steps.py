@@ -36,15 +36,14 @@ KINDS = {
     r"snapshots/": "deletion",
     r"hold\.json": "hold",
     r"^etcd": "alarm",
-    r"excluded/": "guard",
     r"old-site\.json": "note",
     r"old/generations": "old-record",
     r"new/generations": "new-record",
 }
 ORDERS = {
-    planned: "import hold alarm hold import hold old-record guard hold new-record guard note",
-    planned_again: "import hold old-record guard hold new-record guard note",
-    from_copy: "import new-record old-record guard note",
+    planned: "import hold alarm hold import hold old-record hold new-record note",
+    planned_again: "import hold old-record hold new-record note",
+    from_copy: "import new-record old-record note",
     as_of: "import deletion old-record hold",
 }
 

@@ -89,7 +89,6 @@ def test_it_fences_once_after_the_old_sites_own_recovery_and_restores_nothing(re
     assert (code, json.JSONDecoder().raw_decode(said)[0]["wrote"][1]) == (0, "generations/000002/old-site.json")
     head = restored.old.head(None)
     assert (head.number, head.move, head.location) == (3, sites.Move(restored.here, 0, 2), sites.nowhere(HERE))
-    assert list(restored.objects.keys("generations/000003/excluded/")) == [f"generations/000003/excluded/{sites.GUARD}"]
     code, said = restored.again()
     assert (code, "Nothing to do" in said, restored.fence, restored.new.head(None).number) == (0, True, 3, 2)
     assert restored.again(f"{SURE} --at 5")[0] == 1

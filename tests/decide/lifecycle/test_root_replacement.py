@@ -26,7 +26,7 @@ from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED
 from tests.kit.examples import cluster
 from tests.kit.examples.certificates import OLD, certified, issued
-from tests.kit.examples.cluster import CLUSTER, MEMBERS, NOW, TIMEOUT, A, B, C, D, E, Example
+from tests.kit.examples.cluster import CLUSTER, MEMBERS, NOW, TIMEOUT, A, B, C, D, Example
 
 WAITS, PROCEEDS = "ReplacingRootVolume:Wait", "ReplacingRootVolume:Proceed"
 ALLOW = actions.LetRootBeReplaced()
@@ -211,9 +211,7 @@ class TestWithItsDataOnAnotherVolume:
 
     def test_an_initial_member_starts_first(self) -> None:
         """The other members have formed the cluster, and would wait for it before their own reboot."""
-        initial_member = replaced(cluster.with_restored_data(D)).seeing(
-            membership=cluster.membership(cluster.voter(A), cluster.voter(E))
-        )
+        initial_member = cluster.beside_its_partners(replaced(cluster.with_restored_data(D)))
         assert initial_member.action == actions.PutInPlace(cluster.OLD_NONCE)
 
     def test_a_member_with_a_lost_disk_rejoins_first(self) -> None:

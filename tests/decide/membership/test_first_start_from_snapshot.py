@@ -11,13 +11,11 @@ from agent.model.aws.fleet import InstanceState
 from agent.model.decision.actions import AlertOperator, BeginTask, PutInPlace, StampIdentity, StartEtcd, Wait
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.decision.tasks import FetchSource, RestoreSource, TaskRunning
-from agent.model.etcd.cluster import Answers
 from agent.model.host.disk import Data, Disk, Stage
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory import remember
 from agent.model.memory.tasks import TaskMemory
 from tests.kit.examples.cluster import (
-    MEMBERS,
     NONCE,
     NOW,
     OLD_NONCE,
@@ -28,20 +26,18 @@ from tests.kit.examples.cluster import (
     E,
     Example,
     a_new_instance,
+    beside_its_partners,
     fleet,
     for_each,
     identity,
     instance,
     manifest,
-    membership,
     next_record,
     peer,
     ready_to_restore,
     seed,
     snapshot_name,
-    status,
     task_ended,
-    voter,
     with_restored_data,
 )
 from tests.kit.examples.decisions import orders
@@ -193,12 +189,6 @@ class TestFailures:
         assert isinstance(ready_to_restore().seeing(etcd_version=TIMEOUT).action, BeginTask)
 
 
-def beside_a_quorum(example: Example, committed_index: int) -> Example:
-    """A and E have formed the generation, and have committed this much."""
-    statuses = {MEMBERS[each]: replace(status(each), committed_index=committed_index) for each in (A, E)}
-    return example.seeing(membership=membership(voter(A), voter(D), voter(E)), answers=Answers(statuses))
-
-
 class TestTheRaftIndex:
     def test_a_member_restores_although_its_partners_are_terminated(self) -> None:
         """Its data is then a source like any other, so it needs no rule of its own."""
@@ -210,11 +200,11 @@ class TestTheRaftIndex:
         assert with_the_source().checks_against(BeginTask(replace(RESTORE, raft_index=index)))
 
     def test_a_late_member_follows_the_others(self) -> None:
-        assert beside_a_quorum(with_restored_data(), RESTORE.raft_index).action == PutInPlace(OLD_NONCE)
+        assert beside_its_partners(with_restored_data()).action == PutInPlace(OLD_NONCE)
 
     def test_a_member_gives_up_its_slot_beside_members_that_began_at_a_lower_index(self) -> None:
         """With the longer log, it would acknowledge entries that it lacks."""
-        example = beside_a_quorum(with_restored_data(), RESTORE.raft_index - 1)
+        example = beside_its_partners(with_restored_data(), committed_index=RESTORE.raft_index - 1)
         assert example.rule == "give-up-seat"
         assert example.action.identity.stage is Stage.ADDING
         assert example.checks_against(PutInPlace(OLD_NONCE))

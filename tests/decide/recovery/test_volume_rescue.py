@@ -9,15 +9,7 @@ import pytest
 from agent.decide.recovery.volume_rescue import alert_on_unrescued_volume
 from agent.model.decision.actions import AlertOperator
 from tests.kit.examples.cluster import POSITION, A, B, C, D, E, data_report
-from tests.kit.examples.decisions import orders
-from tests.kit.examples.kept_volumes import VOLUMES, having_reported, parked_report, taken_over, with_two_parked
-
-
-def test_an_older_agent_with_the_longest_log_is_named() -> None:
-    old = data_report(A, B, C, tls_mode="", position=replace(POSITION, last_index=2000))
-    example = with_two_parked(old, parked_report(B, D), parked_report(C, E))
-    example = example.seeing(volumes=(taken_over(B, D), taken_over(C, E)))
-    assert orders(having_reported(example)) == [f"repair {A}"]
+from tests.kit.examples.kept_volumes import VOLUMES, having_reported, parked_report, with_two_parked
 
 
 @pytest.mark.parametrize(("failing", "alerts"), [((E,), False), ((D, E), True), ((A, D, E), True)])

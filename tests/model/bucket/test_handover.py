@@ -26,10 +26,11 @@ def test_a_phase_of_a_later_release_is_not_taken_for_any_other() -> None:
         Handover.from_json(handover(Phase.SHARED).to_json().replace("shared", "paused"))
 
 
-def test_an_adopted_record_lacks_the_field_that_the_first_release_needs() -> None:
-    text = adopted(*OLD).to_json()
-    assert "founders" not in json.loads(text)
-    assert GenerationRecord.from_json(text) == adopted(*OLD)
+def test_an_adopted_record_is_read_with_and_without_its_empty_list_of_initial_members() -> None:
+    document = json.loads(adopted(*OLD).to_json())
+    assert GenerationRecord.from_json(json.dumps(document)) == adopted(*OLD)
+    assert document.pop("founders") == {}
+    assert GenerationRecord.from_json(json.dumps(document)) == adopted(*OLD)
 
 
 @pytest.mark.parametrize("evidence", [{}, {"cluster_id": "c1", "members": [{"name": "old1"}]}])

@@ -8,8 +8,8 @@ from dataclasses import replace
 import pytest
 
 from agent.host import identity_file
-from agent.model.bucket.generation import Exclusion, Report
-from agent.model.bucket.kept_volumes import GUARD_TEXT, VolumeEntry
+from agent.model.bucket.generation import Report
+from agent.model.bucket.kept_volumes import VolumeEntry
 from tests.kit.examples.cluster import NOW, B, D, empty_report, identity
 from tests.kit.examples.kept_volumes import VOLUMES, first_use, parked_report, taken_over
 
@@ -29,11 +29,6 @@ def test_an_entry_needs_every_field(field: str) -> None:
     del document[field]
     with pytest.raises(ValueError, match=field):
         VolumeEntry.from_json(json.dumps(document))
-
-
-def test_the_guard_is_no_exclusion() -> None:
-    with pytest.raises(ValueError, match="instance"):
-        Exclusion.from_json(GUARD_TEXT)
 
 
 def test_reports_and_identity_files_name_a_volume_only_if_it_is_kept() -> None:

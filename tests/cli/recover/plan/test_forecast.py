@@ -13,21 +13,13 @@ from tests.cli.recover.plan.outcomes import planned, text_of
 from tests.kit.examples.cluster import (
     TIMEOUT,
     A,
-    B,
-    C,
-    D,
-    E,
     Example,
     a_lost_three,
     a_snapshot,
     all_terminated,
-    data_report,
-    empty_report,
-    fresh,
     never_formed,
     snapshot_name,
 )
-from tests.kit.examples.kept_volumes import VOLUMES, ledger
 from tests.kit.examples.log_archive import LAST, SERIES, ending_with, header, lost_with_archive, replay_of
 from tests.kit.examples.recovery import recovery_report_of
 
@@ -78,10 +70,3 @@ def test_a_generation_that_never_served_needs_no_operator() -> None:
 def test_nothing_is_promised_on_a_fact_that_was_not_read() -> None:
     for example in (all_terminated().seeing(manifest=TIMEOUT), never_formed().seeing(claims=TIMEOUT)):
         assert forecast(example).startswith("it is unknown what the agents recover from")
-
-
-def test_no_rescue_is_promised_by_an_agent_that_knows_no_kept_volumes() -> None:
-    older = data_report(A, B, C, tls_mode="", volume=VOLUMES[A])
-    kept = tuple(each for each in ledger() if each.instance == A)
-    example = a_lost_three(D).seeing(reports=fresh(older, empty_report(D), empty_report(E)), volumes=kept)
-    assert f"the agents wait: {A} has the most complete log, but its agent is too old" in forecast(example)
