@@ -293,7 +293,7 @@ groups:
           runbook: "docs/operate.md#etcdnosnapshot"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdnosnapshot'
 
-      # Three times snapshots.interval, and at least an hour, as in `status`. Agents up to 0.3.0 do not export their interval.
+      # Three times snapshots.interval, and at least an hour, as in `status`.
       - record: job:etcd_snapshot_age_limit:seconds
         expr: >-
           max by (job) (3 * etcd_asg_agent_snapshot_interval_seconds) > 3600
@@ -318,7 +318,7 @@ groups:
           runbook: "docs/operate.md#etcdsnapshotold"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdsnapshotold'
 
-      # Three times snapshots.archive_interval, and at least a minute, as in `status`. Agents up to 0.4.0 do not export their interval.
+      # Three times snapshots.archive_interval, and at least a minute, as in `status`.
       - record: job:etcd_unsaved_limit:seconds
         expr: >-
           max by (job) (3 * etcd_asg_agent_archive_interval_seconds) > 60
@@ -391,7 +391,7 @@ groups:
           runbook: "docs/operate.md#etcdcopybehind"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdcopybehind'
 
-      # Twice snapshots.drill_interval, and at least two days. Agents up to 0.4.0 do not export their interval.
+      # Twice snapshots.drill_interval, and at least two days.
       - record: job:etcd_drill_age_limit:seconds
         expr: >-
           max by (job) (2 * etcd_asg_agent_drill_interval_seconds) > 172800
@@ -746,7 +746,7 @@ groups:
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcddatabaseabouttofill'
 
       # The agents defragment a voter at most once an hour, and cannot defragment a learner.
-      # Each agent passes on what the leader's agent says about the maintenance window. Older agents have no such series.
+      # Each agent passes on what the leader's agent says about the maintenance window.
       - alert: EtcdDatabaseFragmented
         expr: >-
           label_replace(

@@ -77,7 +77,6 @@ nav:
       - reference/other-managers.md
       - get-started/lab.md
       - reference/rare-cases.md
-      - reference/older-releases.md
   - How it works:
       - how-it-works/guarantees.md
       - how-it-works/log-archive.md

@@ -114,7 +114,7 @@ tests:
   - name: a full database, as each source shows it
     interval: 1m
     input_series:
-      - {series: 'etcd_asg_agent_needs_human_reason{job="older",instance="a",reason="database-full"}', values: '1x3'}
+      - {series: 'etcd_asg_agent_needs_human_reason{job="alerted",instance="a",reason="database-full"}', values: '1x3'}
       - {series: 'etcd_asg_agent_problem{job="alarm",instance="a",problem="database-full"}', values: '1x3'}
       - {series: 'up{job="over"}', values: '0x3'}
       - {series: 'etcd_mvcc_db_total_size_in_bytes{job="over-etcd",instance="a"}', values: '1001x3'}
@@ -133,8 +133,8 @@ tests:
       - expr: *fired
         eval_time: 3m
         exp_samples:
-          - {labels: '{alertname="EtcdDatabaseFull",job="older"}', value: 1}
-          - {labels: '{alertname="EtcdAgentNeedsHuman",job="older"}', value: 1}
+          - {labels: '{alertname="EtcdDatabaseFull",job="alerted"}', value: 1}
+          - {labels: '{alertname="EtcdAgentNeedsHuman",job="alerted"}', value: 1}
           - {labels: '{alertname="EtcdDatabaseFull",job="alarm"}', value: 1}
           - {labels: '{alertname="EtcdDatabaseFull",job="over"}', value: 1}
           - {labels: '{alertname="EtcdDatabaseFull",job="refusing"}', value: 1}
@@ -284,7 +284,7 @@ tests:
   - name: a defragmentation that waits for its window raises no alert, until it has missed one
     interval: 1m
     input_series:
-      # The agent on `a` is older, and has no series for the wait. The one on `c` cannot reach the leader's.
+      # One agent that reports the wait is enough, here the one on `b`. The one on `c` cannot reach the leader's.
       - {series: 'up{job="waits",instance="a"}', values: '1x150'}
       - {series: 'etcd_asg_agent_defragmentation_waits{job="waits",instance="b"}', values: '1x150'}
       - {series: 'etcd_asg_agent_defragmentation_waits{job="waits",instance="c"}', values: '0x150'}
@@ -365,7 +365,7 @@ tests:
               runbook_url: "http://a:9379/runbook#etcdnoquorum"
               cloudwatch: no-quorum
 
-  # The agents of the job `released` export no interval.
+  # The job `often` has short intervals, so the minimums apply: a minute, and two days.
   - name: the log archive gets three intervals, and a restore test two
     interval: 1m
     input_series:
@@ -381,14 +381,16 @@ tests:
       - {series: 'etcd_asg_agent_drill_last_timestamp_seconds{job="late",instance="a"}', values: '-1300000x61'}
       - {series: 'etcd_asg_agent_drill_interval_seconds{job="off",instance="a"}', values: '0x61'}
       - {series: 'etcd_asg_agent_drill_last_timestamp_seconds{job="off",instance="a"}', values: '-1300000x61'}
-      - {series: 'etcd_asg_agent_unsaved_seconds{job="released",instance="a"}', values: '290x61'}
-      - {series: 'etcd_asg_agent_log_archive_state{job="released",instance="a",state="shipping"}', values: '1x61'}
-      - {series: 'etcd_asg_agent_drill_last_timestamp_seconds{job="released",instance="a"}', values: '-600000x61'}
+      - {series: 'etcd_asg_agent_archive_interval_seconds{job="often",instance="a"}', values: '1x61'}
+      - {series: 'etcd_asg_agent_drill_interval_seconds{job="often",instance="a"}', values: '3600x61'}
+      - {series: 'etcd_asg_agent_unsaved_seconds{job="often",instance="a"}', values: '290x61'}
+      - {series: 'etcd_asg_agent_log_archive_state{job="often",instance="a",state="shipping"}', values: '1x61'}
+      - {series: 'etcd_asg_agent_drill_last_timestamp_seconds{job="often",instance="a"}', values: '-600000x61'}
     promql_expr_test:
       - expr: *fired
         eval_time: 61m
         exp_samples:
           - {labels: '{alertname="EtcdLogArchiveBehind",job="late"}', value: 1}
           - {labels: '{alertname="EtcdDrillOld",job="late"}', value: 1}
-          - {labels: '{alertname="EtcdLogArchiveBehind",job="released"}', value: 1}
-          - {labels: '{alertname="EtcdDrillOld",job="released"}', value: 1}
+          - {labels: '{alertname="EtcdLogArchiveBehind",job="often"}', value: 1}
+          - {labels: '{alertname="EtcdDrillOld",job="often"}', value: 1}
