@@ -3,18 +3,9 @@ site_name: etcd-asg-agent
 site_description: Runs a self-healing etcd cluster on an AWS Auto Scaling group, with continuous backups to S3
 use_directory_urls: false
 
-# The pages left out only point to a new place, for the paths that releases print or serve.
 exclude_docs: |
   /site.yml
   /search.js
-  /*.md
-  !/CHANGELOG.md
-  !/index.md
-  !/operate.md
-  !/architecture.md
-  /contributing/
-  /how-it-works/proof.md
-  /how-it-works/chaos.md
 
 # The users' pages. The architecture and the design are built too, so that links lead there, but are neither listed nor searched.
 nav:

@@ -36,9 +36,6 @@ def files() -> dict[str, Path]:
     """
     # Only the first of `FOLDERS` that has the runbook is used. If none has it, the result is empty.
     roots = [root for root in FOLDERS if (root / RUNBOOK).is_file()]
-
-    # A page that has moved into a subfolder may have left a stub of the same name at the top. The files in subfolders
-    # are listed last, so the page replaces its stub in the result.
     paths = [path for root in roots[:1] for depth in ("*", "*/*") for path in sorted(root.glob(depth))]
     texts = [path for path in paths if path.suffix in SUFFIXES]
     return {name: path for path in texts for name in (path.name, path.name.removesuffix(".md"))}

@@ -12,14 +12,13 @@ import pytest
 from tests.kit.alertmanager import ALERTMANAGER
 from tests.kit.checkout import ROOT
 from tests.kit.manual.pages import Blocks, runs
-from tests.kit.prometheus import block, needs, program, without_tls
-from tests.kit.releases import RELEASES
+from tests.kit.prometheus import block, needs, program
+from tests.kit.releases import LAST_RELEASE
 from tests.manual.incidents import DOWN, GONE, Change, Delivered, Incident, Timeline, alertmanager, deliver, timeline
 
 pytestmark = [pytest.mark.tier("release"), pytest.mark.timeout(600), needs("promtool"), needs(ALERTMANAGER)]
 
 DOCS = ROOT / "docs"
-FIRST_WITH_ALERTMANAGER = next(each for each in RELEASES if each.name == "0.4.0")
 
 
 def needing(reason: str) -> dict[str, int]:
@@ -127,7 +126,7 @@ def delivered(timelines: dict[str, Timeline], tmp_path_factory: pytest.TempPathF
 
 @pytest.fixture
 def released(tmp_path: Path) -> Path:
-    FIRST_WITH_ALERTMANAGER.check_out(tmp_path, "docs")
+    LAST_RELEASE.check_out(tmp_path, "docs")
     return tmp_path / "docs"
 
 
@@ -177,30 +176,25 @@ def test_planned_work_notifies_no_one(delivered: dict[str, Delivered]) -> None:
 def test_the_released_alertmanager_delivers_as_before(
     released: Path, timelines: dict[str, Timeline], tmp_path_factory: pytest.TempPathFactory
 ) -> None:
-    """The new rules lose no alert, and page more often only for a cluster about which the released ones were silent."""
+    """A user who loads only the new rules loses no alert, and gets no further page for an incident."""
     old_timelines = timelines_of(released, tmp_path_factory.mktemp("rules"))
     before = delivered_by(released, old_timelines, tmp_path_factory.mktemp("before"))
     now = delivered_by(released, timelines, tmp_path_factory.mktemp("now"))
-    named_by_its_cause = "the only cluster's certificates expire"
-    assert before[named_by_its_cause].opened == [{"EtcdAgentsAbsent"}]
-    assert now[named_by_its_cause].opened == [{"EtcdCertificatesExpired prod"}]
 
     def paged(delivered: Delivered) -> set[str]:
         return {alert for page in delivered.pages for update in page for alert in update}
 
-    new_labels = ("no new connections", "a member that differs")  # no released agent exports their `problem`
-    of_a_new_label = {name for name in INCIDENTS if any(each in name for each in new_labels)}
-    for name in INCIDENTS.keys() - {named_by_its_cause} - of_a_new_label:
+    for name in INCIDENTS:
         for minute, alerts in enumerate(old_timelines[name]):
             assert alerts <= timelines[name][minute], (name, minute)
         assert paged(before[name]) <= paged(now[name]), name
         assert before[name].warnings <= now[name].warnings, name
-        if "the other's agents" not in name:
-            assert len(now[name].pages) <= max(1, len(before[name].pages)), name
+        assert len(now[name].pages) <= max(1, len(before[name].pages)), name
 
 
-def test_the_released_scrape_configuration_is_that_for_clusters_without_tls(released: Path) -> None:
-    assert block("scrape_configs", (released / "tasks/monitoring.md").read_text(encoding="utf-8")) == without_tls()
+def test_the_released_scrape_configuration_is_the_one_that_the_tests_run(released: Path) -> None:
+    page = (released / "tasks/monitoring.md").read_text(encoding="utf-8")
+    assert block("scrape_configs", page) == block("scrape_configs")
 
 
 @runs("monitoring.md#planned-absence", "remove.md#1-silence-the-alerts")

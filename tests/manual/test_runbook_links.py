@@ -1,4 +1,4 @@
-"""Every runbook link that a release or this checkout prints leads to its subject, wherever the page is shown.
+"""Every runbook link that the last release or this checkout prints leads to its subject, wherever the page is shown.
 
 An anchor is at its subject if its entry describes that name in bold, or has the title that the anchor stands for.
 """
@@ -11,54 +11,48 @@ import pytest
 from markdown_it import MarkdownIt
 
 from agent.cli.main import main
-from agent.summary.problem_kinds import Kind
-from agent.telemetry.runbook import _page, served_page
+from agent.telemetry.runbook import served_page
 from tests.kit.checkout import ROOT
 from tests.kit.manual.runbook_page import PAGE
 from tests.kit.manual.site import build
-from tests.kit.releases import RELEASES
+from tests.kit.releases import LAST_RELEASE
 
 pytestmark = pytest.mark.tier("push")  # they need git and its history, and build the site
 
 RENAMED = {
-    "operate-it-the-runbook": "Runbook",
-    "early-warnings": "Alerts",
     "when-it-calls-a-human": "When an operator is needed",
     "when-it-cannot-tell": "An agent cannot read AWS, etcd or its disk",
-    "the-agents-internal-alerts": "An agent does not work",
     "the-authority-has-expired": "The CA expires or is gone",
     "replace-the-ca": "The CA expires or is gone",
-    "the-ca-expires": "The CA expires or is gone",
     "the-ca-has-expired": "The CA expires or is gone",
-    "the-ca-is-gone": "The CA expires or is gone",
-    "etcd-has-high-cpu-usage": "etcd is slow",
     "start-an-instance-anew": "Rejoin as a new member",
-    "restart-etcd-on-purpose": "By hand",
-    "replace-an-instance-scale-refresh": "By hand",
-    "before-maintenance-that-you-do-not-want-the-agents-to-react-to": "By hand",
-    "what-commands-say-where-they-give-up": "Command errors",
     "gain-time": "No quorum",
 }
 """The title of the entry for each anchor that is neither a name of the program nor a title."""
 
-PRINTING = ("agent", "docs", "packer", "systemd", "terraform-example")
-PREFIXES = {"Reason": "", "Blocker": "waiting-", "UnknownReason": "unknown-", "Ignorance": "unknown-"}
-"""The enums whose values become links. `Ignorance` is an earlier name."""
+PRINTING = ("agent", "docs", "deploy", "packer", "systemd", "terraform-example")
+PREFIXES = {"Reason": "", "Blocker": "waiting-", "UnknownReason": "unknown-"}
+"""The enums whose values become links."""
 
 
 # ---- the links ------------------------------------------------------------------------------------------------------
 
 
 def links_of(checkout):
-    """Return the anchors that its code and rules spell or compose, and all that its own runbook offers."""
+    """Return the anchors that its code and rules spell, or compose from the name of a reason, problem or alert."""
     files = [path for folder in PRINTING for path in (checkout / folder).rglob("*") if path.is_file()]
-    texts = [path.read_text() for path in files if path.suffix in (".py", ".tf", ".yaml", ".json", ".toml")]
+    texts = [path.read_text(errors="replace") for path in files if path.suffix not in (".md", ".pyc")]
     spelled = re.findall(r"(?:operate\.md|/runbook)#([a-z-]*[a-z])(?![\w{-])", "\n".join(texts))
     composed = [link for text in texts for link in links_of_enums(text)]
-    assert {"etcdnoquorum"} <= set(spelled)
+    # That page is generated from the table of problems, and links each one's entry.
+    problems = re.findall(r"operate\.md#([\w-]+)", (checkout / "docs/reference/problems.md").read_text())
+    alerts = re.findall(r"- alert: (\w+)", (checkout / "docs/alerts.yaml").read_text().lower())
+
+    assert "etcdnoquorum" in spelled
     assert {"disk-full", "waiting-quorum", "unknown-denied"} <= set(composed)
-    offered = re.findall(r' id="([^"]+)"', _page(checkout / "docs/operate.md"))
-    return {*spelled, *composed, *offered} - {"unknown-not-asked"}
+    assert "instance-too-small" in problems
+    assert "etcddisklow" in alerts
+    return {*spelled, *composed, *problems, *alerts} - {"unknown-not-asked"}
 
 
 def links_of_enums(source):
@@ -68,10 +62,10 @@ def links_of_enums(source):
     return [PREFIXES[enum.name] + each.value.value for enum in enums for each in enum.body if type(each) is ast.Assign]
 
 
-@pytest.fixture(scope="module", params=[*RELEASES, None], ids=lambda each: each.name if each else "this checkout")
+@pytest.fixture(scope="module", params=[LAST_RELEASE, None], ids=lambda each: each.name if each else "this checkout")
 def links(request, tmp_path_factory):
     if request.param is None:
-        return links_of(ROOT) | {each.entry.lower() for each in Kind if each.entry}
+        return links_of(ROOT)
     folder = tmp_path_factory.mktemp("released")
     request.param.check_out(folder, *PRINTING)
     return links_of(folder)

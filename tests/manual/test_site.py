@@ -17,9 +17,7 @@ from tests.kit.manual.site import build
 
 pytestmark = pytest.mark.tier("push")
 
-POINTERS = ("troubles.md", "how-it-works/proof.md", "how-it-works/chaos.md", "contributing/")
-SERVED = [path.relative_to(ROOT / "docs") for path in MANUAL.values()]
-PAGES = [page for page in SERVED if not str(page).startswith(POINTERS)]
+PAGES = [path.relative_to(ROOT / "docs") for path in MANUAL.values()]
 FOR_CONTRIBUTORS = {"architecture.md", "how-it-works/design.md", "how-it-works/data-files.md"}
 
 
