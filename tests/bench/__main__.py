@@ -19,7 +19,7 @@
     BENCH_PEER=PATH                                           a peer to form beside us: see `tests.bench.forming`
 
 Machines are noisy: compare the ratios of one run, in which the two sides take turns. Each `measure` says whether
-it drops a first round. The rows go into README.md here, or into docs/reference/benchmarks.md.
+it drops a first round. The rows go into dist/bench/results.md, or into docs/reference/benchmarks.md.
 """
 
 from __future__ import annotations

@@ -10,7 +10,9 @@ from pathlib import Path
 
 from tests.kit.checkout import ROOT
 
-IN_THE_MANUAL = ("outages", "latency")
+IN_THE_MANUAL = ("outages",)
+RESULTS = ROOT / "dist/bench/results.md"
+"""Has the other benchmarks' tables. They are not committed, because they go stale with the code that they measure."""
 
 ONCE_ABOVE_S = 60.0
 """A recovery or a replay that takes longer has one round. Random waits, such as an election, are a small part of it."""
@@ -49,7 +51,7 @@ def spread(values: Sequence[float], unit: str = "s", digits: int = 2) -> str:
 
 def document_of(name: str) -> Path:
     """Return the page that has this benchmark's tables."""
-    return ROOT / ("docs/reference/benchmarks.md" if name in IN_THE_MANUAL else "tests/bench/README.md")
+    return ROOT / "docs/reference/benchmarks.md" if name in IN_THE_MANUAL else RESULTS
 
 
 def write_section(document: Path, name: str, tables: Sequence[Table], where: str) -> None:
@@ -59,4 +61,5 @@ def write_section(document: Path, name: str, tables: Sequence[Table], where: str
     text = document.read_text() if document.exists() else "# Benchmarks\n"
     found = re.compile(re.escape(begin) + ".*?" + re.escape(end), re.DOTALL)
     text = found.sub(lambda _: section, text) if found.search(text) else f"{text.rstrip()}\n\n{section}\n"
+    document.parent.mkdir(parents=True, exist_ok=True)
     document.write_text(text)

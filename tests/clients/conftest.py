@@ -1,4 +1,4 @@
-"""Prints the table of docs/get-started/clients.md after the events."""
+"""Prints the seconds without writes after the events, as a table."""
 
 from tests.clients.probes import table
 

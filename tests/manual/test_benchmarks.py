@@ -1,8 +1,8 @@
-"""Every benchmark has its table on one page, and a test can run its commands at small sizes."""
+"""The pages describe every benchmark, and a test can run its commands at small sizes."""
 
 import re
 
-from tests.bench.report import document_of
+from tests.bench.report import IN_THE_MANUAL, document_of
 from tests.kit.checkout import ROOT
 from tests.kit.manual.small_benchmarks import SMALL_BENCHMARKS
 
@@ -15,9 +15,12 @@ def test_each_benchmark_has_a_small_size() -> None:
     assert set(re.findall(r"BENCH_[A-Z_]+", PROGRAM)) - NOT_SIZES == set(SMALL_BENCHMARKS)
 
 
-def test_each_benchmark_has_a_table_where_it_writes_it() -> None:
+def test_the_readme_describes_each_benchmark() -> None:
     names = re.findall(r'"(\S+)": lambda', PROGRAM)
-    pages = {document_of(name) for name in names}
-    tables = [(name, page) for page in pages for name in MARK.findall(page.read_text())]
-    assert tables
-    assert sorted(tables) == sorted((name, document_of(name)) for name in names)
+    described = re.findall(r"^\| `(\S+)` \|", (ROOT / "tests/bench/README.md").read_text(), re.MULTILINE)
+    assert names
+    assert described == names
+
+
+def test_the_manual_has_the_tables_that_a_run_rewrites_and_no_other() -> None:
+    assert tuple(MARK.findall(document_of("outages").read_text())) == IN_THE_MANUAL
