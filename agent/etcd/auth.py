@@ -18,7 +18,7 @@ from `Tokens.metadata`. If the call fails, `Tokens.renew` logs in, and says whet
 
 from __future__ import annotations
 
-import io
+import re
 import stat
 import threading
 from contextlib import suppress
@@ -37,7 +37,6 @@ from agent.model.known import UnknownReason
 from agent.model.limits import PASSWORD
 from agent.model.settings.lockout import LoginRefused
 from agent.system.durable_files import explained
-from agent.system.encoding import encoding_of
 
 Metadata = tuple[tuple[str, str], ...]
 
@@ -57,6 +56,9 @@ that have no user."""
 
 GROUP_AND_OTHER_BITS: Final = stat.S_IRWXG | stat.S_IRWXO
 
+_NOT_UTF_8: Final = re.compile("[\0\udc80-\udcff]")
+"""Matches the surrogate for an invalid byte, or a NUL. UTF-16 without a byte order mark has one beside each letter."""
+
 
 @dataclass(frozen=True, slots=True)
 class Login:
@@ -74,21 +76,20 @@ class Login:
         if path is None:
             raise LoginRefused(f"etcd needs the password of its user {self.user!r}: {HOW_TO_LOG_IN}")
 
-        # `encoding_of` chooses the encoding from the first bytes. One character more than the limit is read, so that a
-        # line that is too long is noticed.
+        # One character more than the limit is read, so that a line that is too long is noticed. Invalid bytes become
+        # surrogates instead of an error, because only the first line has to be text.
         try:
-            with path.open("rb") as file:
+            with path.open(encoding="utf-8-sig", errors="surrogateescape", newline="\n") as file:
                 mode = stat.S_IMODE(path.stat().st_mode)
-                with io.TextIOWrapper(file, encoding_of(file.peek()), "surrogateescape", newline="\n") as text:
-                    line = text.readline(PASSWORD.most + 1).rstrip("\r\n")
-            size_bytes = len(line.encode())  # fails if this line has invalid bytes; later lines do not matter
-        except (OSError, ValueError) as error:
-            problem = explained(error) if isinstance(error, OSError) else "it is not text"
-            raise LoginRefused(f"auth.password_file {path}: {problem}") from error
+                line = file.readline(PASSWORD.most + 1).rstrip("\r\n")
+        except OSError as error:
+            raise LoginRefused(f"auth.password_file {path}: {explained(error)}") from error
 
+        if _NOT_UTF_8.search(line):
+            raise LoginRefused(f"auth.password_file {path}: it has another encoding: save it as UTF-8")
         if mode & GROUP_AND_OTHER_BITS:
             raise LoginRefused(f"auth.password_file {path}: others may read it: chmod 0600")
-        if not line or size_bytes > PASSWORD.most:
+        if not line or len(line.encode()) > PASSWORD.most:
             raise LoginRefused(f"auth.password_file {path}: its first line is empty or too long")
 
         return line

@@ -231,12 +231,12 @@ class Loader:
         except OSError as error:
             self._unreadable(source, error.strerror or type(error).__name__, "a TOML file that can be read")
             return
-        except UnicodeDecodeError:
-            self._unreadable(source, "bytes that are not UTF-8", "a TOML file in UTF-8")
+        except UnicodeError:
+            self._unreadable(source, "another encoding than UTF-8", "a TOML file: save it as UTF-8")
             return
         except ValueError as error:  # TOMLDecodeError, OverLimit, a path with a NUL, a number with too many digits
-            fixes = getattr(error, "__notes__", ())  # `settings_toml.read` adds them to a syntax error
-            self._unreadable(source, _printable(f"{error}"), "; ".join(("valid TOML", *fixes)))
+            # A syntax error names its line and column. It quotes no value, which might be a secret.
+            self._unreadable(source, _printable(f"{error}"), "valid TOML")
             return
 
         for section, content in tables.items():

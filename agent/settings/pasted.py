@@ -75,12 +75,6 @@ example, `peer-key-file` gets "use tls.peer_key".
 
 _LOOKALIKE = re.compile("[\u00a0\u00ad\u2000-\u201f\u2028-\u202f\u2060\u2212\u3000\ufeff]")
 """Typographic spaces, dashes and quotes, and invisible characters."""
-_OTHER_SYNTAX = (
-    (r"(- +)?--[a-z]|((export +)|Environment=\"?)?ETCD_", 'write etcd\'s flags below [etcd.extra], as name = "value"'),
-    (r"[\w.-]+:( |$)", 'that is YAML: write name = "value"'),
-    (r"[\w.-]+ *= *[\w/]", "put the value in double quotes"),
-)
-"""How a line that is not TOML may begin, each with its fix."""
 
 
 def own_flag(flag: str) -> str:
@@ -108,8 +102,3 @@ def lookalikes(text: str) -> str:
         for character in sorted({*_LOOKALIKE.findall(text)})
     ]
     return f"retype the {' and the '.join(names)} in plain ASCII" if names else ""
-
-
-def fix_for_line(line: str) -> str:
-    """Return how to correct a line that is not valid TOML, or "" if that is unknown."""
-    return lookalikes(line) or next((fix for start, fix in _OTHER_SYNTAX if re.match(start, line.strip())), "")

@@ -499,7 +499,7 @@ class Auth:
     password_file: Path | None = setting(
         kinds.AbsolutePath(optional=True),
         None,
-        "a file with the user's password on its first line; other users must not be able to read it",
+        "a file in UTF-8 with the user's password on its first line; other users must not be able to read it",
     )
 
 

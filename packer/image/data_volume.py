@@ -17,7 +17,6 @@ This script uses only the standard library; the agent's command `new-volume` que
 from __future__ import annotations
 
 import argparse
-import codecs
 import fcntl
 import math
 import os
@@ -98,7 +97,7 @@ def asked_for(config: Path) -> str | None:
         text = _text_of(config)
     except FileNotFoundError:
         return None
-    except (OSError, UnicodeDecodeError) as error:
+    except (OSError, UnicodeError) as error:
         raise GivenUp(f"{config} cannot be read: {error}") from error
     for line in map(str.strip, ASSIGNMENT.sub("", text).splitlines()):
         if line and not line.startswith("#"):
@@ -122,9 +121,14 @@ def _name_in(value: str) -> str:
 
 
 def _text_of(file: Path) -> str:
-    content = file.read_bytes()
-    from_powershell = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    return content.decode("utf-16" if from_powershell else "utf-8-sig")
+    """Return the file's text. Raise OSError, or UnicodeError with a message that quotes none of its bytes."""
+    text = file.read_text(encoding="utf-8-sig", errors="surrogateescape")
+
+    # Each invalid byte has become a surrogate. UTF-16 without a byte order mark has none, but has a NUL beside each
+    # letter. Its DEVICE would be ignored, and etcd's data would go to the root disk.
+    if re.search("[\0\udc80-\udcff]", text):
+        raise UnicodeError("it has another encoding: save it as UTF-8")
+    return text
 
 
 def names_of(device: str) -> tuple[Path, ...]:

@@ -109,15 +109,7 @@ PASTED = {
         'ETCD_HEARTBEAT_INTERVAL = 250\nsnapshot-count = 5\nlisten-client-urls = "x"',
         ["etcd.heartbeat_ms", "snapshot-count below [etcd.extra]", "etcd.client_port"],
     ),
-    "a web page": (
-        "election_ms =\u00a05000\n# a\u00a0comment\nsupervisor = \u201cprocess\u201d",
-        ["line 7: retype the no-break space (U+00A0)", "line 9: retype the left double quotation mark"],
-    ),
     "within a value": ('supervisor = "process\u200b"', ["zero width space"]),
-    "other syntax": (
-        "name: secret\n--data-dir=/secret\nexport ETCD_NAME=secret\ndata_root = /secret",
-        ["line 7: that is YAML", "lines 8, 9: write etcd's flags below", "line 10: put the value in double quotes"],
-    ),
 }
 
 
@@ -129,6 +121,17 @@ def test_one_run_names_every_fix_for_pasted_text(
     assert run_config("check", config=config) == 2
     said = capsys.readouterr().err
     assert [each for each in fixes if each not in said] == [], said
+
+
+@pytest.mark.parametrize(
+    "line", ["name: secret", "--data-dir=/secret", "data_root = /secret", 'a = "secret', "a = “secret”"]
+)
+def test_a_broken_line_is_named_and_not_quoted(line: str, config: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    config.write_text(f'[cluster]\nname = "prod"\n{line}\n', encoding="utf-8")
+    assert run_config("check", config=config) == 2
+    said = capsys.readouterr().err
+    assert str(config) in said
+    assert "at line 3, column" in said
     assert "secret" not in said
 
 

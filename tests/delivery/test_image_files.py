@@ -388,7 +388,7 @@ KEEPS = "[volumes]\nkept = true\n"
     ("device", "content", "id_file"),
     [
         ("kept", KEEPS.encode(), data_volume.ID_FILE),
-        ("kept", KEEPS.encode("utf-16"), data_volume.ID_FILE),
+        ("kept", KEEPS.encode("utf-8-sig"), data_volume.ID_FILE),
         ("kept", b'volumes = { kept = true, id_file = "/run/id" }', Path("/run/id")),
         ("/dev/xvdb", b"", None),
         ("/dev/xvdb", b"[volumes]\nkept = false", None),

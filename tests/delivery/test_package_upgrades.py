@@ -18,7 +18,7 @@ from tests.kit.releases import RELEASES, Release, each_release
 BUILT = DEBIAN_12.folder
 """The Debian of the released images."""
 SETTINGS = "etc/etcd-asg-agent/config.toml"
-EDITED = '\ufeff[cluster]\r\nname = "prod"\r\n[storage]\r\nbucket = "acme"\r\n'.encode("utf-16-le")
+EDITED = '\ufeff[cluster]\r\nname = "prod"\r\n[storage]\r\nbucket = "acme"\r\n'.encode()
 
 pytestmark = [
     pytest.mark.delivery,

@@ -9,8 +9,8 @@ from agent.settings.schema import DECLARED, SECTIONS
 from tests.render_docs.markup import bullets, codes, inline, sentence
 
 INTRODUCTION = f"""\
-The setting `log.level` is the key `level` in the section `[log]` of a TOML file. Of these sources, the last one
-that has a value counts:
+The setting `log.level` is the key `level` in the section `[log]` of a TOML file in UTF-8. Of these sources, the
+last one that has a value counts:
 
 1. With `--cluster`, the settings that the cluster has [published](../tasks/own-machine.md).
 2. The file `{DEFAULT_PATH}`, or the one that `--config` names. With `--cluster`, only a named file is read.

@@ -236,7 +236,7 @@ def test_mistakes_in_the_environment(key: str, problems_of: Problems) -> None:
 UNREADABLE = [
     (b"[cluster\nname = 1", "line 1"),
     (b'[cluster]\nname = "prod"\nname = "prod2"\n', "line 3"),
-    (b"name = \xe9", "not UTF-8"),
+    (b"name = \xe9", "another encoding than UTF-8"),
     (b"a = " + b"[" * 10_000, ""),
     (b"a = " + b"9" * 10_000, ""),
 ]

@@ -1,7 +1,9 @@
-"""Each file that an operator writes is read as Windows editors and PowerShell save it."""
+"""Each file that an operator writes is read as UTF-8, also as Windows saves that. Another encoding is refused."""
 
 from __future__ import annotations
 
+import re
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -12,48 +14,62 @@ from agent.model.limits import PASSWORD
 from agent.settings import loading
 from agent.settings.printing import example
 from agent.settings.problems import SettingsError
-from packer.image.data_volume import asked_for
-
-ENCODINGS = ["utf-8", "utf-16-le", "utf-16-be"]
+from packer.image.data_volume import GivenUp, asked_for, id_file_for
 
 
-def saved(folder: Path, text: str, encoding: str) -> Path:
-    """Write a private file with a byte order mark and CRLF."""
+def saved(folder: Path, text: str, encoding: str = "utf-8-sig") -> Path:
+    """Write a private file with CRLF."""
     path = folder / "file"
-    path.write_text(f"\ufeff{text}", encoding=encoding, newline="\r\n")
+    path.write_text(text, encoding=encoding, newline="\r\n")
     path.chmod(0o600)
     return path
 
 
-@pytest.mark.parametrize("encoding", [*ENCODINGS, "utf-32-le"])
-def test_settings(encoding: str, tmp_path: Path) -> None:
-    assert loading.load(saved(tmp_path, example(), encoding), {}, {}).cluster.name == "prod"
+def test_settings(tmp_path: Path) -> None:
+    assert loading.load(saved(tmp_path, example()), {}, {}).cluster.name == "prod"
 
 
-def test_settings_that_are_cut_off_within_a_character(tmp_path: Path) -> None:
-    path = saved(tmp_path, example(), "utf-16-le")
-    path.write_bytes(path.read_bytes()[:-1])
-    with pytest.raises(SettingsError, match="expected a TOML file in UTF-8"):
-        loading.load(path, {}, {})
-
-
-@pytest.mark.parametrize("encoding", ENCODINGS)
 @pytest.mark.parametrize("password", [" sé\u0a0acret ", "x" * PASSWORD.most], ids=["not ASCII", "longest"])
-def test_a_password(password: str, encoding: str, tmp_path: Path) -> None:
-    assert Login("root", saved(tmp_path, f"{password}\nanother line\n", encoding)).password() == password
+def test_a_password(password: str, tmp_path: Path) -> None:
+    assert Login("root", saved(tmp_path, f"{password}\nanother line\n")).password() == password
 
 
 def test_only_the_first_line_of_a_password_file_must_be_text(tmp_path: Path) -> None:
-    login = Login("root", saved(tmp_path, "", "utf-8"))
+    login = Login("root", saved(tmp_path, ""))
     with pytest.raises(Unavailable, match="is empty"):
         login.password()
     login.password_file.write_bytes(b"secret\n\xe9")
     assert login.password() == "secret"
-    login.password_file.write_bytes(b"s\xe9cret\n")
-    with pytest.raises(Unavailable, match="not text"):
-        login.password()
 
 
-@pytest.mark.parametrize("encoding", ENCODINGS)
-def test_the_name_of_the_data_volume(encoding: str, tmp_path: Path) -> None:
-    assert asked_for(saved(tmp_path, 'DEVICE="/dev/xvdb"\n', encoding)) == "/dev/xvdb"
+def test_the_name_of_the_data_volume(tmp_path: Path) -> None:
+    assert asked_for(saved(tmp_path, 'DEVICE="/dev/xvdb"\n')) == "/dev/xvdb"
+
+
+READERS = {
+    "settings": (lambda path: loading.load(path, {}, {}), SettingsError),
+    "password": (lambda path: Login("root", path).password(), Unavailable),
+    "data volume": (asked_for, GivenUp),
+    "settings of a kept volume": (lambda path: id_file_for("kept", path), GivenUp),
+}
+
+
+@pytest.mark.parametrize(("read", "refusal"), READERS.values(), ids=READERS)
+@pytest.mark.parametrize(
+    ("encoding", "text"),
+    [
+        ("utf-16", "secret"),
+        ("utf-32", "secret"),
+        ("cp1252", "secrét"),
+        ("utf-16-le", "secret"),  # these two have no byte order mark, so each of their bytes is valid in UTF-8
+        ("utf-16-be", "secret"),
+    ],
+)
+def test_another_encoding_is_refused_and_not_quoted(
+    read: Callable[[Path], object], refusal: type[Exception], encoding: str, text: str, tmp_path: Path
+) -> None:
+    path = saved(tmp_path, f'DEVICE="{text}"\n', encoding)
+    with pytest.raises(refusal, match="save it as UTF-8") as refused:
+        read(path)
+    assert str(path) in str(refused.value)
+    assert not re.search("secr|0x|\0", str(refused.value).replace(str(path), ""))
