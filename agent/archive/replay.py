@@ -171,8 +171,8 @@ class Replayer(Generic[D]):
                     # Otherwise the agents would take the archive for unreplayed, and repeat this replay.
                     return replace(replay, wanted=replace(last, number=newest_chunk), stopped=stopped)
 
-                # The result is not beyond the stored snapshots, and must not be stored: agents of older releases take
-                # a later snapshot with fewer entries for a rollback. `header=None` tells the caller so.
+                # The result is not beyond the stored snapshots, and must not be stored: it would be the newest
+                # snapshot, without having the most entries. `header=None` tells the caller so.
                 return replace(replay, header=None, stopped=stopped) if stopped else None
 
         # No snapshot was usable. The first proof against one says more than this general reason.

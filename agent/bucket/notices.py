@@ -6,10 +6,7 @@ from agent.aws.objects import Objects
 from agent.model.bucket.notice import LAPSES_AFTER, WITHDRAWN, Notice
 
 FOLDER = "assembly/notices/"
-"""Below `assembly/`, because every release's IAM policy lets an instance write there and a viewer read.
-
-No earlier release of the agent looks into this subfolder.
-"""
+"""Below `assembly/`, because the IAM policies let an instance write there and a viewer read."""
 
 MOST_READ = 12
 """The most objects that `in_force` reads. A summary shows no more instances than this."""

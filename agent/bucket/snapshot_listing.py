@@ -98,8 +98,8 @@ def mark_bad(objects: Objects, name: snapshot.SnapshotName, why: str) -> None:
 def mark_undone(objects: Objects, name: snapshot.SnapshotName, by: snapshot.SnapshotName) -> None:
     """Mark a snapshot of an abandoned history. `by` is a snapshot of the current history.
 
-    Older agents know `.bad`, but not `.undone`. So only `.bad` makes the snapshot invalid, for agents of all releases.
-    It is written last, so that the snapshot never looks damaged for lack of `.undone`.
+    Only `.bad` makes the snapshot invalid, and `.undone` says that damage is not the reason. `.bad` is written last, so
+    that the snapshot never looks damaged for lack of `.undone`.
     """
     with suppress(AlreadyExists):
         objects.put(name.undone_key, dump(snapshot=str(name), by=str(by)), once=True)

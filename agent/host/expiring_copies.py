@@ -8,8 +8,7 @@ proof, such as where its raft log ends. `agent.decide.volumes.copy_expiry` has a
 - The note is valid while the folder's name and files are unchanged. So it never describes a copy that an operator has
   renamed, added to or run etcd on.
 - A deletion is one rename into scratch/, so no part of a copy is ever left in the quarantine. `free_space` then removes
-  the files, outside the rounds. After a crash its next call finishes that, and so does any cleanup of scratch/, even by
-  an agent of an older version.
+  the files, outside the rounds. After a crash its next call finishes that, and so does any cleanup of scratch/.
 """
 
 from __future__ import annotations

@@ -110,7 +110,7 @@ class ArchiveTasks:
     def release_free_pages(self, replay: Replay[ScratchDatabase]) -> None:
         """Defragment a result before it is stored, because etcd counts free pages against its quota.
 
-        A restore defragments too, but not on an initial member that runs an older agent.
+        Otherwise each initial member would download the free pages, and then rewrite the database in its restore.
         """
         defragment_copy(self.etcd.binary, replay.database.path, self.policy.quota_bytes)
 

@@ -34,7 +34,7 @@ def left_out(reports: Collection[Report], before: GenerationRecord | None) -> di
     """Return the instances that must not be chosen, each with the reason.
 
     An instance is left out if it cannot start etcd, or if its settings conflict with those of a preferred instance.
-    A field that an older agent does not report matches any value.
+    A field that a report lacks matches any value.
     """
     reasons = {report.instance: report.cannot_start for report in reports if report.cannot_start}
     candidates = [report for report in reports if not report.cannot_start]
@@ -84,6 +84,6 @@ def _by_preference(reports: Collection[Report], before: GenerationRecord | None)
 
 def _settings(report: Report) -> SharedSettings:
     """Return the settings that must fit those of the other members, as far as the report shows them."""
-    # An older agent reports no TLS mode. Its peer URL then narrows it down: `https` can be "files" or "ca".
+    # If the report has no TLS mode, its peer URL narrows it down: `https` can be "files" or "ca".
     modes = (report.tls_mode,) if report.tls_mode else tls_modes_of(report.peer_url)
     return SharedSettings(modes, report.client_port, tls_also=report.tls_also)

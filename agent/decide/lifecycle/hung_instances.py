@@ -615,8 +615,8 @@ def longest_backup_gap(policy: Policy, size_bytes: int, *, archives: bool) -> ti
     """Return the time within which members that accept writes store their next backup, even if two voters fail to.
 
     `archives` says that the backup is a chunk of the log archive. Otherwise it is a snapshot of `size_bytes`, and the
-    voters' agents take turns to try it. The result assumes the full `snapshot_interval`: newer agents shorten that
-    interval while the archive fails, but the members' agents may be of release 0.5.0 or older.
+    voters' agents take turns to try it. The result assumes the full `snapshot_interval`. Agents shorten that interval
+    while their archive fails, but this agent cannot know whether the silent members' agents do so now.
     """
     if archives:
         # If the shipping agent fails, the next voter's agent takes over after a wait, and the third after another.

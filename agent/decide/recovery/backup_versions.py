@@ -4,8 +4,8 @@ etcd cannot read the data of a newer minor version. A backup has two statements 
 
 - The snapshot file has the format of the cluster's version, which is the oldest among the members. An agent learns
   that version only by fetching the file.
-- The manifest names a version too, but agents up to release 0.2.0 wrote that of their own etcd there. In a cluster that
-  is half upgraded from 3.5 to 3.6, such a manifest says 3.6 although 3.5 can read the file.
+- The manifest names a version too, but an agent that cannot tell the cluster's version writes that of its own etcd. In
+  a cluster that is half upgraded from 3.5 to 3.6, such a manifest says 3.6 although 3.5 can read the file.
 
 So the manifest's version is always enough, and the file may show that an older one is enough too.
 """
@@ -44,9 +44,8 @@ def no_instance_reads(fresh: Sequence[Report], version: str) -> bool:
 
 def version_to_recover(s: Situation, manifest: Manifest) -> str | None:
     """Return the version that the initial members need for this snapshot. None means: fetch it, and ask again."""
-    # If some instance can read the manifest's version, require that version, although the file may need less. Otherwise
-    # an instance with an older etcd could become an initial member. If its agent is of an older release too, it would
-    # check only the manifest, and refuse to start.
+    # If some instance can read the manifest's version, require that version, although the file may need less. Every
+    # agent then gets the same answer, whether or not it has fetched the file.
     if not no_instance_reads(reporting(s), manifest.etcd_version):
         return manifest.etcd_version
 

@@ -174,7 +174,7 @@ def _is_still_to_replay(s: Situation, reach: Reach) -> bool:
 def _able_to_replay(s: Situation, version: str, with_data: Sequence[Report]) -> list[InstanceId]:
     """Return the reporting instances whose etcd can read the archive, in the order of their turns.
 
-    If there is none, all of them try: chunks of release 0.2.0 may name a newer version than their entries need.
+    If there is none, all of them try: a chunk may name a newer version than its entries need.
     """
     reports = reporting(s)
     able = [report for report in reports if not is_newer_minor(version, report.etcd_version)]

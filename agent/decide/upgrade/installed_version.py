@@ -214,8 +214,8 @@ def _effective_version(members_minor: Minor, voters: Statuses) -> Minor:
 def _untested_upgrade(observed: Observation) -> Iterator[Problem]:
     """Refuse to be the cluster's first member on a line that is newer than the supported ones.
 
-    An older agent may have let that line in. Its cluster must go on healing, also if it is only half upgraded. So any
-    sign of the line is enough: in the data, in the etcd that ran last, or in another member's answer.
+    A cluster may run that line already. It must go on healing, also if it is only half upgraded. So any sign of the
+    line is enough: in the data, in the etcd that ran last, or in another member's answer.
     """
     running = [status.version for status in observed.answers.of.values() if isinstance(status, MemberStatus)]
     signs = (_data_version(observed), minor_of(str(observed.last_run)), *map(minor_of, running))

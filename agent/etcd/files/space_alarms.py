@@ -4,7 +4,7 @@ etcd decides whether to refuse a put when it applies the entry. If two databases
 an alarm, their keys differ afterwards. So only a command drops alarms, from a copy that it imports, reads or saves.
 Every member that starts from that copy then lacks them. They are not dropped in these cases:
 
-- When an initial member restores. Another initial member may have an older agent, which would keep the alarm.
+- When an initial member restores. Every initial member must start from the same bytes, whichever agent it has.
 - From a generation's own snapshot, because the log archive may be replayed on it.
 
 Functions raise Damage or OSError.

@@ -47,8 +47,8 @@ class Series:
     first_chunk: int  # the number of its first chunk
     first_index: int  # the raft index of its first entry
     cluster_id: ClusterId
-    # The etcd version that is needed to read it (`versions.version_needed`). Agents up to release 0.2.0 wrote the
-    # version of the shipping member instead.
+    # The etcd version that is needed to read it (`versions.version_needed`). Some stored chunks name the version
+    # of the shipping member instead, which may be higher.
     etcd_version: str
     rolled_back_at: datetime | None = None
     """When the last rollback before this series was noticed, or None if there was none.

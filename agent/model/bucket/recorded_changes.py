@@ -18,10 +18,7 @@ from agent.model.documents import YEARS, Document, dump
 from agent.model.limits import clipped
 
 FOLDER = "assembly/recorded/"
-"""Below `assembly/`, because every release's IAM policy lets an instance write there and a viewer read.
-
-No earlier release of the agent looks into this subfolder.
-"""
+"""Below `assembly/`, because the IAM policies let an instance write there and a viewer read."""
 
 COMMAND = "command"
 """WRITER in the key of a command's object. In the key of an agent's object, WRITER is the instance ID."""

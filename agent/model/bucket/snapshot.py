@@ -211,8 +211,8 @@ class Manifest:
     origin: Origin
     instance: InstanceId  # the instance that took it
     agent: str  # the version of the agent that took it
-    # The etcd version that is needed to read it (`versions.version_needed`). Agents up to release 0.2.0 wrote the
-    # version of their own etcd instead.
+    # The etcd version that is needed to read it (`versions.version_needed`). If the agent could not tell that, it is
+    # the version of its own etcd, which may be higher.
     etcd_version: str
 
     # Its data.

@@ -94,7 +94,7 @@ def is_new_enough(etcd_version: str, manifest: Manifest, observed: Observation) 
     if installed is None or named is None or installed[:2] >= named[:2]:
         return True
 
-    # The manifest of an older agent may name a higher version than its file needs. If this agent has fetched the file,
+    # A manifest may name a higher version than its file needs. If this agent has fetched the file,
     # `disk.source_versions` has the version that is stored in it.
     def can_read_the_file(disk: Disk) -> bool:
         stored = number_of(dict(disk.source_versions).get(manifest.sha256, ""))

@@ -63,7 +63,7 @@ def test_a_snapshot_that_names_its_writers_version_is_judged_by_its_file() -> No
 
 
 def test_the_manifest_decides_if_an_instance_has_its_version() -> None:
-    """The older etcd may have an older agent, which would not start."""
+    """The choice then does not depend on which agent has fetched the file."""
     reports = fresh(empty_report(D, etcd_version="3.6.18"), empty_report(E))
     example = all_terminated().seeing(manifest=LABELLED, reports=reports, etcd_version="3.6.18")
     assert set(next_of(example.seeing(disk=in_the_file("3.5.0"))).founders) == {D}

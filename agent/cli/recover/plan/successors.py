@@ -190,12 +190,12 @@ def _too_old(name: InstanceId, facts: RecoveryReport, source: Source, backup: Ba
     if not is_newer_minor(needed, version):
         return
 
-    # A manifest that release 0.2.0 wrote during an upgrade may name a newer version than the data needs. So for an
+    # A manifest that was written during an upgrade may name a newer version than the data needs. So for an
     # agent's snapshot in the bucket, advise to pass its data file instead, whose own version then counts.
     way = ""
     if source.manifest is not None and source.manifest == source.stored and not source.imported:
         way = (
-            " (if release 0.2.0 took it in a half upgraded cluster, "
+            " (if it was taken in a half upgraded cluster, "
             f"`--from` with the s3:// URL of {source.manifest.name.data_key} goes by the version in the data)"
         )
     yield f"etcd {version} is installed, and this snapshot needs {needed} or later{way}"
