@@ -34,7 +34,7 @@ from tests.kit.lab.recovery import (
 )
 from tests.kit.lab.shell import type_on
 from tests.kit.manual.pages import Blocks, runs
-from tests.kit.releases import CHECKOUT, Release, each_release
+from tests.kit.releases import CHECKOUT, Release
 
 __all__ = ["scenes"]
 
@@ -420,25 +420,6 @@ def status_on(scene: Scene) -> str:
     return " ".join(command.output.read_text().split())
 
 
-@each_release(hands_over=False)
-def test_an_agent_that_knows_no_handover_alerts_and_does_not_join(release: Release, scenes: Scenes) -> None:
-    versions = Versions(release, scenes.folder)
-    versions.set_default(CHECKOUT)
-    scene = scenes.to_adopt(**versions.lab)
-    lab, before = scene.lab, scene.lab.instances()
-    with serving(scene):
-        scene.step_until(lambda: generations(lab), "adopt", *scene.urls)
-        versions.set_default(versions.released)
-        lab.terminate("any")
-        older = wait_newcomer(lab, before)
-        open_handover(scene)
-        wait_until(lambda: len(scene.voters()) == 5, WITHIN_S, "the two other instances to join")
-        report(wait_until(lambda: alert_of(older), WITHIN_S, "the older agent's alert"))
-        assert_no_recovery(lab, LONGER_THAN_A_RECOVERY_S, lambda: len(scene.members()) == 5)
-    assert not lab.instance(older.id).etcd_pids
-
-
-@each_release(hands_over=True)
 def test_released_agents_and_a_new_one_adopt_together(release: Release, scenes: Scenes) -> None:
     versions = Versions(release, scenes.folder)
     scene = scenes.to_adopt(**versions.lab)

@@ -21,14 +21,12 @@ from agent.model.aws.alarm import DIMENSION, METRIC, NAMESPACE
 from tests.kit.lab.group import refresh, wait_gone
 from tests.kit.lab.harness import stays, stop_agent, wait_until
 from tests.kit.lab.instance_role import RolePolicy
-from tests.kit.lab.mixed_fleet import Versions
 from tests.kit.lab.named_clusters import succeeded
 from tests.kit.lab.observation import sample
 from tests.kit.lab.production import CLUSTER, OBSERVER, QUICKER, merged
 from tests.kit.lab.recovery import roles
 from tests.kit.load import Writer
 from tests.kit.manual.pages import blocks_to_run, joined
-from tests.kit.releases import CHECKOUT, newest_release
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1200)]
 
@@ -174,15 +172,10 @@ def test_each_agent_tests_it_at_its_start_and_status_names_a_failure(make_produc
     assert_stops(lab)
 
 
-def test_beside_released_agents_and_without_cloudwatch_nothing_is_disturbed(make_production, tmp_path) -> None:
-    """The release's agents start in a group with the tag. Only one follower's agent is new."""
-    versions = Versions(newest_release(sends_the_alarm=False), tmp_path)
-    production = make_production(**versions.lab)
+def test_without_the_right_and_without_cloudwatch_nothing_is_disturbed(make_production) -> None:
+    production = make_production()
     lab, role = production.lab, RolePolicy(production.lab)
     cast = roles(lab)
-    versions.switch(lab, cast.one, CHECKOUT)
-    released_command = production.administrator.having(PYTHONPATH=str(versions.released))
-    released = json.loads(succeeded(released_command.run("iam-policy", "--cluster", CLUSTER)))["Statement"]
     current = role.statements()
 
     def doctor() -> dict[str, str]:
@@ -190,8 +183,9 @@ def test_beside_released_agents_and_without_cloudwatch_nothing_is_disturbed(make
         findings = json.loads(shown[shown.index("{") :])["findings"]
         return next(each for each in findings if each["check"] == "alarm")
 
-    role.put(released)
-    stop_agent(lab, cast.other)
+    role.without("RaiseAlarm")
+    for each in (cast.leader, cast.other):  # so that one agent is left to send
+        stop_agent(lab, each)
     assert wait_sent(lab, 403) == [cast.one.id]
     assert "RaiseAlarm" in doctor()["found"]
 

@@ -12,16 +12,12 @@ import pytest
 from agent.lab.client import Lab
 from agent.model.bucket.client_record import ClientPlace, ClientRecord
 from tests.kit.lab import recovery
-from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import metrics, wait_until
-from tests.kit.lab.mixed_fleet import Versions, runs_this_checkout
 from tests.kit.lab.named_clusters import succeeded
-from tests.kit.lab.observation import CALM
 from tests.kit.lab.own_machine import OwnMachine
 from tests.kit.lab.production import MakeProduction
 from tests.kit.manual import renewal
 from tests.kit.manual.pages import Block, Blocks, runs
-from tests.kit.releases import Release, each_release
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
@@ -117,16 +113,3 @@ def test_a_rotation_names_the_client_that_it_shuts_out(make_production: MakeProd
     wait_until(lambda: "early/web-1 is shut out" in status(), 60, "the warning", 3)
     assert "renewed/web-1" not in status()
     assert metrics(instance)['etcd_asg_agent_client_certificate_expires_soon{client="early/web-1"}'] == 1
-
-
-@each_release()
-def test_a_release_ignores_the_records(make_lab: MakeLab, tmp_path: Path, release: Release) -> None:
-    versions = Versions(release, tmp_path)
-    lab = make_lab(instances=0, settings={**CALM, "tls": {"mode": "ca"}}, pace=recovery.PACE, **versions.lab)
-    store_overdue(lab)
-    lab.scale(1)
-    recovery.wait_snapshot(lab, 1)
-    (instance,) = lab.instances()
-    assert not runs_this_checkout(instance)
-    for command in ("status", "snapshot list", "tls status"):
-        versions.command(instance, *command.split())

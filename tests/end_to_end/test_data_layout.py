@@ -19,7 +19,7 @@ from tests.kit.lab.mixed_fleet import Versions
 from tests.kit.lab.recover_command import SURE, recover
 from tests.kit.lab.recovery import PACE, QUICK, generations, on_machine, wait_recovered, wait_snapshot
 from tests.kit.load import Writer
-from tests.kit.releases import CHECKOUT, RELEASES
+from tests.kit.releases import CHECKOUT, Release
 
 pytestmark = [
     pytest.mark.lab,
@@ -95,9 +95,11 @@ def alerting(lab: Lab) -> set[str]:
     return found
 
 
-def test_a_cluster_of_0_6_0_that_can_heal_gets_no_new_alert(make_lab: MakeLab, mount: Mount, tmp_path: Path) -> None:
+def test_a_released_cluster_that_can_heal_gets_no_new_alert(
+    make_lab: MakeLab, release: Release, mount: Mount, tmp_path: Path
+) -> None:
     """Its group has no hooks, its data is on the test machine's root volume, and one raft log has its own mount."""
-    versions = Versions(next(release for release in RELEASES if release.name == "0.6.0"), tmp_path)
+    versions = Versions(release, tmp_path)
     lab = make_lab(**versions.lab, settings=QUICK, pace=PACE)
     wait_whole(lab, 3, 120)
     wait_snapshot(lab, 1)
@@ -112,7 +114,7 @@ def test_a_cluster_of_0_6_0_that_can_heal_gets_no_new_alert(make_lab: MakeLab, m
     assert alerting(lab) == before
     assert on_machine(lab, first, "status", "--check").returncode == 0
 
-    # Doctor has new warnings. Its exit code still says only whether a check has failed.
+    # The exit code of `doctor` says only whether a check has failed.
     doctor = on_machine(lab, first, "doctor", "--json")
     levels = {(finding["check"], finding["level"]) for finding in json.loads(doctor.stdout)["findings"]}
     failed = {check for check, level in levels if level == "failure"}

@@ -1,4 +1,4 @@
-"""Members that move with their volumes: terminations, lost zones, copies, older agents, refreshes and EBS's faults."""
+"""Members that move with their volumes: terminations, lost zones, copies, mixed fleets, refreshes and EBS's faults."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ from tests.kit.lab.recovery import (
 from tests.kit.lab.shell import type_on
 from tests.kit.load import under_load
 from tests.kit.manual.pages import Block
-from tests.kit.releases import CHECKOUT, Release, each_release
+from tests.kit.releases import CHECKOUT, Release
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
@@ -56,8 +56,6 @@ HOOKS = {"launch_hook_s": 600, "terminate_hook_s": 600}
 """Longer than any wait here, so a test passes only if each hook is completed."""
 SHORT_WAIT = settings(volume_wait="10s")
 LIGHT_LOAD = 30
-UNRELEASED = {"ETCD_ASG_AGENT__SNAPSHOTS__ARCHIVE_INTERVAL": "0s", "ETCD_ASG_AGENT__TIMING__VOLUME_WAIT": "20s"}
-"""In the environment, because an agent of release 0.1.0 would refuse these settings in the shared file."""
 NO_RECOVERY_S = 15.0
 """Several times what a proof of loss takes with these timings."""
 
@@ -224,19 +222,20 @@ def test_a_volume_from_an_older_snapshot_does_not_stand_in_for_the_real_one(make
 def mixed_lab(make_lab: MakeLab, versions: Versions, timing: dict[str, str] = QUICK["timing"]) -> Lab:
     """Return three voters on kept volumes, with a snapshot. The next instances run the release, without one."""
     versions.set_default(CHECKOUT)
-    lab = kept_lab(make_lab, **versions.lab, settings={**QUICK, "timing": timing}, environment=UNRELEASED)
+    snapshots = {**QUICK["snapshots"], "archive_interval": "0s"}
+    chosen = {**QUICK, "snapshots": snapshots, "timing": {**timing, "volume_wait": "20s"}}
+    lab = kept_lab(make_lab, **versions.lab, settings=chosen)
     wait_snapshot(lab, 1)
     versions.set_default(versions.released)
-    lab.change(kept_volumes=False, environment={})
+    lab.change(kept_volumes=False)
     return lab
 
 
 def launch_this_checkout(lab: Lab, versions: Versions) -> None:
     versions.set_default(CHECKOUT)
-    lab.change(kept_volumes=True, environment=UNRELEASED)
+    lab.change(kept_volumes=True)
 
 
-@each_release()
 def test_a_released_agent_that_is_the_last_voter_proves_no_loss(
     release: Release, make_lab: MakeLab, tmp_path: Path
 ) -> None:
@@ -262,7 +261,6 @@ def test_a_released_agent_that_is_the_last_voter_proves_no_loss(
     assert_nothing_lost(lab, load)
 
 
-@each_release()
 def test_a_released_agent_that_starts_after_the_end_of_all_instances_proves_no_loss(
     release: Release, make_lab: MakeLab, tmp_path: Path
 ) -> None:
@@ -319,7 +317,6 @@ def test_a_fleet_that_scales_to_zero_comes_back_with_all_its_data(make_lab: Make
     assert set(members_by_volume(lab)) == {each.volume for each in before}
 
 
-@each_release(hands_over=True)
 def test_released_agents_restore_the_volumes_once_recover_has_written_the_records(
     release: Release, make_lab: MakeLab, tmp_path: Path
 ) -> None:

@@ -36,7 +36,7 @@ from tests.kit.lab.mixed_fleet import Versions, runs_this_checkout
 from tests.kit.lab.stored_chunks import chunk_keys, gaps, read_chunks, wait_in_archive, written_in
 from tests.kit.lab.tls_files import SharedCertificates
 from tests.kit.load import steady_load
-from tests.kit.releases import CHECKOUT, Release, each_release
+from tests.kit.releases import CHECKOUT, Release
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
@@ -98,7 +98,6 @@ def test_a_survivor_with_a_longer_log_wins_against_the_archive(make_lab: MakeLab
 # ---- other versions --------------------------------------------------------------------------------------------------
 
 
-@each_release(archives=True)
 @pytest.mark.parametrize("new_replays", [True, False], ids=["new replays", "old replays"])
 def test_each_agent_continues_and_replays_the_archive_of_the_other(
     release: Release, new_replays: bool, make_lab: MakeLab, tmp_path: Path
@@ -116,43 +115,6 @@ def test_each_agent_continues_and_replays_the_archive_of_the_other(
     versions.set_default(second)
     lose_all(lab)
     assert {runs_this_checkout(each) for each in lab.instances()} == {new_replays}
-    assert early.missing_tail() == late.missing_tail() == []
-    assert tracebacks(lab.folder.rglob("agent.log")) == []
-
-
-@each_release(archives=False)
-def test_released_agents_ignore_the_archive_and_start_from_a_replayed_snapshot(
-    release: Release, make_lab: MakeLab, tmp_path: Path
-) -> None:
-    versions = Versions(release, tmp_path)
-    settings = with_snapshots(interval="10s")
-    lab = make_lab(**versions.lab, settings=settings, pace=recovery.PACE)
-    wait_whole(lab, 3, 120)
-    new = recovery.roles(lab).leader  # the last in turn for snapshots
-    versions.switch(lab, new, CHECKOUT)
-    with steady_load(lab, 50) as early:
-        begun = wait_in_archive(lab, 1)
-
-        def is_anchored_by_an_old_agent() -> bool:
-            return any(
-                it["instance"] != new.id and it["raft_index"] > begun.indexes.stop for it in recovery.manifests(lab, 1)
-            )
-
-        wait_until(is_anchored_by_an_old_agent, 120, "a snapshot by an old agent", 1)
-        no_snapshots = lab.fault(service="s3", operation="PutObject", match="snapshots/", **SLOW_DOWN)
-    late = write_and_archive(lab)
-    assert gaps(read_chunks(lab, 1)) == []
-    assert {each["caller"] for each in lab.calls() if "/log/" in each["resource"]} == {new.id, "operator"}
-
-    versions.set_default(CHECKOUT)
-    kill_at_once(lab, *lab.instances())
-    with lab.injecting(service="s3", operation="PutObject", match=recovery.record_key(2), **SLOW_DOWN):
-        lab.clear_faults(no_snapshots)
-        wait_until(lambda: recovery.manifests(lab, 1)[-1].get("replayed"), 120, "a replay by a new agent", 1)
-        versions.set_default(versions.released)
-        kill_at_once(lab, *lab.instances())
-    wait_replayed(lab)
-    assert not any(map(runs_this_checkout, lab.instances()))
     assert early.missing_tail() == late.missing_tail() == []
     assert tracebacks(lab.folder.rglob("agent.log")) == []
 

@@ -29,7 +29,6 @@ from tests.kit.lab.recovery import (
 )
 from tests.kit.lab.two_sites import OLD_PROFILE, TwoSites, two_sites
 from tests.kit.load import Writer
-from tests.kit.releases import each_release
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
@@ -108,16 +107,15 @@ def test_the_second_region_serves_a_prefix_and_fences_the_first(tmp_path, etcd_b
         assert served(sites, load) == {*held, f"{load.prefix}new"}
 
 
-@each_release()
 @pytest.mark.parametrize("shares_its_location", [False, True], ids=["another region", "same account and region"])
 def test_released_agents_are_fenced_and_start_nothing(tmp_path, etcd_binary, release, shares_its_location):
     spec = LabSpec(**Versions(release, tmp_path).lab, settings=SETTINGS, pace=PACE)
     new = {"instances": 1, "etcd": etcd_binary, "agent_command": LabSpec().agent_command}
     with two_sites(tmp_path, spec, **new, **({"region": spec.region} if shares_its_location else {})) as sites:
         wait_whole(sites.old, 3, 120)
-        wait_ready(sites, archives=release.archives)
+        wait_ready(sites)
         done = sites.with_profiles().run(*from_copy(sites, "--old-profile", OLD_PROFILE), timeout=300)
         assert done.returncode == 0, done.stdout + done.stderr
         assert len(settlements(sites.new)) == 1
-        assert_stays_fenced(sites.old, is_first_release=not release.knows_its_location)
+        assert_stays_fenced(sites.old)
         wait_whole(sites.new, 1, 120)

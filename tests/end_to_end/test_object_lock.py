@@ -16,7 +16,7 @@ from tests.kit.lab.log_archive import kill_at_once, with_snapshots, write_and_ar
 from tests.kit.lab.mixed_fleet import Versions
 from tests.kit.lab.recovery import PACE, root, wait_recovered
 from tests.kit.load import steady_load
-from tests.kit.releases import Release, each_release
+from tests.kit.releases import Release
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
@@ -27,7 +27,6 @@ def test_this_agent_sends_checksums_whatever_the_sdk_is_told(make_lab: MakeLab) 
     live_under_the_lock(make_lab, environment={"AWS_REQUEST_CHECKSUM_CALCULATION": "when_required"})
 
 
-@each_release(archives=True)
 def test_a_released_agent_works_too(make_lab: MakeLab, release: Release, tmp_path: Path) -> None:
     live_under_the_lock(make_lab, **Versions(release, tmp_path).lab)
 

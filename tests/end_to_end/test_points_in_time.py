@@ -47,7 +47,7 @@ from tests.kit.lab.recovery import (
 from tests.kit.lab.shell import type_on
 from tests.kit.load import under_load
 from tests.kit.manual.pages import Blocks, runs
-from tests.kit.releases import CHECKOUT, Release, each_release
+from tests.kit.releases import CHECKOUT, Release
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
@@ -281,7 +281,6 @@ def test_without_the_log_archive_the_stopped_leader_gives_the_locks(
         assert (read(lab, "state/"), the_lock(lab)) == ({"state/": "wanted"}, last)
 
 
-@each_release(archives=True)
 def test_released_agents_restore_a_snapshot_with_kept_locks(
     release: Release, make_lab: MakeLab, tmp_path: Path
 ) -> None:
@@ -298,13 +297,12 @@ def test_released_agents_restore_a_snapshot_with_kept_locks(
     assert (read(lab, "state/"), the_lock(lab)) == ({"state/": "wanted"}, last)
 
 
-@each_release()
 def test_a_quorum_with_released_agents_takes_no_put_until_it_is_fenced(
     release: Release, make_lab: MakeLab, tmp_path: Path
 ) -> None:
     """Only one agent is new. It ships only while its etcd runs, so its member must lead.
 
-    Agents that have the archive also stop their followers for the command, which ends the quorum.
+    The released agents stop their followers for the command, which ends the quorum.
     """
     versions = Versions(release, tmp_path)
     settings = {**SETTINGS, "timing": TIMING_UNDER_LOAD}
@@ -318,7 +316,7 @@ def test_a_quorum_with_released_agents_takes_no_put_until_it_is_fenced(
         load.grows()
         result = recover(lab, "--at", str(point), on=new)
         record = wait_recovered(lab, 2)
-    assert ("kept its quorum" in result["said"]) is not release.archives
+    assert "kept its quorum" not in result["said"]
     assert read(lab, "state/") == {"state/": "wanted"}
     end = on_machine(lab, new, "snapshot", "take", "--at", end_of_the_undone(result), "--json")
     by_the_old = [each.revision for each in load.acknowledged if each.revision < record["seed"]["bump_revision"]]
@@ -405,24 +403,6 @@ def test_a_cluster_goes_back_before_a_corrupt_alarm(make_lab: MakeLab) -> None:
     wait_recovered(lab, 3)
     assert read(lab, "state/") == {"state/": "a mistake"}
     write(lab, "state/", "it has no alarm")
-
-
-@each_release(archives=True, fences_when_corrupt=False)
-def test_released_agents_follow_once_a_corrupt_alarm_is_disarmed(
-    release: Release, make_lab: MakeLab, tmp_path: Path
-) -> None:
-    lab = make_lab(**Versions(release, tmp_path).lab, settings=SETTINGS, pace=PACE)
-    wait_whole(lab, 3)
-    wait_snapshot(lab, 1)
-    point = write(lab, "state/", "wanted")
-    archived(lab, "state/", "a mistake")
-    corrupt(lab)
-    assert "`etcd-asg-agent etcdctl alarm disarm`" in refusal(lab, "--at", str(point))
-    assert generations(lab) == [1]
-    corrupt(lab, "DEACTIVATE")
-    recover(lab, "--at", str(point))
-    wait_recovered(lab, 2)
-    assert read(lab, "state/") == {"state/": "wanted"}
 
 
 @pytest.mark.tier("release")

@@ -10,6 +10,7 @@ import itertools
 import os
 import signal
 import time
+from contextlib import ExitStack
 from datetime import datetime
 from typing import Any
 
@@ -19,7 +20,7 @@ from agent.etcd.files import wal
 from agent.lab.client import Instance, Lab
 from tests.kit.lab import recovery
 from tests.kit.lab.evidence import etcd_pids, log_size
-from tests.kit.lab.harness import member_list, statuses
+from tests.kit.lab.harness import member_list, statuses, wait_until
 from tests.kit.lab.log_archive import SLOW_DOWN, kill_at_once
 from tests.kit.lab.stored_chunks import read_chunks, wait_in_archive, written_in
 from tests.kit.load import Writer, under_load
@@ -192,6 +193,30 @@ def test_three_new_instances_restore_the_newest_snapshot_exactly_and_write_one_r
     assert {each.revision for each in statuses(fleet).values()} == {newest["revision"]}
     assert recovery.keyspaces(fleet, newest["revision"]) == was
     fleet.change(settings=recovery.QUICK)
+
+
+def test_an_initial_member_that_never_had_a_leader_is_the_next_source(fleet: Lab) -> None:
+    """Its partners are terminated before they have restored anything."""
+    lost = recovery.head(fleet)
+    lone, *partners = fleet.instances()
+    with Writer(fleet, timeout_s=10.0) as load:
+        load.grows()
+    recovery.wait_all_writes_saved(fleet, lost)
+
+    with ExitStack() as faults:
+        for each in partners:
+            faults.enter_context(fleet.injecting(operation="PutObject", match="/claims/", caller=each.id, **SLOW_DOWN))
+        for each in fleet.instances():
+            fleet.wipe(each.id)
+        wait_until(lambda: recovery.head(fleet) == lost + 1 and etcd_pids(lone.id), 120, "the lone member's start")
+        recovery.terminate_together(fleet, *partners)
+        record = recovery.wait_recovered(fleet, lost + 2)
+
+    assert record["seed"]["source"] == f"survivor {lone.id}"
+    assert not recovery.keys(fleet, recovery.formed_key(lost + 1))
+    assert [load.missing(address) for address in fleet.addresses()] == [[], [], []]
+    unformed = recovery.document(fleet, recovery.record_key(lost + 1))["seed"]
+    assert record["seed"]["revision"] == unformed["revision"] + unformed["bump_revision"]
 
 
 def test_losing_all_disks_loses_only_writes_after_the_end_of_the_archive(fleet: Lab) -> None:

@@ -7,10 +7,10 @@ import pytest
 from tests.kit.lab.handover import GRACE_S, Scene, Scenes, Security, scenes, serving
 from tests.kit.lab.harness import wait_whole
 from tests.kit.lab.mixed_fleet import Versions, runs_this_checkout
-from tests.kit.lab.recovery import assert_no_recovery, generations, keys, wait_formed
+from tests.kit.lab.recovery import assert_no_recovery, generations, wait_formed
 from tests.kit.lab.shell import type_on
 from tests.kit.manual.pages import Blocks, runs
-from tests.kit.releases import Release, each_release
+from tests.kit.releases import Release
 from tests.kit.selection import only
 
 __all__ = ["scenes"]
@@ -59,17 +59,6 @@ def test_back_removes_the_new_members_and_one_that_never_started(scenes: Scenes)
     assert generations(scene.lab) == [1]
 
 
-@each_release(hands_over=False)
-def test_it_is_refused_beside_an_agent_that_knows_no_handover(release: Release, scenes: Scenes) -> None:
-    versions = Versions(release, scenes.folder)
-    scene = scenes.group(**versions.lab)
-    wait_formed(scene.lab, 1)
-    before = wait_whole(scene.lab, 3)
-    assert "supports no handover" in scene.run("release", *scene.add_servers("a"), "--yes", code=1)
-    assert (scene.members(), keys(scene.lab, "generations/handover/")) == (before, [])
-
-
-@each_release(hands_over=True)
 def test_released_agents_hand_their_cluster_over_to_this_command(release: Release, scenes: Scenes) -> None:
     scene = scenes.group(**Versions(release, scenes.folder).lab)
     wait_formed(scene.lab, 1)

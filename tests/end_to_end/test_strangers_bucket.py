@@ -55,7 +55,7 @@ def requests_of_agents(lab: Lab, since: int) -> list[dict]:
 
 @pytest.mark.parametrize("protection", ["the setting", "the policy"])
 def test_a_strangers_bucket_fences_no_member_and_receives_nothing(make_lab: MakeLab, protection: str) -> None:
-    """Each protection is alone. The policy is all that an agent of release 0.2.0 has."""
+    """Each protection is alone. The policy is all that an agent without the setting has."""
     by_setting = protection == "the setting"
     lab = make_lab(settings={**QUICK, "storage": {"owner": ACCOUNT * by_setting}}, pace=PACE, enforces_iam=True)
     wait_whole(lab, 3)

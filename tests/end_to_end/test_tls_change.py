@@ -37,7 +37,7 @@ from tests.kit.lab.tls_change import (
     wait_serving,
 )
 from tests.kit.load import Writer
-from tests.kit.releases import CHECKOUT, Release, each_release
+from tests.kit.releases import CHECKOUT, Release
 
 __all__ = ["scenes"]
 
@@ -213,7 +213,6 @@ def test_back_to_plain_text_and_no_step_is_skipped(make_lab: MakeLab, tmp_path: 
     assert_all_kept(lab, None, plain, secure)
 
 
-@each_release()
 def test_released_agents_serve_beside_the_first_step_and_bar_the_last(
     release: Release, make_lab: MakeLab, tmp_path: Path
 ) -> None:

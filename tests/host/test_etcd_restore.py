@@ -171,7 +171,7 @@ def test_a_restore_in_place_gives_what_the_tool_gives(version: EtcdVersion, tmp_
 
 
 def assert_recovers_as_the_tool_does(version: EtcdVersion, snapshot: Path) -> None:
-    """Agents up to 0.6.0 run the tool on the whole snapshot, and then raise the index."""
+    """The reference is the tool on the whole snapshot, with the index raised afterwards."""
     whole = restore_as_one_of_three(version, snapshot, snapshot.with_name("whole"), BUMP)
     raise_index(whole, 10**15)
 

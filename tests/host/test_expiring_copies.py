@@ -27,7 +27,7 @@ from tests.kit.crash_points import deaths
 from tests.kit.etcd.cluster import running, wait_until
 from tests.kit.etcd.files import a_host, await_cluster_version, corrupt_log, end, inspected, put, restart_on
 from tests.kit.etcd.versions import EtcdVersion, of_line
-from tests.kit.releases import Release, each_release
+from tests.kit.releases import Release
 
 pytestmark = pytest.mark.etcd
 
@@ -150,7 +150,6 @@ expiring_copies.free_space(Path(root))
     assert left - {(1, False)} == {(2, False), (1, True)}
 
 
-@each_release(keeps_volumes=True)  # the first release has neither kept volumes nor this command
 def test_a_release_lists_and_deletes_a_copy_with_a_note(root: Path, data: Path, release: Release) -> None:
     folder, code = set_aside(root, data), root.parent / "release"
     release.check_out(code, "agent")

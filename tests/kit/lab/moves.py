@@ -9,7 +9,7 @@ from agent.lab.client import Instance, Lab
 from tests.kit.lab.evidence import etcd_pids
 from tests.kit.lab.harness import decision_of, stays, wait_until
 from tests.kit.lab.recover_command import SURE
-from tests.kit.lab.recovery import GRACE_S, document, generations, head, keys, manifests, record_key, wait_snapshot
+from tests.kit.lab.recovery import GRACE_S, document, generations, head, keys, manifests, record_key
 from tests.kit.lab.stored_chunks import read_chunks, wait_in_archive
 from tests.kit.lab.two_sites import TwoSites
 
@@ -19,9 +19,9 @@ def from_copy(sites: TwoSites, *words: str) -> tuple[str, ...]:
     return "recover", *sites.at_new, "--from-copy", sites.copy, *words, *SURE, "--json"
 
 
-def wait_ready(sites: TwoSites, *, archives: bool = True) -> None:
+def wait_ready(sites: TwoSites) -> None:
     """Wait until the copy has a snapshot and the start of its log archive, and the new site can be named."""
-    (wait_in_archive if archives else wait_snapshot)(sites.old, 1)
+    wait_in_archive(sites.old, 1)
     sites.replicator.catch_up()
     wait_until(lambda: keys(sites.new, "generations/settings/"), 120, "the new site's published settings", 0.5)
 
@@ -55,16 +55,13 @@ def end_in(lab: Lab, generation: int = 1) -> End:
     return max(ends, key=lambda each: (each.index, each.at))
 
 
-def assert_fenced(lab: Lab, *, is_first_release: bool = False) -> None:
+def assert_fenced(lab: Lab) -> None:
     """Wait until every agent has stopped its member for good, and watch that none starts again."""
     before = generations(lab)
     assert document(lab, record_key(head(lab)))["cause"]["kind"] == "moved"
 
     def stands_down(instance: Instance) -> bool:
-        """Release 0.1.0 knows no locations. It tries to recover the record's generation, and finds no proof."""
-        decision = decision_of(instance)
-        finds_no_proof = "recovery waits for" in decision.get("because", "") and not etcd_pids(instance.id)
-        return finds_no_proof if is_first_release else decision.get("rule") == "foreign-bucket"
+        return decision_of(instance).get("rule") == "foreign-bucket"
 
     def runs_nothing() -> bool:
         return not any(etcd_pids(each.id) for each in lab.instances()) and generations(lab) == before
@@ -73,10 +70,10 @@ def assert_fenced(lab: Lab, *, is_first_release: bool = False) -> None:
     stays(runs_nothing, 2 * GRACE_S, "no etcd and no new generation at the old site", 0.5)
 
 
-def assert_stays_fenced(lab: Lab, *, is_first_release: bool = False) -> None:
+def assert_stays_fenced(lab: Lab) -> None:
     """As `assert_fenced`, and again with new instances, which have no disk that remembers the fence."""
-    assert_fenced(lab, is_first_release=is_first_release)
+    assert_fenced(lab)
     size = len(lab.instances())
     lab.aws("ec2").terminate_instances(InstanceIds=[each.id for each in lab.instances()])
     wait_until(lambda: len(lab.instances()) == size, 60, "new instances")
-    assert_fenced(lab, is_first_release=is_first_release)
+    assert_fenced(lab)
