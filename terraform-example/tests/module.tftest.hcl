@@ -1212,7 +1212,7 @@ run "a_slash_at_either_end_names_the_same_place" {
 
   assert {
     condition     = local.root == "etcd/prod/" && strcontains(local.config_toml, "prefix = \"etcd\"")
-    error_message = "the policy and the agents of every release must get the prefix without slashes"
+    error_message = "the policy and the agents must get the prefix without slashes"
   }
 }
 
@@ -1411,7 +1411,7 @@ run "an_image_without_the_login_and_with_an_old_etcd_warns" {
 
   override_data {
     target = data.aws_ami.this
-    values = { root_device_name = "/dev/xvda", description = "etcd and etcd-asg-agent on Debian 12: session_manager=false agent=0.5.0 etcd=3.5.16" }
+    values = { root_device_name = "/dev/xvda", description = "etcd and etcd-asg-agent on Debian 12: session_manager=false agent=0.7.0 etcd=3.5.16" }
   }
 
   expect_failures = [check.image_has_the_login, check.image_has_the_health_check]
@@ -1430,7 +1430,7 @@ run "an_image_that_fits_does_not_warn" {
 
   override_data {
     target = data.aws_ami.this
-    values = { root_device_name = "/dev/xvda", description = "etcd and etcd-asg-agent on Debian 12: session_manager=true agent=0.5.0 etcd=3.5.19" }
+    values = { root_device_name = "/dev/xvda", description = "etcd and etcd-asg-agent on Debian 12: session_manager=true agent=0.7.0 etcd=3.5.19" }
   }
 
   assert {
@@ -1457,7 +1457,7 @@ run "the_root_disk_is_as_large_as_the_images" {
   }
 }
 
-run "a_released_image_does_not_warn" {
+run "an_image_of_another_maker_does_not_warn" {
   command = plan
 
   module {
@@ -1470,7 +1470,7 @@ run "a_released_image_does_not_warn" {
 
   override_data {
     target = data.aws_ami.this
-    values = { root_device_name = "/dev/xvda", description = "etcd and etcd-asg-agent on Debian 12" }
+    values = { root_device_name = "/dev/xvda", description = "hardened etcd: session_manager=false etcd=3.5.16" }
   }
 }
 

@@ -19,7 +19,7 @@ from tests.delivery.account import strict_account
 from tests.kit.lab import kept_volumes as keeping
 from tests.kit.lab.harness import running_lab, wait_until
 from tests.kit.manual.pages import tokens
-from tests.kit.releases import releases_with
+from tests.kit.releases import LAST_RELEASE
 from tests.kit.terraform import COPY, EXAMPLE, Terraform, emulated, network_of
 
 pytestmark = [pytest.mark.delivery, pytest.mark.tier("release"), pytest.mark.timeout(1800)]
@@ -50,10 +50,9 @@ def production_example(folder: Path, lab: Lab) -> Terraform:
     return terraform
 
 
-def put_the_volumes_policy_of_0_6_0(lab: Lab, role: str, folder: Path) -> None:
-    (release,) = (each for each in releases_with(keeps_volumes=True) if each.name == "0.6.0")
+def put_the_released_volumes_policy(lab: Lab, role: str, folder: Path) -> None:
     name = "terraform-example/modules/etcd-cluster/iam-policy-volumes.json.tftpl"
-    release.check_out(folder, name)
+    LAST_RELEASE.check_out(folder, name)
     document = Template((folder / name).read_text()).substitute(
         partition="aws",
         cluster="prod",
@@ -104,14 +103,14 @@ def test_the_production_example_fits_a_companys_rules(tmp_path: Path) -> None:
         assert statuses(lab, "CreateVolume", before) == [200] * 3
         assert "CreateTags" not in {call["operation"] for call in lab.calls(before) if call["caller"] in first}
 
-        # Under the older policy, a replacement takes over its volume.
+        # Under the last release's policy, a replacement takes over its volume.
         (role,) = (name for name in names if "-copy-" not in name)
-        put_the_volumes_policy_of_0_6_0(lab, role, tmp_path / "released")
+        put_the_released_volumes_policy(lab, role, tmp_path / "released")
         groups.terminate_instance_in_auto_scaling_group(InstanceId=min(first), ShouldDecrementDesiredCapacity=False)
         wait_until(lambda: in_service(lab) - first, WITHIN_S, "a replacement that serves", 1)
         assert keeping.volumes(lab, "prod").keys() == kept.keys()
 
-        # A further instance is denied a volume with the tags. It creates one without them, and then adds them.
+        # That policy also lets a further instance create its volume with the tags.
         before = lab.last_call()
         groups.set_desired_capacity(AutoScalingGroupName="prod", DesiredCapacity=4)
 
@@ -119,4 +118,4 @@ def test_the_production_example_fits_a_companys_rules(tmp_path: Path) -> None:
             return [*map(has_the_tags, keeping.volumes(lab, "prod").values())] == [True] * 4
 
         wait_until(has_four_tagged_volumes, WITHIN_S, "a fourth volume with the tags", 1)
-        assert statuses(lab, "CreateVolume", before) == [403, 200]
+        assert statuses(lab, "CreateVolume", before) == [200]

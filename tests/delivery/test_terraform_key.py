@@ -22,7 +22,7 @@ from tests.delivery.account import assert_nothing_left, strict_account
 from tests.kit.lab.harness import running_lab
 from tests.kit.lab.instance_role import denials
 from tests.kit.manual.pages import Block, Blocks, aws_cli, joined, runs
-from tests.kit.releases import newest_release
+from tests.kit.releases import LAST_RELEASE
 from tests.kit.terraform import EXAMPLE, NEWEST, OLDEST, Terraform, TerraformFailed, Toolchain, example_in, network_of
 
 pytestmark = [pytest.mark.delivery, pytest.mark.timeout(3000)]
@@ -55,7 +55,7 @@ def test_backups_stay_readable_and_private_until_a_forced_destroy(
         with pytest.raises(TerraformFailed, match="kms_key_arn cannot be changed"):
             terraform.plan(f"-var=kms_key_arn={another}")
         changed = {each["type"] for each in terraform.changes() if each["change"]["before"]}
-        assert changed == {"aws_s3_bucket_policy"}, "no retention changes, and the bucket and its key stay"
+        assert changed == set(), "no retention changes, and the bucket and its key stay"
 
         choose(tls="ca", tls_operators=[OPERATOR], object_lock_days=5, old_version_days={"snapshots": 7})
         terraform("apply", *UNASKED)
@@ -64,7 +64,7 @@ def test_backups_stay_readable_and_private_until_a_forced_destroy(
         (parameter,) = lab.aws("ssm").describe_parameters()["Parameters"]
         assert (parameter["Name"], parameter["KeyId"]) == (AUTHORITY, key)
         assert_only_the_role_and_operators_decrypt(lab, key, terraform.outputs()["role"])
-        assert_only_new_agents_read_the_owner(lab, tmp_path / "released")
+        assert_both_agents_read_the_owner(lab, tmp_path / "released")
         locked = {"Bucket": bucket, "Key": "newer"}
         locked["VersionId"] = s3.put_object(**locked, Body=b"x")["VersionId"]
         for bypass in (False, True):
@@ -96,12 +96,11 @@ def test_backups_stay_readable_and_private_until_a_forced_destroy(
 
 
 def apply_the_released_bucket(terraform: Terraform, folder: Path) -> None:
-    """Leave the state of a released bucket and key in Terraform's folder, from before the owner was checked."""
-    newest_release(checks_the_owner=False).check_out(folder, EXAMPLE.name, "agent")
+    """Leave the state of a released bucket and key in Terraform's folder."""
+    LAST_RELEASE.check_out(folder, EXAMPLE.name, "agent")
     old = Terraform(folder / EXAMPLE.name, terraform.environment, terraform.program)
     for name in ("versions.tf", "modules/etcd-cluster/versions.tf", "terraform.tfvars.json"):
         shutil.copy(terraform.folder / name, old.folder / name)
-    shutil.rmtree(old.folder / "tests")  # OpenTofu refuses them
     old("init", "-input=false", "-no-color")
     parts = ("policy", "lifecycle_configuration", "ownership_controls", "server_side_encryption_configuration")
     targets = ("aws_kms_alias", *(f"aws_s3_bucket_{each}" for each in parts))
@@ -134,7 +133,7 @@ def assert_only_the_role_and_operators_decrypt(lab: Lab, key: str, role: str) ->
     assert (allows["Principal"], allows["Action"]) == ({"AWS": f"arn:aws:iam::{ACCOUNT}:root"}, "kms:*")
 
 
-def assert_only_new_agents_read_the_owner(lab: Lab, released: Path) -> None:
+def assert_both_agents_read_the_owner(lab: Lab, released: Path) -> None:
     """Write the files of the user data into the release's folder, and let both agents read them."""
     (group,) = lab.aws("autoscaling").describe_auto_scaling_groups(AutoScalingGroupNames=["prod"])["AutoScalingGroups"]
     wanted = {"LaunchTemplateId": group["LaunchTemplate"]["LaunchTemplateId"]}
@@ -145,8 +144,8 @@ def assert_only_new_agents_read_the_owner(lab: Lab, released: Path) -> None:
     ):
         (released / name).write_text(text)
     assert loading.load(released / "config.toml").storage.owner == ACCOUNT
-    load = "import pathlib, agent.settings.schema as s; s.Settings.load(pathlib.Path('config.toml'))"
-    subprocess.run([sys.executable, "-c", load], cwd=released, check=True)
+    code = "import pathlib, agent.settings.loading as l; print(l.load(pathlib.Path('config.toml')).storage.owner)"
+    assert subprocess.check_output([sys.executable, "-c", code], cwd=released, text=True).strip() == ACCOUNT
 
 
 def protections(lab: Lab, bucket: str, key: str) -> list[Any]:

@@ -1,7 +1,6 @@
-"""A cluster of an older version of the module: this one changes it in place, replaces nothing, and keeps as much.
+"""A cluster of the last release's module: this one changes it in place, replaces nothing, and keeps as much.
 
-`released_module.json` is the state that `terraform apply` of the oldest supported version left in the emulated AWS,
-with placeholders for its VPC, subnets and AMI. The modules of later releases are taken from git, and applied here.
+That module is taken from git, and applied here.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ from agent.lab.client import Lab
 from agent.lab.spec import LabSpec
 from tests.kit.etcd import versions
 from tests.kit.lab.harness import running_lab
-from tests.kit.releases import newest_release, releases_with
+from tests.kit.releases import LAST_RELEASE
 from tests.kit.terraform import (
     EXAMPLE,
     NEWEST,
@@ -39,30 +38,7 @@ from tests.kit.terraform import (
 
 pytestmark = [pytest.mark.delivery, pytest.mark.timeout(1800)]
 
-STATE = Path(__file__).with_name("released_module.json")
 VARIABLES = {"defaults": {}, "features": {"tls": "ca", "data_volumes": "kept", "one_group_per_zone": True}}
-CLUSTERS = {f"{each.name}-{name}": (each, name) for each in releases_with(keeps_volumes=True) for name in VARIABLES}
-
-
-def test_nothing_that_exists_is_replaced(tmp_path: Path) -> None:
-    terraform = example_in(tmp_path)
-    spec = LabSpec(instances=0, etcd=str(versions.default().etcd))
-    with running_lab(spec, tmp_path / "lab") as lab:
-        variables = network_of(lab)
-        given = {"name": "prod", "client_cidr_blocks": ["10.0.0.0/8"], "force_destroy": True}
-        (terraform.folder / "terraform.tfvars.json").write_text(json.dumps(variables | given))
-        state = STATE.read_text().replace("VPC", variables["vpc_id"]).replace("IMAGE", variables["image_id"])
-        for zone, subnet in variables["subnets"].items():
-            state = state.replace(f"SUBNET-{zone}", subnet)
-        (terraform.folder / "terraform.tfstate").write_text(state)
-        planned = terraform.plan("-refresh=false")
-
-    had = sum(len(each["instances"]) for each in json.loads(state)["resources"])
-    kept = [each for each in planned if each["change"]["before"] is not None]
-    assert len(kept) == had, "the plan is about everything that there was"
-    assert [each["address"] for each in kept if "delete" in each["change"]["actions"]] == []
-    changed = {each["address"] for each in kept if each["change"]["actions"] == ["update"]}
-    assert "module.etcd.aws_launch_template.this" in changed, "the settings have changed since"
 
 
 @dataclass(frozen=True)
@@ -75,17 +51,16 @@ class Released:
     calls_of_a_plan: set[tuple[str, str]]
 
 
-@pytest.fixture(scope="module", params=CLUSTERS)
+@pytest.fixture(scope="module", params=VARIABLES)
 def released(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Released]:
     """A plan reads only AWS, so the instances run no agent."""
     folder = tmp_path_factory.mktemp("released")
-    release, chosen = CLUSTERS[request.param]
-    release.check_out(folder / "checkout", EXAMPLE.name, "agent")
+    LAST_RELEASE.check_out(folder / "checkout", EXAMPLE.name, "agent")
     terraform = example_in(folder, OLDEST, folder / "checkout" / EXAMPLE.name)
     spec = LabSpec(instances=0, etcd=str(versions.default().etcd), agent_command=("sleep", "infinity"))
     with running_lab(spec, folder / "lab") as lab:
         given = {"name": "prod", "client_cidr_blocks": ["10.0.0.0/8"], "wait_for_capacity_timeout": "0"}
-        variables = network_of(lab) | given | VARIABLES[chosen]
+        variables = network_of(lab) | given | VARIABLES[request.param]
         (terraform.folder / "terraform.tfvars.json").write_text(json.dumps(variables))
         terraform("apply", "-input=false", "-no-color", "-auto-approve")
         before = lab.last_call()
@@ -94,7 +69,7 @@ def released(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFa
 
 
 @pytest.mark.parametrize("toolchain", [OLDEST, NEWEST], ids=str)
-def test_a_cluster_of_a_release_loses_nothing(released: Released, toolchain: Toolchain, tmp_path: Path) -> None:
+def test_a_released_cluster_loses_nothing(released: Released, toolchain: Toolchain, tmp_path: Path) -> None:
     terraform = example_in(tmp_path, toolchain)
     for name in ("terraform.tfstate", "terraform.tfvars.json"):
         shutil.copy(released.terraform.folder / name, terraform.folder)
@@ -120,7 +95,7 @@ def test_a_cluster_of_a_release_loses_nothing(released: Released, toolchain: Too
 
 @pytest.mark.tier("release")
 def test_the_last_release_keeps_its_instances_and_its_copy(tmp_path: Path) -> None:
-    newest_release().check_out(tmp_path / "checkout", EXAMPLE.name)
+    LAST_RELEASE.check_out(tmp_path / "checkout", EXAMPLE.name)
     spec = LabSpec(instances=0, etcd=str(versions.default().etcd), agent_command=("sleep", "infinity"))
     with running_lab(spec, tmp_path / "lab") as lab:
         given = network_of(lab) | {"name": "prod", "wait_for_capacity_timeout": "0", "load_balancer": False}
@@ -131,7 +106,9 @@ def test_the_last_release_keeps_its_instances_and_its_copy(tmp_path: Path) -> No
         planned = {each["address"]: each["change"]["actions"] for each in new.plan()}
         with pytest.raises(TerraformFailed, match="iam_role_path cannot be changed"):
             new.plan("-var=iam_role_path=/platform/")
+        applied = new("apply", "-input=false", "-no-color", "-auto-approve")
 
+    assert ", 0 destroyed" in applied
     assert [address for address, actions in planned.items() if "delete" in actions] == []
     assert planned["module.etcd.aws_launch_template.this"] == ["no-op"], "a refresh would replace every volume"
     assert planned["module.etcd.aws_iam_role.this"] == planned["module.copy.aws_iam_role.this"] == ["no-op"]

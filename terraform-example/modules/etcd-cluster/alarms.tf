@@ -108,16 +108,6 @@ resource "aws_cloudwatch_metric_alarm" "member_missing" {
   }
 }
 
-moved {
-  from = aws_cloudwatch_metric_alarm.load_balancer["no-quorum"]
-  to   = aws_cloudwatch_metric_alarm.no_quorum[0]
-}
-
-moved {
-  from = aws_cloudwatch_metric_alarm.load_balancer["member-missing"]
-  to   = aws_cloudwatch_metric_alarm.member_missing[0]
-}
-
 resource "aws_cloudwatch_metric_alarm" "group" {
   for_each = local.group_alarms
 

@@ -97,11 +97,6 @@ resource "aws_s3_bucket_public_access_block" "this" {
   restrict_public_buckets = true
 }
 
-moved {
-  from = aws_s3_bucket_public_access_block.this
-  to   = aws_s3_bucket_public_access_block.this[0]
-}
-
 resource "aws_s3_bucket_ownership_controls" "this" {
   bucket = aws_s3_bucket.this.id
 

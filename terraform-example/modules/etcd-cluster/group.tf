@@ -45,6 +45,7 @@ locals {
     settings    = local.settings
   })
 
+  # Any change of the template, even of a comment in it, makes the next apply replace every instance.
   user_data = templatefile("${path.module}/user-data.sh.tftpl", {
     config_toml = local.config_toml
     account     = local.account
@@ -301,13 +302,4 @@ resource "aws_autoscaling_lifecycle_hook" "launching" {
   lifecycle_transition   = local.hooks.launching.transition
   heartbeat_timeout      = local.hooks.launching.timeout
   default_result         = local.hooks.launching.result
-}
-
-# Older states have both hooks as resources. Remove them from the state only, because a live group needs them.
-removed {
-  from = aws_autoscaling_lifecycle_hook.this
-
-  lifecycle {
-    destroy = false
-  }
 }

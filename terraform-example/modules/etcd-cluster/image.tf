@@ -19,7 +19,7 @@ locals {
 
   root_device = var.root_device == "" ? data.aws_ami.this[0].root_device_name : var.root_device
 
-  # Empty if the image is not looked up, is not ours, or is of 0.4.0 or earlier. What is unknown contradicts nothing.
+  # Empty if the image is not looked up, or is not ours. What is unknown contradicts nothing.
   image_has = try({
     for pair in regexall("(\\w+)=(\\S+)", regex("^etcd and etcd-asg-agent .*", data.aws_ami.this[0].description)) : pair[0] => pair[1]
   }, {})

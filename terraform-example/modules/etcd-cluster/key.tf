@@ -23,7 +23,8 @@ resource "aws_kms_alias" "this" {
   target_key_id = aws_kms_key.this[0].key_id
 }
 
-# The value of kms_key_arn with which the bucket was made. A state of an older module lacks it, so the bucket is asked.
+# The value of kms_key_arn with which the bucket was made. An interrupted apply may have made the bucket but not this
+# record, and the variable may have changed since, so the bucket is asked.
 resource "terraform_data" "first_key" {
   input = local.buckets_key == local.kms_key_arn ? var.kms_key_arn : local.buckets_key
 

@@ -149,11 +149,6 @@ resource "aws_vpc_security_group_egress_rule" "members" {
   ip_protocol       = "-1"
 }
 
-moved {
-  from = aws_vpc_security_group_egress_rule.members
-  to   = aws_vpc_security_group_egress_rule.members[0]
-}
-
 # Two halves, because the group may already have a rule for the whole range, and AWS rejects duplicates.
 resource "aws_vpc_security_group_egress_rule" "members_ipv6" {
   for_each = toset(local.limits_egress ? [] : ["::/1", "8000::/1"])

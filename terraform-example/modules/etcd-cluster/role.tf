@@ -20,7 +20,6 @@ resource "aws_iam_role" "this" {
   tags                 = var.tags
 
   # A new path would replace the role, and the running members would lose their credentials.
-  # The role's own path is compared, because the state of an older module has no other record of it.
   lifecycle {
     ignore_changes = [path]
 

@@ -148,11 +148,6 @@ resource "aws_s3_bucket_public_access_block" "this" {
   restrict_public_buckets = true
 }
 
-moved {
-  from = aws_s3_bucket_public_access_block.this
-  to   = aws_s3_bucket_public_access_block.this[0]
-}
-
 # With this the copy's account owns each replica, and the replication rules need no change of owner.
 resource "aws_s3_bucket_ownership_controls" "this" {
   provider = aws.copy

@@ -67,7 +67,6 @@ resource "aws_iam_role" "this" {
   depends_on = [data.aws_caller_identity.source, data.aws_partition.copy, terraform_data.made_for]
 
   # A new path would replace the role, and S3 does not retry an object that it failed to replicate meanwhile.
-  # The role's own path is compared, because the state of an older module has no other record of it.
   lifecycle {
     ignore_changes = [path]
 
