@@ -60,9 +60,11 @@ def options_of(given: argparse.Namespace) -> Options:
 
 def debian_for(given: argparse.Namespace, options: Options) -> str:
     has_earlier_image = bool(image_options.recorded_in(given.into) or image_options.image_in(given.into))
-    if has_earlier_image and image_debian.VARIABLE not in options.variables:
+    debian = image_debian.chosen(options.variables, given.package, has_earlier_image=has_earlier_image)
+    is_asked_for = image_debian.VARIABLE in dict(given.var)
+    if has_earlier_image and debian == image_debian.EARLIER and not is_asked_for:
         say(image_debian.STAYS)
-    return image_debian.chosen(options.variables, given.package, has_earlier_image=has_earlier_image)
+    return debian
 
 
 def check_account(aws: Aws, options: Options, room: Room) -> None:

@@ -11,7 +11,7 @@ from deploy.programs import ROOT, Failed
 VARIABLE = "debian_version"
 DEFAULT = "13"
 EARLIER = "12"
-"""The only Debian of releases 0.6.0 and older. Their calls and records name no version."""
+"""Also the Debian of a folder that has an image, but names no version: 0.7.0 records only the default."""
 
 OTHER_SYSTEMS = "On another system, install the agent's package in your own image: docs/tasks/install.md"
 STAYS = f"This folder stays on Debian {EARLIER}. To move it to Debian {DEFAULT}, pass --var {VARIABLE}={DEFAULT}."

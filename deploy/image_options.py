@@ -29,9 +29,10 @@ OVERRIDDEN_BY = {
 FALSE = ("false", "0")
 
 NONE_RECORDED = """\
-Nothing was built. {folder} has an image, but no record of its options: release 0.4.0 kept none.
-Repeat your command with the options of that image's build. They are remembered from then on.
+Nothing was built. {folder} has an image, but no image-options.json with the options of that image's build.
+Restore that file, or repeat your command with those options. They are remembered from then on.
 - Pass --var session_manager=true, or the new instances have no login by Session Manager. If you want none, pass false.
+- If that image has Debian 13, as its description says, pass --var debian_version=13. Otherwise you get Debian 12.
 - If you chose an etcd, pass --var etcd='--etcd X.Y.Z'. `etcd-asg-agent members` shows the version that runs.
 - Also pass --subnet, --instance-type and each other --var, if that build had them."""
 
@@ -84,6 +85,7 @@ def chosen(folder: Path, flags: Mapping[str, Any], variables: Mapping[str, str])
     if variables.get("kms_key_id") and variables.get("encrypted") in FALSE:
         raise Failed("Nothing was built. An unencrypted image has no KMS key: leave out encrypted or kms_key_id.")
     recorded = recorded_in(folder)
+    # Without its record, the image would be built with the defaults, and lose its login or its version of etcd.
     if recorded is None and image_in(folder) and "session_manager" not in variables:
         raise Failed(NONE_RECORDED.format(folder=folder))
     recorded = recorded or Options()
@@ -114,11 +116,9 @@ def record(folder: Path, image_id: str, options: Options, debian: str) -> None:
     kept = {
         name: None if URL_WITH_A_SECRET.search(value or "") else value
         for name, value in options.variables.items()
-        if name not in (*OF_ONE_BUILD, image_debian.VARIABLE)
+        if name not in OF_ONE_BUILD
     }
-    # A record without the variable means Debian 12, and also works in an older checkout, whose Packer would refuse it.
-    if debian != image_debian.EARLIER:
-        kept[image_debian.VARIABLE] = debian
+    kept[image_debian.VARIABLE] = debian
     shared = asdict(replace(options, variables=kept))
     del shared["ssh_from"]  # a colleague's machine has another address
     (folder / OPTIONS_FILE).write_text(json.dumps(shared, indent=2) + "\n")

@@ -134,8 +134,8 @@ variable "session_manager" {
   default     = false
 }
 
-# The Debian to build on. Calls that were written for 0.6.0 or older name none, and their package or base_image_version
-# is for Debian 12. deploy/image_debian.py has the same rule, because it chooses before it builds the package.
+# The Debian to build on. Without debian_version the packages decide, and a base_image_version prefers Debian 12, as
+# docs/tasks/image.md says. deploy/image_debian.py has the same rule, because it chooses before it builds the package.
 locals {
   # abspath: fileset resolves paths relative to this template, everything else relative to Packer's working directory
   packages_for = { for each in ["12", "13"] : each => fileset(abspath(var.packages), "*debian${each}_*.deb") }

@@ -22,7 +22,7 @@ DEBIAN_CHOICES = [
 """The versions that have a package, the variables, and the version that both Packer and `deploy/image` choose."""
 
 BESIDE_A_LEFTOVER = (
-    "etcd-asg-agent_0.6.0-1~debian13_amd64.deb",
+    "etcd-asg-agent_0.7.0-1~debian13_amd64.deb",
     f"etcd-asg-agent_{VERSION.replace('debian13', 'debian12')}_amd64.deb",
 )
 """An earlier release's package for Debian 13, and this checkout's for Debian 12."""

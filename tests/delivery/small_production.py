@@ -50,7 +50,7 @@ def create(user: User, steps: str, subnet: str) -> None:
     for name in ("app", "ops", "prom"):
         group = ec2.create_security_group(GroupName=name, Description=name, VpcId=network["vpc_id"])
         examples[f"sg-0{name}"] = group["GroupId"]
-    commits = "git init -q; git add main.tf .terraform.lock.hcl ./*.tfvars; git commit -qm cluster"
+    commits = "git init -q; git add main.tf .terraform.lock.hcl image-options.json ./*.tfvars; git commit -qm cluster"
     user.types(Block("production.md", steps + commits).filled(examples).script)
 
 

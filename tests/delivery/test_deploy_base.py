@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import json
+from argparse import Namespace
 from pathlib import Path
 
 import pytest
 
 from deploy import image_base, image_debian, image_options
+from deploy.image_command import debian_for
 from deploy.image_options import OPTIONS_FILE, Options
 from deploy.programs import Failed
 from tests.delivery.debs import BESIDE_A_LEFTOVER, DEBIAN_CHOICES, VERSION, empty_deb
@@ -65,11 +68,27 @@ def test_another_version_is_refused(version: str) -> None:
 
 @pytest.mark.parametrize("debian", ["12", "13"])
 def test_the_next_build_has_the_same_debian(debian: str, tmp_path: Path) -> None:
-    image_options.record(tmp_path, "ami-1", Options(variables={"debian_version": debian}), debian)
+    image_options.record(tmp_path, "ami-1", Options(), debian)
     variables = image_options.chosen(tmp_path, {}, {}).variables
     assert image_debian.chosen(variables, None, has_earlier_image=True) == debian
-    is_named = "debian_version" in (tmp_path / OPTIONS_FILE).read_text()
-    assert is_named == (debian == "13"), "an older checkout can still build for a folder on Debian 12"
+
+
+@pytest.mark.parametrize(
+    ("recorded", "asked_for", "expected", "says_so"),
+    [
+        ({}, {}, "12", True),  # as 0.7.0 records Debian 12
+        ({"debian_version": "12"}, {}, "12", True),
+        ({"debian_version": "12"}, {"debian_version": "12"}, "12", False),
+        ({"debian_version": "13"}, {}, "13", False),
+    ],
+)
+def test_a_folder_that_stays_on_debian_12_unasked_says_how_to_move(
+    recorded: dict[str, str], asked_for: dict[str, str], expected: str, says_so: bool, tmp_path: Path, capsys
+) -> None:
+    (tmp_path / OPTIONS_FILE).write_text(json.dumps({"variables": recorded}))
+    given = Namespace(into=tmp_path, package=None, var=[*asked_for.items()])
+    assert debian_for(given, image_options.chosen(tmp_path, {}, asked_for)) == expected
+    assert (image_debian.STAYS in "".join(capsys.readouterr())) == says_so
 
 
 def test_a_base_version_is_forgotten_only_with_its_debian(tmp_path: Path) -> None:

@@ -22,7 +22,7 @@ def test_a_package_that_fits_is_accepted_under_any_name(architecture: str | None
     [
         {"architecture": "arm64"},
         {"version": VERSION.replace("debian13", "debian12")},
-        {"version": "0.4.0-1~debian13"},
+        {"version": "0.7.0-1~debian13"},
         {"name": "etcd-server"},
     ],
 )

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 import subprocess
+import textwrap
 from pathlib import Path
 
 import pytest
@@ -20,39 +21,33 @@ from tests.delivery.small_production import IN_ITS_FOLDER, SMALL, ApplyAChange, 
 from tests.delivery.user import MARKS, User
 from tests.kit.checkout import ROOT
 from tests.kit.lab.mixed_fleet import Versions
-from tests.kit.manual.pages import Blocks, joined, runs
-from tests.kit.releases import CHECKOUT, RELEASES
+from tests.kit.manual.pages import Block, Blocks, blocks_to_run, joined, runs
+from tests.kit.releases import CHECKOUT, LAST_RELEASE
 
 pytestmark = MARKS
 
-(WITHOUT_A_RECORD,) = (each for each in RELEASES if each.name == "0.4.0")
-EMPTY_PACKAGE = """echo '#!/bin/sh
-touch "$6/etcd-asg-agent_0.4.0-1~debian12_amd64.deb"' >packer/package/build
-"""
-
 
 @runs(
-    "production.md#2-build-the-image",
     "change.md#upgrade-the-agent",
     "change.md#apply-a-change",
     "change.md#go-back",
     "production.md#5-add-a-client",
 )
 @pytest.mark.tier("release")
-def test_an_update_from_0_4_0_and_back_keeps_the_login_and_the_data(blocks: Blocks, user: User) -> None:
-    step_2, builds, repoints, applies, asks_the_group, status, reverts, fetches, *step_5 = blocks
+def test_an_update_and_its_way_back_keep_the_login_the_debian_and_the_data(blocks: Blocks, user: User) -> None:
+    builds, repoints, applies, asks_the_group, status, reverts, fetches, *step_5 = blocks
     change = ApplyAChange(user, applies, asks_the_group, status)
     lab, infra = user.lab, user.home / "infra/etcd"
-    agents = Versions(WITHOUT_A_RECORD, user.home)
+    agents = Versions(LAST_RELEASE, user.home)
     lab.change(agent_command=agents.lab["agent_command"])
     new_commit = make_a_clone_of_the_release(user)
-    subnet = public_subnet(lab)
-    create_by_the_released_page(user, subnet)
+    create_by_the_released_page(user)
     old_image, old_source = running_image(lab), source_of_the_module(infra)
-    assert old_source.startswith(WITHOUT_A_RECORD.commit)
+    assert old_source.startswith(LAST_RELEASE.commit)
     assert_the_login(lab, built_by=builds_of(user)[0])
 
     change.wait_for_status()
+    (step_2,) = blocks_to_run("production.md#2-build-the-image")
     in_the_first_shell = f"{step_2.commands[0]}\n{IN_ITS_FOLDER}"
     adds_client = joined(step_5).filled({"auth enable": "auth enable --yes"})
     assert user.types(in_the_first_shell + adds_client.script).endswith("\n/app/hello\nworld\n")
@@ -63,9 +58,9 @@ def test_an_update_from_0_4_0_and_back_keeps_the_login_and_the_data(blocks: Bloc
     user.types(f"git checkout -qf {new_commit}")
     package = empty_deb(user.home / "ready.deb", version=VERSION.replace("debian13", "debian12"))
     ready = {"--into": f"--package {package} --into"}
-    assert "Pass --var session_manager=true" in user.types(builds.filled(ready).script, code=1)
-    user.types(step_2.filled(ready | {"subnet-0public": subnet}).script)
-    assert "uncommitted" not in user.types(builds.filled(ready).script), "from now on it needs no options"
+    said = user.types(builds.filled(ready).script)
+    assert "This folder stays on Debian 12" in said
+    assert "uncommitted" not in said
 
     agents.set_default(CHECKOUT)
     user.types(repoints.script)
@@ -101,17 +96,25 @@ def make_a_clone_of_the_release(user: User) -> str:
     said = user.types(f"""
         git init -q; git remote add origin "file://$PWD"
         echo {history.decode().strip()}/objects >.git/objects/info/alternates
-        git rev-parse {WITHOUT_A_RECORD.commit} >.git/shallow
-        git reset -q --soft {WITHOUT_A_RECORD.commit}; git add .; git commit -qm new; new=$(git rev-parse HEAD)
-        git checkout -q {WITHOUT_A_RECORD.commit}; echo "$new"
+        git rev-parse {LAST_RELEASE.commit} >.git/shallow
+        git reset -q --soft {LAST_RELEASE.commit}; git add .; git commit -qm new; new=$(git rev-parse HEAD)
+        git checkout -q {LAST_RELEASE.commit}; echo "$new"
     """)
     return said.split()[-1]
 
 
-def create_by_the_released_page(user: User, subnet: str) -> None:
+def create_by_the_released_page(user: User) -> None:
+    """Create the cluster on Debian 12, which is not the default, and which that release's record does not name."""
     page = (user.home / "checkout/docs/get-started/production.md").read_text()
-    builds, copies, creates, *_ = re.findall(r"^```sh\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
-    small_production.create(user, EMPTY_PACKAGE + builds + copies + SMALL + creates, subnet)
+    steps_2_and_3 = page[page.index("\n## 2. ") : page.index("\n## 4. ")]
+    found = re.findall(r"^ *```sh\n(.*?)^ *```", steps_2_and_3, re.MULTILINE | re.DOTALL)
+    builds, copies, *creates = (Block("production.md", textwrap.dedent(each)) for each in found)
+
+    package = empty_deb(user.home / "released.deb", version=f"{LAST_RELEASE.name}-1~debian12")
+    builds = builds.filled({"--into": f"--package {package} --into"})
+    without_roles = joined(creates).filled({'["on-call"]': "[]"})
+    steps = builds.script + copies.script + IN_ITS_FOLDER + SMALL + without_roles.script
+    small_production.create(user, steps, public_subnet(user.lab))
 
 
 def source_of_the_module(infra: Path) -> str:
