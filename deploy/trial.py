@@ -86,13 +86,11 @@ def build_image(given: argparse.Namespace) -> None:
     say(f"Built {trial.image_id}. Next: deploy/trial up")
 
 
-def reason_to_replace(instances: Any, image_id: str) -> str | None:
-    """Return the change of the launch template that will make Auto Scaling replace these instances."""
-    if any(instance["ImageId"] != image_id for instance in instances):
-        return f"they get the new image {image_id}"
-    if any(trial_search.TAG not in {tag["Key"] for tag in instance["Tags"]} for instance in instances):
-        return "they get the trial's tag, which release 0.4.0 did not set"
-    return None
+def replacement_notice(instances: Any, image_id: str) -> str:
+    """Return a further line for the plan if a new image will make Auto Scaling replace these instances, or ""."""
+    if all(instance["ImageId"] == image_id for instance in instances):
+        return ""
+    return f"\nThe running instances are replaced, one at a time, in the background: they get the new image {image_id}."
 
 
 def up(given: argparse.Namespace) -> None:
@@ -105,8 +103,7 @@ def up(given: argparse.Namespace) -> None:
     given_from = given.ssh_from or trial.given_ssh_from
     ssh_from = str(given_from or image.own_address())
     plan = f"{trial.name} in {trial.region} gets {described(size, trial.instance_type)}. SSH is open to {ssh_from}."
-    if reason := reason_to_replace(instances, trial.image_id):
-        plan += f"\nThe running instances are replaced, one at a time, in the background: {reason}."
+    plan += replacement_notice(instances, trial.image_id)
     confirm(plan, yes=given.yes)
     trial = trial.saved(size=size, ssh_from=ssh_from, keep_ssh_from=bool(given_from))
     terraform(trial, "apply")

@@ -62,7 +62,7 @@ class Removal:
     def require_unprotected(self) -> None:
         """Raise Failed if `remove_instances` would end a cluster whose bucket says that it is no trial any more."""
         vpcs = vpcs_of(self.aws, self.name)
-        if (self._own_group(vpcs) or self._members(vpcs)) and self._sign_in_bucket() == PROTECTED:
+        if (self._own_group() or self._members(vpcs)) and self._sign_in_bucket() == PROTECTED:
             raise Failed(
                 f"Nothing was removed. {self.name} may hold real data: {PROTECTED}, unlike a trial's. To remove it "
                 f"anyway, apply force_destroy = true, or take the statement {PROTECTION} out of the bucket's policy."
@@ -70,8 +70,8 @@ class Removal:
 
     def remove_instances(self) -> None:
         """Remove the group, the members, and what a killed Packer has left. They would block the VPC's deletion."""
+        self._remove_group()
         vpcs = vpcs_of(self.aws, self.name)
-        self._remove_group(vpcs)
         builders = instances_in(self.aws, vpcs, self.tagged[1])
         if instances := sorted({*self._members(vpcs), *builders}):
             self.delete("ec2", "terminate-instances", "--instance-ids", *instances)
@@ -134,23 +134,14 @@ class Removal:
         of_cluster = f"AutoScalingGroups[?Tags[?Key=='etcd-cluster' && Value=='{self.name}']]"
         return self.aws("autoscaling", "describe-auto-scaling-groups", query=of_cluster)
 
-    def _own_group(self, vpcs: list[str]) -> Any:
-        return next((group for group in self._groups() if self._is_own(group, vpcs)), None)
+    def _own_group(self) -> Any:
+        return next((group for group in self._groups() if self._is_own(group)), None)
 
-    def _is_own(self, group: Any, vpcs: list[str]) -> bool:
-        """Return whether the group has the trial's name, and its tag or one of its subnets. 0.4.0 set no tag."""
-        if group["AutoScalingGroupName"] != self.name:
-            return False
-        if has_trials_tag(group, self.name):
-            return True
-        if not vpcs:
-            return False
-        inside = ("--filters", f"Name=vpc-id,Values={','.join(vpcs)}")
-        subnets = self.aws("ec2", "describe-subnets", *inside, query="Subnets[].SubnetId")
-        return not set(subnets).isdisjoint(group["VPCZoneIdentifier"].split(","))
+    def _is_own(self, group: Any) -> bool:
+        return group["AutoScalingGroupName"] == self.name and has_trials_tag(group, self.name)
 
-    def _remove_group(self, vpcs: list[str]) -> None:
-        group = self._own_group(vpcs)
+    def _remove_group(self) -> None:
+        group = self._own_group()
         if not group:
             return
         named = ("--auto-scaling-group-name", self.name)
@@ -175,7 +166,7 @@ class Removal:
         """Return a sign that what is named after the trial belongs to another cluster."""
         groups = self._groups()
         for group in groups:
-            if group.get("Status") or self._is_own(group, vpcs_of(self.aws, self.name)):
+            if group.get("Status") or self._is_own(group):
                 raise Failed(f"Auto Scaling still lists the group {group['AutoScalingGroupName']}: wait a minute.")
         return f"it has the group {groups[0]['AutoScalingGroupName']}" if groups else self._sign_in_bucket()
 

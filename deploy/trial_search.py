@@ -13,13 +13,13 @@ from deploy.account import LIVING
 from deploy.programs import Aws, Failed, output
 
 TAG = "etcd-asg-agent:trial"
-"""With the trial's name, on all that Terraform and Packer create. Release 0.4.0 put it only on what Packer creates."""
+"""With the trial's name, on all that Terraform and Packer create."""
 NAME = re.compile(r"trial-[0-9a-f]{8}")
 TAG_VALUES = f"Tags[] | [?Key=='{TAG}'].Value"
 
 
 def trials_in(aws: Aws) -> set[str]:
-    """Return the trials' names. The VPC is the marker, but Terraform deletes it early, and 0.4.0 did not tag it."""
+    """Return the trials' names. The VPC is the marker, but Terraform deletes it early."""
     tagged = ("--filters", f"Name=tag-key,Values={TAG}")
     names = {
         *aws("ec2", "describe-vpcs", *tagged, query=f"Vpcs[].{TAG_VALUES}"),
@@ -32,7 +32,7 @@ def trials_in(aws: Aws) -> set[str]:
 
 
 def vpcs_of(aws: Aws, name: str) -> list[str]:
-    """Return the VPCs with the trial's tag, or else those with its name."""
+    """Return the VPCs with the trial's tag, or else those with its name: a removal ends by deleting the tag."""
     by_tag, by_name = (f"Vpcs[?Tags[?Key=='{key}' && Value=='{name}']].VpcId" for key in (TAG, "Name"))
     return list(aws("ec2", "describe-vpcs", query=f"{by_tag} || {by_name}"))
 
@@ -50,29 +50,24 @@ def has_trials_tag(group: Any, name: str) -> bool:
 
 
 def doubt_about_group(aws: Aws, name: str) -> str | None:
-    """Return advice if a group has the trial's name, but no VPC shows whether it is the trial's, as after a rename."""
+    """Return advice if a group has the trial's name but not its tag, and nothing shows that it is another cluster's."""
     named = f"AutoScalingGroups[?AutoScalingGroupName=='{name}'] | [0]"
     group = aws("autoscaling", "describe-auto-scaling-groups", "--auto-scaling-group-names", name, query=named)
-    if not group:
+    if not group or has_trials_tag(group, name):
         return None
+
+    # A trial has its own network, so a group outside it is another cluster's.
     subnets = ("--filters", f"Name=subnet-id,Values={group['VPCZoneIdentifier']}")
-    if vpc := aws("ec2", "describe-subnets", *subnets, query="Subnets[0].VpcId"):
-        if vpcs_of(aws, name):
-            return None
-        advice = f"add the tag: {_tagging(aws, name, [vpc])}"
-    elif has_trials_tag(group, name):
+    groups_vpc = aws("ec2", "describe-subnets", *subnets, query="Subnets[0].VpcId")
+    trials_vpcs = vpcs_of(aws, name)
+    if groups_vpc and trials_vpcs and groups_vpc not in trials_vpcs:
         return None
-    else:
-        deletion = f"aws autoscaling delete-auto-scaling-group --region {aws.region} --auto-scaling-group-name {name}"
-        advice = f"delete it: {deletion} --force-delete"
+
+    tag = f"ResourceId={name},ResourceType=auto-scaling-group,Key={TAG},Value={name},PropagateAtLaunch=false"
     return (
-        f"Whether the group {name} in {aws.region} is a trial's is unknown: "
-        f"it is in no VPC with that trial's tag or name. Only if it is, {advice}"
+        f"Whether the group {name} in {aws.region} is a trial's is unknown: it has a trial's name, but lacks its tag. "
+        f"Only if it is, add the tag: aws autoscaling create-or-update-tags --region {aws.region} --tags {tag}"
     )
-
-
-def _tagging(aws: Aws, name: str, vpcs: list[str]) -> str:
-    return f"aws ec2 create-tags --region {aws.region} --resources {' '.join(vpcs)} --tags Key={TAG},Value={name}"
 
 
 def summary(aws: Aws, name: str) -> str:
@@ -85,40 +80,17 @@ def summary(aws: Aws, name: str) -> str:
 
 
 def findings(aws: Aws) -> Iterator[str]:
-    """Yield each trial of a region with the command that removes it, and each cluster that may be a trial."""
+    """Yield each trial of a region with the command that removes it, and each group that may be a trial's."""
     like_a_trial = ("--filters", "Name=value,Values=trial-*")  # one request suffices for most regions
     candidates = set(filter(NAME.fullmatch, aws("ec2", "describe-tags", *like_a_trial, query="Tags[].Value")))
     if not candidates:
         return
     trials = trials_in(aws)
-    for name in sorted(trials):
-        removal = f"deploy/trial down {aws.region} {name}"
-        yield doubt_about_group(aws, name) or f"{summary(aws, name)}. To remove it: {removal}"
-    for name in sorted(candidates - trials):
-        vpcs = vpcs_of(aws, name)
+    for name in sorted(trials | candidates):
         if doubt := doubt_about_group(aws, name):
             yield doubt
-        elif instances_in(aws, vpcs, f"Name=tag:etcd-cluster,Values={name}"):
-            yield (
-                f"{name} in {aws.region} runs with a trial's name, but lacks its tag. Only if it is a trial, add that: "
-                f"{_tagging(aws, name, vpcs)}"
-            )
-        elif storage := _storage_of(aws, name):
-            advice = f"add that: {_tagging(aws, name, vpcs)}" if vpcs else "delete those in AWS's console."
-            yield (
-                f"{name} in {aws.region} has a trial's name, but lacks its tag. It costs money for "
-                f"{' and '.join(storage)}. Only if it is a trial, {advice}"
-            )
-
-
-def _storage_of(aws: Aws, name: str) -> list[str]:
-    """Return the bucket and the KMS key of this name. Without them, the name is on the free rest of a removed trial."""
-    buckets = aws("s3api", "list-buckets", query="Buckets[].Name")
-    aliases = aws("kms", "list-aliases", query="Aliases[].AliasName")
-    return [
-        *(f"the bucket {bucket}" for bucket in buckets if re.fullmatch(rf"{name}-etcd-\d+", bucket)),
-        *(f"the KMS key {alias}" for alias in aliases if alias == f"alias/{name}-etcd"),
-    ]
+        elif name in trials:
+            yield f"{summary(aws, name)}. To remove it: deploy/trial down {aws.region} {name}"
 
 
 def search(regions: list[str]) -> list[str]:

@@ -15,7 +15,7 @@ from deploy.trial_search import TAG
 from tests.delivery.debs import empty_deb
 from tests.delivery.user import MARKS, User, check_out, delete_every_vpc
 from tests.kit.manual.pages import Blocks, runs
-from tests.kit.releases import RELEASES
+from tests.kit.releases import LAST_RELEASE
 from tests.kit.terraform import OLDEST
 
 pytestmark = MARKS
@@ -85,6 +85,18 @@ def launch(lab: Lab, subnet: dict[str, str], tags: dict[str, str], image: str = 
     (instance,) = ec2.run_instances(ImageId=image, MinCount=1, MaxCount=1, SubnetId=subnet["SubnetId"])["Instances"]
     ec2.create_tags(Resources=[instance["InstanceId"]], Tags=[{"Key": key, "Value": tags[key]} for key in tags])
     return instance["InstanceId"]
+
+
+def create_untagged_group(lab: Lab, name: str, subnet: dict[str, str]) -> None:
+    """Create an empty group with the tags of any cluster of the module, and without the trial's."""
+    lab.aws("autoscaling").create_auto_scaling_group(
+        AutoScalingGroupName=name,
+        MinSize=0,
+        MaxSize=1,
+        VPCZoneIdentifier=subnet["SubnetId"],
+        LaunchTemplate={"LaunchTemplateName": "other"},
+        Tags=[{"Key": "etcd-cluster", "Value": name}],
+    )
 
 
 @pytest.fixture
@@ -165,12 +177,12 @@ def test_only_the_named_trial_is_removed_also_after_failures(blocks: Blocks, use
     assert name not in user.types(f"deploy/trial down {REGION}", code=1)
 
 
-def test_a_trial_of_release_0_4_0_is_removed_by_the_advised_command(user: User) -> None:
+def test_a_trial_of_the_last_release_is_removed_by_the_advised_command(user: User) -> None:
     checkout = user.home / "checkout"
     shutil.rmtree(checkout)
-    next(release for release in RELEASES if release.name == "0.4.0").check_out(checkout)
-    (checkout / "packer/package/build").write_text('#!/bin/sh\ntouch "$6/agent_debian12_amd64.deb"\n')  # it needs GNU's
-    name, others = create_and_lose_a_trial(user, "")
+    LAST_RELEASE.check_out(checkout)
+    package = empty_deb(user.home / "released.deb", version=f"{LAST_RELEASE.name}-1~debian13")
+    name, others = create_and_lose_a_trial(user, f"--package {package}")
 
     listed = user.types(f"deploy/trial down {REGION}", code=1)
     (advised,) = (line.partition("To remove it: ")[2] for line in listed.splitlines() if line.startswith(name))
@@ -180,7 +192,7 @@ def test_a_trial_of_release_0_4_0_is_removed_by_the_advised_command(user: User) 
 
 @pytest.mark.parametrize("sign", ["has the group", "is protected", "is in eu-north-1"])
 def test_a_cluster_of_the_very_same_name_keeps_its_data_and_its_image(sign: str, user: User) -> None:
-    """The trial was cut off in its second build, and its VPC has no tag, as with release 0.4.0."""
+    """The trial was cut off in its second build, and only its name shows which VPC is its own."""
     lab, name = user.lab, "trial-11111111"
     builder = launch(lab, network(lab, name), {TAG: name})
     image, theirs = image_of(lab, builder, name), network(lab, "production")
@@ -193,14 +205,7 @@ def test_a_cluster_of_the_very_same_name_keeps_its_data_and_its_image(sign: str,
         denial = {"Sid": PROTECTION, "Effect": "Deny", "Principal": "*", "Action": "s3:DeleteBucketPolicy"}
         s3.put_bucket_policy(Bucket=bucket, Policy=json.dumps({"Statement": [denial | {"Resource": "*"}]}))
     if sign == "has the group":
-        lab.aws("autoscaling").create_auto_scaling_group(
-            AutoScalingGroupName=name,
-            MinSize=0,
-            MaxSize=1,
-            VPCZoneIdentifier=theirs["SubnetId"],
-            LaunchTemplate={"LaunchTemplateName": "other"},
-            Tags=[{"Key": "etcd-cluster", "Value": name}],
-        )
+        create_untagged_group(lab, name, theirs)
     before = billed(lab)
 
     said = user.types(f"deploy/trial down {REGION} {name} --yes")
@@ -217,10 +222,12 @@ def test_what_may_be_a_trial_is_not_taken_for_one_or_for_none(user: User) -> Non
     assert "its trials are unknown" in said
     assert "There is none" not in said
 
-    launch(lab, network(lab, name), {"etcd-cluster": name})
+    create_untagged_group(lab, name, network(lab, name))
     before = billed(lab)
     said = user.types(f"deploy/trial down {REGION} {name} --yes", code=1)
     assert billed(lab) == before
-    (adds_the_tag,) = (line.partition("add that: ")[2] for line in said.splitlines() if "lacks its tag" in line)
+    (adds_the_tag,) = (line.partition("add the tag: ")[2] for line in said.splitlines() if "lacks its tag" in line)
     assert "To remove it" in user.types(f"{adds_the_tag}; deploy/trial down {REGION}", code=1)
+    user.types(f"deploy/trial down {REGION} {name} --yes")
+    assert before - billed(lab) == {name}
     assert "is no region" in user.types(f"deploy/trial down {name}", code=2)

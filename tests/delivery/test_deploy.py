@@ -14,8 +14,7 @@ import pytest
 
 from deploy.account import Room
 from deploy.programs import Failed, doubts_about_aws
-from deploy.trial import described, reason_to_replace, size_for
-from deploy.trial_search import TAG
+from deploy.trial import described, replacement_notice, size_for
 from deploy.trial_state import provider_space
 from tests.kit.checkout import ROOT
 from tests.kit.manual.pages import MANUAL, blocks_to_run
@@ -57,11 +56,11 @@ def test_the_page_has_the_commands_prices(size: int) -> None:
     assert price in MANUAL["aws-quickstart.md"].read_text()
 
 
-def test_a_replacement_is_announced_for_a_new_image_and_for_a_trial_without_its_tag() -> None:
-    tagged, untagged = ({"ImageId": "ami-1", "Tags": [{"Key": key}]} for key in (TAG, "Name"))
-    assert reason_to_replace([tagged], "ami-1") is None
-    assert "ami-2" in reason_to_replace([tagged], "ami-2")
-    assert "tag" in reason_to_replace([tagged, untagged], "ami-1")
+def test_a_replacement_is_announced_only_for_a_new_image() -> None:
+    running = [{"ImageId": "ami-1"}]
+    assert replacement_notice([], "ami-2") == ""
+    assert replacement_notice(running, "ami-1") == ""
+    assert "ami-2" in replacement_notice(running, "ami-2")
 
 
 def machine_with(folder: Path, **scripts: str) -> dict[str, str]:

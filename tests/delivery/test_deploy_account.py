@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, field
 from types import SimpleNamespace
 
@@ -69,25 +70,6 @@ def test_what_is_listed_but_gone_does_not_end_a_removal(operation: str, error: s
         Removal(denied, ACCOUNT, NAME).remove_storage()
 
 
-@pytest.mark.parametrize(
-    ("subnets", "advice"),
-    [(SUBNET, f"--resources vpc-1 --tags Key={TAG},Value={NAME}"), ({}, f"--auto-scaling-group-name {NAME}")],
-)
-def test_a_group_of_the_trials_name_without_its_vpc_is_unknown(subnets: dict, advice: str) -> None:
-    group = {
-        "AutoScalingGroupName": NAME,
-        "VPCZoneIdentifier": "subnet-1",
-        "Tags": [{"Key": "etcd-cluster", "Value": NAME}],
-    }
-    aws = Answering("us-east-1", IMAGE | subnets | {"AutoScalingGroups": [group], "Tags": TAGS})
-    for remove in (lambda: remove_named(aws, NAME, yes=True), Removal(aws, ACCOUNT, NAME).remove_storage):
-        with pytest.raises(Failed, match=f"is unknown.*{advice}"):
-            remove()
-    assert "deregister-image" not in aws.calls
-    (finding,) = findings(aws)
-    assert advice in finding
-
-
 OF_CLUSTER = [{"Key": "etcd-cluster", "Value": NAME}]
 VPC = {"Vpcs": [{"VpcId": "vpc-1", "Tags": [{"Key": "Name", "Value": NAME}]}]}
 MEMBER = {"Reservations": [{"Instances": [{"InstanceId": "i-1", "LaunchTime": "2027-01-01T00:00"}]}]}
@@ -110,11 +92,10 @@ class Deleting(Answering):
 @pytest.mark.parametrize(
     "account",
     [
-        IMAGE | VPC | SUBNET | group_in("subnet-1,subnet-gone", []),
         IMAGE | VPC | group_in("subnet-gone", TAGS),
         group_in("subnet-gone", TAGS),
     ],
-    ids=["one subnet of 0.4.0", "every subnet", "the VPC and the image"],
+    ids=["every subnet", "the VPC and the image"],
 )
 def test_a_trial_is_removed_although_a_part_is_gone(account: dict) -> None:
     aws = Deleting("us-east-1", account | BUCKET | KEY)
@@ -122,30 +103,41 @@ def test_a_trial_is_removed_although_a_part_is_gone(account: dict) -> None:
     assert {"delete-auto-scaling-group", "delete-bucket", "schedule-key-deletion"} <= set(aws.calls)
 
 
-def test_an_untagged_group_without_any_subnet_is_unknown() -> None:
-    aws = Deleting("us-east-1", IMAGE | VPC | group_in("subnet-gone", []))
-    with pytest.raises(Failed, match=r"is unknown.*delete-auto-scaling-group"):
-        remove_named(aws, NAME, yes=True)
+@pytest.mark.parametrize(
+    "network", [VPC | SUBNET, VPC, SUBNET, {}], ids=["in its VPC", "no subnet", "no VPC of the trial", "neither"]
+)
+def test_a_group_of_the_trials_name_without_its_tag_is_unknown(network: dict) -> None:
+    aws = Deleting("us-east-1", IMAGE | BUCKET | network | group_in("subnet-1", []) | {"Tags": TAGS})
+    advice = f"is unknown.*create-or-update-tags .*ResourceId={NAME},.*Key={TAG},Value={NAME}"
+    for remove in (lambda: remove_named(aws, NAME, yes=True), Removal(aws, ACCOUNT, NAME).remove_storage):
+        with pytest.raises(Failed, match=advice):
+            remove()
+    assert all(call.startswith(("describe-", "get-", "list-")) for call in aws.calls)
+    (finding,) = findings(aws)
+    assert re.search(advice, finding)
+
+
+def test_the_free_rest_of_a_removed_trial_is_not_listed() -> None:
+    assert [*findings(Answering("us-east-1", VPC | {"Tags": [{"Key": "Name", "Value": NAME}]}))] == []
+
+
+ANOTHER_VPC = {"Subnets": [{"SubnetId": "subnet-2", "VpcId": "vpc-2"}]}
 
 
 @pytest.mark.parametrize(
     "group",
-    [
-        group_in("subnet-2", TAGS),
-        group_in("subnet-1", []),
-        group_in("subnet-2", [], Status="Delete in progress"),
-    ],
-    ids=["tagged", "of 0.4.0", "being deleted"],
+    [group_in("subnet-2", TAGS), group_in("subnet-2", [], Status="Delete in progress")],
+    ids=["tagged", "being deleted"],
 )
 def test_a_deleted_group_that_is_listed_again_is_no_other_cluster(group: dict) -> None:
-    aws = Answering("us-east-1", IMAGE | VPC | SUBNET | BUCKET | group)
+    aws = Answering("us-east-1", IMAGE | VPC | ANOTHER_VPC | BUCKET | group)
     with pytest.raises(Failed, match="still lists the group"):
         Removal(aws, ACCOUNT, NAME).remove_storage()
     assert {"delete-tags", "deregister-image", "delete-bucket"}.isdisjoint(aws.calls)
 
 
 def test_a_group_in_another_vpc_is_another_cluster() -> None:
-    aws = Deleting("us-east-1", IMAGE | VPC | SUBNET | BUCKET | group_in("subnet-2", []))
+    aws = Deleting("us-east-1", IMAGE | VPC | ANOTHER_VPC | BUCKET | group_in("subnet-2", []))
     remove_named(aws, NAME, yes=True)
     assert {"delete-auto-scaling-group", "delete-bucket"}.isdisjoint(aws.calls)
 
@@ -158,28 +150,6 @@ def test_a_cluster_with_a_protected_bucket_is_refused_before_the_question(cluste
     with pytest.raises(Failed, match=r"Nothing was removed.*is protected"):
         remove_own(trial, yes=False) if has_state else remove_named(aws, NAME, yes=False)
     assert all(call.startswith(("describe-", "get-", "list-")) for call in aws.calls)
-
-
-ALIAS = {"Aliases": [{"AliasName": f"alias/{NAME}-etcd"}]}
-OF_A_LONGER_NAME = {
-    "Buckets": [{"Name": f"{NAME}-etcd-etcd-{ACCOUNT}"}],
-    "Aliases": [{"AliasName": f"alias/{NAME}-etcd-etcd"}],
-}
-
-
-@pytest.mark.parametrize(
-    ("left", "said"),
-    [
-        (VPC | BUCKET, "--resources vpc-1"),
-        (VPC | ALIAS, "--resources vpc-1"),
-        (BUCKET, f"the bucket {NAME}-etcd-{ACCOUNT}"),
-        (VPC | OF_A_LONGER_NAME, ""),
-    ],
-)
-def test_a_trial_of_0_4_0_is_listed_while_its_bucket_or_key_is_left(left: dict, said: str) -> None:
-    lines = "".join(findings(Answering("us-east-1", left | {"Tags": [{"Key": "Name", "Value": NAME}]})))
-    assert said in lines
-    assert bool(lines) == bool(said)
 
 
 TEMPLATE = {"LaunchTemplateId": "lt-1", "Version": "3"}
