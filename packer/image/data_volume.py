@@ -90,8 +90,7 @@ class GivenUp(Exception):
 def asked_for(config: Path) -> str | None:
     """Return the name in the last line of the form DEVICE=NAME, or None if none is configured.
 
-    Released images ignore a line with `export`. If they run with the name in an earlier line, that name still counts,
-    so that the same user data never selects another disk. Each line that is ignored gets a warning.
+    The line may begin with `export`. Each line of another form is ignored, and gets a warning.
     """
     try:
         text = _text_of(config)
@@ -103,14 +102,16 @@ def asked_for(config: Path) -> str | None:
         if line and not line.startswith("#"):
             print(f"Warning: {config}: {line!r} is ignored: only DEVICE=NAME is read", file=sys.stderr)
     assignments = [("", ""), *ASSIGNMENT.findall(text)]
-    plain = [value for export, value in assignments if not export][-1]
-    name, last = _name_in(plain), _name_in(assignments[-1][1])
-    if name and name != last:
-        both = f"{config} has DEVICE={name} and then export DEVICE={last}"
-        if name != plain.strip("\"'"):
-            raise GivenUp(f"{both}. No etcd starts on this instance. Remove one of these lines")
-        print(f"Warning: {both}, which is ignored. Remove one of these lines", file=sys.stderr)
-    return name or last or None
+    name = _name_in(assignments[-1][1])
+
+    # The image of 0.7.0 prefers a line without `export`. The same user data must not select another disk unnoticed.
+    plain = [_name_in(value) for export, value in assignments if not export][-1]
+    if plain and plain != name:
+        raise GivenUp(
+            f"{config} has DEVICE={plain} and then export DEVICE={name}. No etcd starts on this instance. "
+            "Remove one of these lines"
+        )
+    return name or None
 
 
 def _name_in(value: str) -> str:

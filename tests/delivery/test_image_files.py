@@ -325,8 +325,8 @@ def test_the_device_setting_is_parsed(tmp_path: Path, capsys, text: str, device:
     assert capsys.readouterr().err == ""
 
 
-@pytest.mark.parametrize("line", ["export DEVICE=/dev/xvdc", "export DEVICE=", "device=/dev/xvdc", "/dev/xvdc"])
-def test_a_line_that_released_images_ignore_selects_no_other_disk(tmp_path: Path, capsys, line: str) -> None:
+@pytest.mark.parametrize("line", ["device=/dev/xvdc", "/dev/xvdc"])
+def test_a_line_of_another_form_selects_no_other_disk(tmp_path: Path, capsys, line: str) -> None:
     (tmp_path / "data-volume").write_text(f"DEVICE=/dev/xvdb\n{line}\n")
     assert data_volume.asked_for(tmp_path / "data-volume") == "/dev/xvdb"
     (warning,) = capsys.readouterr().err.splitlines()
@@ -334,9 +334,10 @@ def test_a_line_that_released_images_ignore_selects_no_other_disk(tmp_path: Path
     assert "is ignored" in warning
 
 
-def test_two_devices_with_which_no_released_image_ran_are_refused(tmp_path: Path) -> None:
-    (tmp_path / "data-volume").write_text("DEVICE=/dev/xvdb # old\nexport DEVICE=/dev/xvdc\n")
-    with pytest.raises(GivenUp, match="DEVICE=/dev/xvdb and then export DEVICE=/dev/xvdc"):
+@pytest.mark.parametrize("exported", ["/dev/xvdc", ""])
+def test_an_export_that_contradicts_an_earlier_line_is_refused(tmp_path: Path, exported: str) -> None:
+    (tmp_path / "data-volume").write_text(f"DEVICE=/dev/xvdb\nexport DEVICE={exported}\n")
+    with pytest.raises(GivenUp, match=rf"DEVICE=/dev/xvdb and then export DEVICE={exported}\. "):
         data_volume.asked_for(tmp_path / "data-volume")
 
 
