@@ -29,12 +29,9 @@ def short_paths(docs: Path) -> dict[str, str]:
 
     The links exist only in the package: on a disk that ignores case, security.md cannot stand beside SECURITY.md.
     """
-    links = {each.name: str(each) for each in _entries(docs)}
-    for page in (page for folder in _entries(docs) for page in _entries(folder)):
-        links[page.name] = str(page)  # a page replaces the pointer to it
-        if not (docs / page.name).exists():  # as in 0.2.0
-            links[str(docs / page.name)] = str(page.relative_to(docs))
-    return links
+    top = list(_entries(docs))
+    pages = [page for folder in top for page in _entries(folder)]
+    return {each.name: str(each) for each in (*top, *pages)}
 
 
 def _entries(folder: Path) -> Iterator[Path]:

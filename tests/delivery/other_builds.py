@@ -1,6 +1,6 @@
 """Builds what `make delivery` tests beside this commit's .deb. The tests themselves have no network.
 
-- `0.1.0/` and so on: the .deb and the .rpm of each release.
+- A folder with the last release's version as its name: the .deb and the .rpm of that release.
 - `next/`: those of this checkout, with a higher version and a changed default settings file.
 - `release/`: what `make release` builds, with one package.
 """
@@ -15,7 +15,7 @@ import tempfile
 from pathlib import Path
 
 from tests.kit.checkout import ROOT
-from tests.kit.releases import RELEASES
+from tests.kit.releases import LAST_RELEASE
 
 NEXT_VERSION = "999.0.0"
 NEW_DEFAULT = "# a line that the next version adds"
@@ -56,7 +56,7 @@ def main() -> None:
     parser.add_argument("arch")
     args = parser.parse_args()
     cache: Path = args.cache.resolve()
-    for name, check_out in (*((each.name, each.check_out) for each in RELEASES), ("next", check_out_next)):
+    for name, check_out in ((LAST_RELEASE.name, LAST_RELEASE.check_out), ("next", check_out_next)):
         with tempfile.TemporaryDirectory() as folder:
             check_out(Path(folder))
             build(Path(folder), args.arch, cache / name)

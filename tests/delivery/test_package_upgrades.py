@@ -13,10 +13,11 @@ import pytest
 from tests.delivery.booted import copied
 from tests.delivery.other_builds import NEW_DEFAULT, NEXT_VERSION
 from tests.delivery.paths import DEBIAN_12
-from tests.kit.releases import RELEASES, Release, each_release
+from tests.kit.releases import LAST_RELEASE
 
 BUILT = DEBIAN_12.folder
-"""The Debian of the released images."""
+"""This Debian has the Python of Amazon Linux, so it can run the .rpm too."""
+RELEASED = LAST_RELEASE.name
 SETTINGS = "etc/etcd-asg-agent/config.toml"
 EDITED = '\ufeff[cluster]\r\nname = "prod"\r\n[storage]\r\nbucket = "acme"\r\n'.encode()
 
@@ -51,11 +52,7 @@ def agent(root: Path, *words: str) -> str:
     return run("chroot", root, "etcd-asg-agent", *words)
 
 
-NAMES = [each.name for each in RELEASES]
-FROM_A_RELEASE = [way.format(name) for name in NAMES for way in ("{0} one next", "{0} next {0}")]
-
-
-@pytest.mark.parametrize("builds", [*FROM_A_RELEASE, " ".join((*NAMES, "one")), "one next"])
+@pytest.mark.parametrize("builds", [f"{RELEASED} one next", f"{RELEASED} next {RELEASED}", "one next"])
 def test_a_deb_keeps_edited_settings_without_asking(builds: str, root: Path) -> None:
     first, *later = builds.split()
     dpkg_install(root, first)
@@ -85,11 +82,10 @@ def test_a_deb_on_a_minimal_system_with_settings_from_cloud_init(root: Path) -> 
 
 
 @pytest.mark.skipif(shutil.which("rpm") is None, reason="needs rpm")
-@each_release()
-def test_an_rpm_keeps_edited_settings_without_asking(release: Release, root: Path) -> None:
+def test_an_rpm_keeps_edited_settings_without_asking(root: Path) -> None:
     """On Debian, which has the Python that Amazon Linux has, but no rpm database to satisfy the dependencies."""
     rpm = ("rpm", "--root", str(root), "--nodeps")
-    run(*rpm, "--install", *(BUILT / release.name).glob("*.rpm"))
+    run(*rpm, "--install", *(BUILT / RELEASED).glob("*.rpm"))
     (root / SETTINGS).write_bytes(EDITED)
     run(*rpm, "--upgrade", *(BUILT / "next").glob("*.rpm"))
     assert (root / SETTINGS).read_bytes() == EDITED

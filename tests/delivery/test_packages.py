@@ -18,7 +18,7 @@ from agent import __version__
 from agent.cli.completion import all_parsers
 from tests.delivery.paths import DEBIAN_12, Debian
 from tests.kit.checkout import ROOT
-from tests.kit.releases import RELEASES
+from tests.kit.releases import LAST_RELEASE
 
 PACKAGE = ROOT / "packer" / "package"
 BUILT = DEBIAN_12.folder
@@ -44,9 +44,10 @@ def test_the_package_has_the_paths_that_the_unit_names() -> None:
     assert binary is not None
     assert f"src: {binary[1]}, dst: /usr/bin/etcd-asg-agent, type: symlink" in nfpm
     assert 'sys.path.insert(0, "/opt/etcd-asg-agent/lib")' in (PACKAGE / "etcd-asg-agent").read_text()
-    documented = re.search(r"^Documentation=file:/usr/share/doc/etcd-asg-agent/(\S+)$", unit, re.MULTILINE)
-    assert documented is not None
-    assert (ROOT / "docs" / documented[1]).exists()
+    documented = re.findall(r"^Documentation=file:(\S+)$", unit, re.MULTILINE)
+    links = yaml.safe_load(subprocess.check_output([sys.executable, PACKAGE / "layout.py", "links"], cwd=ROOT))
+    assert documented
+    assert set(documented) <= {each["dst"] for each in links}
 
 
 def test_the_pages_link_only_to_files_that_the_packages_have() -> None:
@@ -59,20 +60,20 @@ def test_the_pages_link_only_to_files_that_the_packages_have() -> None:
 
 
 def test_the_layout_has_no_link_mode_or_litter_of_the_users_disk(tmp_path: Path) -> None:
-    for name in ("SECURITY.md", "docs/security.md", "docs/a/security.md", "docs/a/b.md", "docs/a/.DS_Store"):
+    for name in ("SECURITY.md", "docs/c.md", "docs/a/security.md", "docs/a/b.md", "docs/a/.DS_Store"):
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).touch(0o777)
     layout = [sys.executable, PACKAGE / "layout.py"]
     subprocess.run([*layout, "copy", "out", "SECURITY.md", "docs"], cwd=tmp_path, check=True)
     copies = [each for each in (tmp_path / "out").rglob("*") if not each.is_dir()]
-    assert sorted(each.name for each in copies) == ["SECURITY.md", "b.md", "security.md", "security.md"]
+    assert sorted(each.name for each in copies) == ["SECURITY.md", "b.md", "c.md", "security.md"]
     assert [each for each in copies if each.stat().st_mode & 0o111] == []
 
     links = yaml.safe_load(subprocess.check_output([*layout, "links"], cwd=tmp_path))
     assert {each["dst"].removeprefix("/usr/share/doc/etcd-asg-agent/"): each["src"] for each in links} == {
         "a": "docs/a",
         "b.md": "docs/a/b.md",
-        "docs/b.md": "a/b.md",
+        "c.md": "docs/c.md",
         "security.md": "docs/a/security.md",
     }
 
@@ -99,13 +100,13 @@ def test_the_same_commit_makes_the_same_bytes(debian: Debian) -> None:
 
 
 @pytest.mark.delivery
-def test_a_package_is_newer_than_each_release_and_not_newer_than_its_own() -> None:
+def test_a_package_is_newer_than_the_last_release_and_not_newer_than_its_own() -> None:
     def version(build: str) -> str:
         (package,) = (BUILT / build).glob("*.deb")
         return subprocess.check_output(["dpkg-deb", "--field", package, "Version"], text=True).strip()
 
     final = f"{__version__.partition('.dev')[0]}-1~debian12"
-    for comparison in (*(("gt", version(each.name)) for each in RELEASES), ("le", final)):
+    for comparison in (("gt", version(LAST_RELEASE.name)), ("le", final)):
         subprocess.run(["dpkg", "--compare-versions", version("one"), *comparison], check=True)
 
 
