@@ -41,10 +41,13 @@ from agent.telemetry.json_values import plain
 from agent.wiring.clients import Wiring
 from agent.wiring.named_cluster import operators_session, read_named
 
-DESCRIPTION = """Lists the clusters of an AWS account and region: the verdict of `status`, the voters that answer, the
-versions of etcd and of the agents, and the writes that would be lost with all disks. It needs only credentials, and a
-route to the agents' port for a verdict. Lines appear in the order of the answers. A cluster that cannot be read has
-the cause in its line, and the exit code is 0 all the same."""
+DESCRIPTION = """\
+Lists the clusters of an AWS account and region: the verdict of `status`, the
+voters that answer, the versions of etcd and of the agents, and the writes that
+would be lost with all disks. It needs only credentials, and a route to the
+agents' port for a verdict. Lines appear in the order of the answers. A cluster
+that cannot be read has the cause in its line, and the exit code is 0 all the
+same."""
 
 AT_ONCE = 64
 """How many clusters are read at the same time."""

@@ -11,9 +11,11 @@ from agent.cli.runbook import command as runbook
 from agent.cli.shared import console
 
 DESCRIPTION = """\
-Print a script that makes the shell complete commands, options, paths and runbook entries.
+Print a script that makes the shell complete commands, options, paths and
+runbook entries.
 
-The packages install both scripts; bash also needs the package bash-completion. Otherwise add a line:
+The packages install both scripts; bash also needs the package bash-completion.
+Otherwise add a line:
   to ~/.bashrc                  eval "$(etcd-asg-agent completion bash)"
   to ~/.zshrc, after compinit   eval "$(etcd-asg-agent completion zsh)\""""
 

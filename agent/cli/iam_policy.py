@@ -19,18 +19,25 @@ from agent.model.known import UnknownReason
 from agent.wiring.iam_scope import iam_scope, persons_scope
 
 DESCRIPTION = """\
-Prints the policy that these settings need, as JSON for `aws iam put-role-policy` or `aws iam create-policy`.
+Prints the policy that these settings need, as JSON for
+`aws iam put-role-policy` or `aws iam create-policy`.
 
-  instance  The instance role. When AWS denies a call, the agent's log names the statement.
-  viewer    Runs clusters, status, members, plan, history, `snapshot list`, `volumes list`, and `hold` without
-            arguments. Writes nothing, and reads neither etcd's data nor the certificate authority's key.
-  operator  Runs every command, starts sessions on the cluster's instances, and enlarges or snapshots their volumes.
-  issuer    Runs `tls issue`, for a job that renews clients' certificates. It can issue root's, so it is root on
-            etcd: give it to an operators' machine, never to an application.
+  instance  The instance role. When AWS denies a call, the agent's log names the
+            statement.
+  viewer    Runs clusters, status, members, plan, history, `snapshot list`,
+            `volumes list`, and `hold` without arguments. Writes nothing, and
+            reads neither etcd's data nor the certificate authority's key.
+  operator  Runs every command, starts sessions on the cluster's instances, and
+            enlarges or snapshots their volumes.
+  issuer    Runs `tls issue`, for a job that renews clients' certificates. It
+            can issue root's, so it is root on etcd: give it to an operators'
+            machine, never to an application.
 
-The policy finds the cluster's groups by discovery.tags. If the groups lack these tags, name them with --group.
-With --cluster or --region, every policy but the instance's holds only in that region. Of the instance's, only the
-statement SeeLaunches does, which otherwise reads the user data of launch templates in all regions."""
+The policy finds the cluster's groups by discovery.tags. If the groups lack
+these tags, name them with --group. With --cluster or --region, every policy but
+the instance's holds only in that region. Of the instance's, only the statement
+SeeLaunches does, which otherwise reads the user data of launch templates in all
+regions."""
 
 NEEDS = {
     Holder.VIEWER: (),

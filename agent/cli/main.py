@@ -23,7 +23,6 @@ from typing import NoReturn
 from agent import __version__
 from agent.cli.shared import console
 from agent.cli.shared.exit_codes import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_USAGE
-from agent.cli.shared.help_layout import FittingFormatter, fitted
 from agent.cli.shared.recording import recording
 from agent.cli.shared.suggestions import Misuse, SuggestingParser, misuse_of, raising_misuse
 from agent.model.faults import CallError
@@ -33,7 +32,7 @@ from agent.system.terminal import escaping
 DESCRIPTION = """\
 Forms, repairs and backs up an etcd cluster on AWS Auto Scaling groups.
 Run a command on an instance, or anywhere with AWS credentials and
---cluster NAME. Each has --help and --json."""
+--cluster NAME."""
 
 EPILOG = """\
 To try it without an AWS account, run `etcd-asg-agent lab demo`."""
@@ -264,14 +263,22 @@ def _print_problems(error: SettingsError, *, as_json: bool) -> int:
 
 def parser_for(chosen: Collection[str]) -> argparse.ArgumentParser:
     """Return a parser that lists all commands, but knows the arguments of only the chosen ones."""
-    parser = SuggestingParser("etcd-asg-agent", description=DESCRIPTION, epilog=EPILOG, formatter_class=_ByTask)
+    parser = SuggestingParser("etcd-asg-agent", description=DESCRIPTION, epilog=EPILOG)
     parser.other_words = OTHER_WORDS
     parser.add_argument("--version", action="version", version=f"%(prog)s {__version__}")
 
-    commands = parser.add_subparsers(title="commands", metavar="COMMAND", required=True)
+    # argparse would list the commands that have a `help`, without headings. So only the chosen ones get theirs, which
+    # the completion and the man page need. No command is chosen when the main `--help` is printed.
+    commands = parser.add_subparsers(
+        title="commands",
+        description=_commands_by_task(),
+        metavar="COMMAND",
+        help="one of these; each has --help and --json",
+        required=True,
+    )
     for name, text, module in COMMANDS:
         if name not in chosen:
-            commands.add_parser(name, help=text)
+            commands.add_parser(name)
         elif name == "lab":  # the lab creates its own parser
             lab = _import(module)
             lab.add_parser(commands).set_defaults(command=lab.main)
@@ -281,16 +288,13 @@ def parser_for(chosen: Collection[str]) -> argparse.ArgumentParser:
     return parser
 
 
-class _ByTask(FittingFormatter):
-    """Formats the main `--help`, which lists the operators' commands below the headings of `TASKS`."""
-
-    def _format_action(self, action: argparse.Action) -> str:
-        if not isinstance(action.choices, dict):  # an ordinary option, and not the list of commands
-            return super()._format_action(action)
-        lines = []
-        for task, commands in TASKS.items():
-            lines += ["", f"  {task}", *(f"    {name:<12}{text}" for name, text, _ in commands)]
-        return fitted("\n".join(lines[1:]), self._width) + "\n"
+def _commands_by_task() -> str:
+    """Return the list of the operators' commands for the main `--help`, below the headings of `TASKS`."""
+    groups = []
+    for task, commands in TASKS.items():
+        lines = (f"  {name:<12}{text}" for name, text, _ in commands)
+        groups.append("\n".join((task, *lines)))
+    return "\n\n".join(groups)
 
 
 def _import(module: str) -> ModuleType:

@@ -42,10 +42,12 @@ from agent.system.terminal import one_line
 from agent.wiring.clients import Wiring
 from agent.wiring.instance import InstanceWiring, wire
 
-DESCRIPTION = """Reads the member list through a quorum and asks each member for its status. A member that does not
-answer is shown as silent, which does not mean that it is dead. Without a quorum, it shows the last known list with its
-source, and exits with code 1. Off an instance it shows what the cluster's agents see. If none answers, it shows the
-last list in the bucket, and exits with code 1."""
+DESCRIPTION = """\
+Reads the member list through a quorum and asks each member for its status. A
+member that does not answer is shown as silent, which does not mean that it is
+dead. Without a quorum, it shows the last known list with its source, and exits
+with code 1. Off an instance it shows what the cluster's agents see. If none
+answers, it shows the last list in the bucket, and exits with code 1."""
 
 NO_QUORUM = "NO QUORUM"
 ONLY_IN_JSON = ("db_mb", "db_bytes", "unmanaged")

@@ -44,9 +44,10 @@ from agent.wiring.clients import Wiring
 from agent.wiring.instance import wire
 
 DESCRIPTION = """\
-Reads the same state and applies the same rules as the running agent. Prints the decision, its reason, any failed
-safety checks, and the facts that could not be read. It changes nothing, so it is safe while the agent runs.
-Off an instance, it prints what each of the cluster's agents decided in its last round."""
+Reads the same state and applies the same rules as the running agent. Prints the
+decision, its reason, any failed safety checks, and the facts that could not be
+read. It changes nothing, so it is safe while the agent runs. Off an instance,
+it prints what each of the cluster's agents decided in its last round."""
 
 ROUND = ("instance", "at", "hold", "decision", "decided", "objections", "outcome", "detail", "recovery", "observation")
 """The keys of `/status` that describe the agent's last round.

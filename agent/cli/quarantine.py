@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import shutil
+import textwrap
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
@@ -24,8 +25,10 @@ from agent.model.faults import Refused
 from agent.settings.schema import Settings
 from agent.system import durable_files
 
-DESCRIPTION = """The agent moves data that must not serve again to quarantine/ below etcd.data_root. The name of each
-folder gives the time of the move, the generation and the reason. The agent deletes only older folders on a kept volume
+DESCRIPTION = """\
+The agent moves data that must not serve again to quarantine/ below
+etcd.data_root. The name of each folder gives the time of the move, the
+generation and the reason. The agent deletes only older folders on a kept volume
 that snapshots provably contain (volumes.expire_quarantine)."""
 
 WARNING = "Data of an older generation may be the last source of writes that a recovery did not restore."
@@ -35,7 +38,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.description = DESCRIPTION
     verbs = parser.add_subparsers(metavar="VERB", required=True)
     listing = verbs.add_parser("list", help="show each folder with its size", description=DESCRIPTION)
-    deleting = verbs.add_parser("delete", help="delete folders permanently", description=WARNING)
+    deleting = verbs.add_parser("delete", help="delete folders permanently", description=textwrap.fill(WARNING, 80))
     deleting.add_argument("names", nargs="+", metavar="NAME", help="a name from `quarantine list`")
     deleting.add_argument("--yes", action="store_true", help="do not ask for confirmation")
     for verb, command in ((listing, _list), (deleting, _delete)):

@@ -12,7 +12,9 @@ from agent.cli.shared.settings_arguments import add_settings_arguments, load_set
 from agent.model.faults import CallError
 from agent.settings.problems import SettingsError
 
-DESCRIPTION = "Runs the agent until SIGTERM. Stopping the agent does not stop etcd or change the member list."
+DESCRIPTION = """\
+Runs the agent until SIGTERM. Stopping the agent does not stop etcd or change
+the member list."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

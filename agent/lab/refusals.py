@@ -9,6 +9,7 @@ To add one, add an entry to `SWITCHES`. If it answers a request in place of moto
 
 from __future__ import annotations
 
+import textwrap
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
@@ -87,7 +88,8 @@ def is_zone_down(zone: str, on: Mapping[str, str]) -> bool:
 
 def help_text() -> str:
     """Return the table as help text."""
-    return "\n".join(f"  {_usage(name)}\n      {each.text}" for name, each in SWITCHES.items())
+    indented = textwrap.TextWrapper(80, initial_indent=" " * 6, subsequent_indent=" " * 6)
+    return "\n".join(f"  {_usage(name)}\n{indented.fill(switch.text)}" for name, switch in SWITCHES.items())
 
 
 def _usage(name: str) -> str:

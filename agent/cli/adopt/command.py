@@ -39,17 +39,22 @@ from agent.system.layout import table
 from agent.wiring.clients import Wiring
 
 DESCRIPTION = """\
-Moves a running etcd cluster into this Auto Scaling group, while its clients are served.
-See docs/get-started/move-in.md.
+Moves a running etcd cluster into this Auto Scaling group, while its clients are
+served. See docs/get-started/move-in.md.
 
-  adopt URL... --dry-run   examine the old cluster and the group; exit code 1 if something stands in the way
-  adopt URL...             the same, then a snapshot; the agents join the old members, one at a time
+  adopt URL... --dry-run   examine the old cluster and the group; exit code 1 if
+                           something stands in the way
+  adopt URL...             the same, then a snapshot; the agents join the old
+                           members, one at a time
   adopt status             the members, and which clients still use the old ones
-  adopt --finish           remove the old members, one at a time, the leader last
-  adopt --back             remove the group's members instead; possible until --finish has begun
+  adopt --finish           remove the old members, one at a time, the leader
+                           last
+  adopt --back             remove the group's members instead; possible until
+                           --finish has begun
 
-Begin on an instance of the group. The group must have started on hold: give it the tag etcd-asg-agent:hold = adopt.
-Every command can be stopped, and run again on any machine that reaches the bucket and the members' client ports."""
+Begin on an instance of the group. The group must have started on hold: give it
+the tag etcd-asg-agent:hold = adopt. Every command can be stopped, and run again
+on any machine that reaches the bucket and the members' client ports."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -56,11 +56,13 @@ AT_ONCE = 16
 """How many agents are asked in parallel."""
 
 ENABLE = """\
-Switches etcd's authentication on while clients are served. It refuses unless every member answers and every agent has
-credentials. It warns of the clients that it may lock out, as far as etcd's metrics show; --yes goes on after that. It
-creates the user root if that is missing. Afterwards it waits until every agent has reached a quorum again, and switches
-authentication off if one does not. It can be repeated. Exit code 0 if authentication is on and every agent works;
-otherwise 1."""
+Switches etcd's authentication on while clients are served. It refuses unless
+every member answers and every agent has credentials. It warns of the clients
+that it may lock out, as far as etcd's metrics show; --yes goes on after that.
+It creates the user root if that is missing. Afterwards it waits until every
+agent has reached a quorum again, and switches authentication off if one does
+not. It can be repeated. Exit code 0 if authentication is on and every agent
+works; otherwise 1."""
 
 LOCKS_OUT = """\
 Clients without a user will be locked out, and their leases will expire.

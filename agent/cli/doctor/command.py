@@ -11,9 +11,10 @@ from agent.cli.shared.settings_arguments import add_settings_arguments, load_set
 from agent.settings.problems import Problem, SettingsError
 from agent.settings.schema import DECLARED, Settings
 
-DESCRIPTION = """Checks this machine and changes nothing. Each finding says what was found, what it means and how to fix
-it. Exit code 0: no check failed (warnings and unknown results are not failures); 1: a check failed; 2: the settings
-are invalid."""
+DESCRIPTION = """\
+Checks this machine and changes nothing. Each finding says what was found, what
+it means and how to fix it. Exit code 0: no check failed (warnings and unknown
+results are not failures); 1: a check failed; 2: the settings are invalid."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

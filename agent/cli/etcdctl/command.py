@@ -42,17 +42,21 @@ from agent.wiring.clients import Wiring
 from agent.wiring.credentials import login
 
 DESCRIPTION = """\
-Runs the real etcdctl with this cluster's endpoints and an administrator's credentials: on an instance the agent's,
-which only root and etcd's user can read, and elsewhere an operator's. The streams and the exit code are etcdctl's.
-Variables `ETCDCTL_*` are ignored, except for timeouts, size limits and the output format.
+Runs the real etcdctl with this cluster's endpoints and an administrator's
+credentials: on an instance the agent's, which only root and etcd's user can
+read, and elsewhere an operator's. The streams and the exit code are etcdctl's.
+Variables `ETCDCTL_*` are ignored, except for timeouts, size limits and the
+output format.
 
-The options below may stand anywhere before `--`. All other arguments go to etcdctl. `--cluster NAME` names the
-cluster. Without a name it is etcdctl's own switch, so a command may have both.
+The options below may stand anywhere before `--`. All other arguments go to
+etcdctl. `--cluster NAME` names the cluster. Without a name it is etcdctl's own
+switch, so a command may have both.
 
-The endpoints are the voters that serve. `endpoint` gets every voter, and `snapshot save` one with the newest data.
-`defrag` waits up to 10 minutes for each member. Your own --user, or --cert and --key, replace the administrator.
-A user without a password needs its certificate. Your own --endpoints replace the members, and get the agents'
-password only if all are members."""
+The endpoints are the voters that serve. `endpoint` gets every voter, and
+`snapshot save` one with the newest data. `defrag` waits up to 10 minutes for
+each member. Your own --user, or --cert and --key, replace the administrator. A
+user without a password needs its certificate. Your own --endpoints replace the
+members, and get the agents' password only if all are members."""
 
 EPILOG = """\
 examples:

@@ -66,19 +66,23 @@ from agent.wiring.clients import Wiring
 from agent.wiring.credentials import login
 
 DESCRIPTION = """\
-Compares the keys of an earlier state with the running cluster, shows what would change, asks, and writes.
-It never deletes a key that only the cluster has, and leaves out any key that a client changes after the comparison.
-Ctrl-C stops it after the current transaction, and another run with the same source does the rest.
-If its member fails, it goes on through another one of the same cluster.
+Compares the keys of an earlier state with the running cluster, shows what would
+change, asks, and writes. It never deletes a key that only the cluster has, and
+leaves out any key that a client changes after the comparison. Ctrl-C stops it
+after the current transaction, and another run with the same source does the
+rest. If its member fails, it goes on through another one of the same cluster.
 
-With --prefix alone, it lists the recent deletions that the backups show, each with the command that undoes it.
+With --prefix alone, it lists the recent deletions that the backups show, each
+with the command that undoes it.
 
-With --namespace, it finds the moment before the deletion of that Kubernetes namespace began, and gives back its
-objects, owners first. If the namespace is active in the state that --from or --at names, it uses that state instead.
+With --namespace, it finds the moment before the deletion of that Kubernetes
+namespace began, and gives back its objects, owners first. If the namespace is
+active in the state that --from or --at names, it uses that state instead.
 
-It reads the bucket, and needs etcd's client port with the login of [auth] or a certificate. The log archive also
-needs etcd on this machine. Exit code 0 if it knows the outcome for all keys, even if it left some to other clients;
-130 if it was stopped; otherwise 1."""
+It reads the bucket, and needs etcd's client port with the login of [auth] or a
+certificate. The log archive also needs etcd on this machine. Exit code 0 if it
+knows the outcome for all keys, even if it left some to other clients; 130 if it
+was stopped; otherwise 1."""
 
 # In keys a second.
 DEFAULT_RATE = 500

@@ -64,19 +64,23 @@ as a new event after `--since`. The earlier changes may also show when an outage
 DESCRIPTION = f"""\
 Shows what changed, oldest first, with times in UTC.
 
-From the bucket: generations and their replays, the kept snapshots, and the newest {RESTORE_TESTS} restore tests.
-Also what the agents saw, such as changes of members, the leader and the hold, and when each problem that degrades the
-cluster began and ended. And what commands changed, with the operator. The Terraform module keeps those for
-{EXPIRES_AFTER.days} days. They are in small objects, of which the newest {USUAL_OBJECTS} are read, or {MOST_OBJECTS}
-with --since, --all or more lines.
+From the bucket: generations and their replays, the kept snapshots, and the
+newest {RESTORE_TESTS} restore tests. Also what the agents saw, such as changes of members,
+the leader and the hold, and when each problem that degrades the cluster began
+and ended. And what commands changed, with the operator. The Terraform module
+keeps those for {EXPIRES_AFTER.days} days. They are in small objects, of which the newest {USUAL_OBJECTS} are
+read, or {MOST_OBJECTS} with --since, --all or more lines.
 
-From {history_file.NAME} in etcd.data_root: the newest {history_file.KEPT} changes that this instance's agent saw,
-also those that the bucket lacks. Off an instance, the cluster's agents are asked for them.
+From {history_file.NAME} in etcd.data_root: the newest {history_file.KEPT} changes that this instance's
+agent saw, also those that the bucket lacks. Off an instance, the cluster's
+agents are asked for them.
 
-The phases of the last recovery follow; in the text, only if its generation is shown. A ? stands for unknown.
+The phases of the last recovery follow; in the text, only if its generation is
+shown. A ? stands for unknown.
 
-Valid snapshots and passed restore tests that follow each other share a line. A source that cannot be read is named on
-standard error. The exit code is 1 only if no source could be read."""
+Valid snapshots and passed restore tests that follow each other share a line. A
+source that cannot be read is named on standard error. The exit code is 1 only
+if no source could be read."""
 
 Read = Sequence[Entry | GenerationRecord | Unknown]
 """What was read from one source: its entries, and an Unknown for each part that could not be read.

@@ -22,6 +22,7 @@ The safeguards:
 from __future__ import annotations
 
 import argparse
+import textwrap
 from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import replace
@@ -47,11 +48,15 @@ if TYPE_CHECKING:
     from agent.cli.recover.machine import ThisMachine
     from agent.cli.recover.sites.opening import TwoSites
 
-SOURCES_HELP = "\n".join(f"  {name:<17}{text}" for kind in KINDS for name, text in kind.help.items())
+SOURCES_HELP = "\n".join(
+    textwrap.fill(text, 80, initial_indent=f"  {name:<17}", subsequent_indent=" " * 19)
+    for kind in KINDS
+    for name, text in kind.help.items()
+)
 
 DESCRIPTION = """\
-Recovers the cluster when the agents cannot, or takes it back to older data. It shows what would be lost, and asks.
-Add --dry-run to see only the plan.
+Recovers the cluster when the agents cannot, or takes it back to older data. It
+shows what would be lost, and asks. Add --dry-run to see only the plan.
 
 common situations:
   recover --dry-run             no quorum: see what the agents wait for
@@ -69,15 +74,18 @@ To undo a deletion and keep all other writes, use `give-back` instead."""
 
 EPILOG = f"""\
 sources for --from:
-  survivor         the best disk, snapshot or log archive; the default if an instance reports data
+  survivor         the best disk, snapshot or log archive; the default if an
+                   instance reports data
 {SOURCES_HELP}
-  TIME, REVISION   as --at; where the log archive does not reach a time, the newest snapshot before it
+  TIME, REVISION   as --at; where the log archive does not reach a time, the
+                   newest snapshot before it
 
---at and every source but `survivor` REPLACE a cluster that still runs. Older data has older locks, so Patroni's former
-primary would promote itself: with --yes, add --keep-locks.
+--at and every source but `survivor` REPLACE a cluster that still runs. Older
+data has older locks, so Patroni's former primary would promote itself: with
+--yes, add --keep-locks.
 
-See docs/tasks/recovery.md for a lost quorum, docs/tasks/restore.md for what each source can lose, and
-docs/tasks/second-site.md for --from-copy."""
+See docs/tasks/recovery.md for a lost quorum, docs/tasks/restore.md for what
+each source can lose, and docs/tasks/second-site.md for --from-copy."""
 
 NEEDED_SETTINGS = (
     "snapshots.bump_revision", "snapshots.archive_interval", "etcd.quota_backend_bytes", "volumes.kept", "auth.user",

@@ -37,15 +37,18 @@ from agent.model.units import duration
 from agent.wiring.clients import Wiring
 
 DESCRIPTION = """\
-Terminates one instance through its Auto Scaling group, and waits until the cluster is whole again. The agents
-move the leadership, retire the member and admit its successor. With kept volumes, the same member returns.
+Terminates one instance through its Auto Scaling group, and waits until the
+cluster is whole again. The agents move the leadership, retire the member and
+admit its successor. With kept volumes, the same member returns.
 
-It refuses unless at least two other voters remain, all of them keep up, and nothing else is changing. It also
-refuses if no successor can launch. The member itself may be broken. If the other agents find it silent too, this
-command completes the terminating hook.
+It refuses unless at least two other voters remain, all of them keep up, and
+nothing else is changing. It also refuses if no successor can launch. The member
+itself may be broken. If the other agents find it silent too, this command
+completes the terminating hook.
 
-It needs a route to the members, and an operator's credentials: the instance role allows only --dry-run, and to
-follow a termination that has begun. You can interrupt it and run it again. Exit code 0 once the cluster is whole."""
+It needs a route to the members, and an operator's credentials: the instance
+role allows only --dry-run, and to follow a termination that has begun. You can
+interrupt it and run it again. Exit code 0 once the cluster is whole."""
 
 GOES_ON = "The group and the agents go on: see `status`, or run this command again to follow them"
 """Shown if the command ends before the replacement does, at a timeout or after Ctrl-C."""

@@ -25,13 +25,16 @@ from agent.telemetry.json_values import plain
 from agent.wiring.clients import Wiring
 
 DESCRIPTION = """\
-Restarts etcd on one member after another, for example to apply new settings that the agents have loaded. Each must
-serve for 10 s before the next stops. The leader goes last, and transfers its leadership first. Clients of the member
-that restarts have to retry on another. The agents do the work, so it is safe to interrupt this command.
-`--set` changes no member's settings: edit each instance's file, and restart its agent first.
+Restarts etcd on one member after another, for example to apply new settings
+that the agents have loaded. Each must serve for 10 s before the next stops. The
+leader goes last, and transfers its leadership first. Clients of the member that
+restarts have to retry on another. The agents do the work, so it is safe to
+interrupt this command. `--set` changes no member's settings: edit each
+instance's file, and restart its agent first.
 
-It refuses during a hold, while a member does not work, and with fewer than three voters: one or two voters have no
-quorum while one restarts. It needs the bucket and a route to the agents' HTTP port, but no access to etcd."""
+It refuses during a hold, while a member does not work, and with fewer than
+three voters: one or two voters have no quorum while one restarts. It needs the
+bucket and a route to the agents' HTTP port, but no access to etcd."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -21,22 +21,24 @@ from agent.cli.runbook.search import search
 from agent.cli.runbook.sections import find_section, sections_of, slug
 from agent.cli.shared import console
 from agent.cli.shared.exit_codes import EXIT_USAGE
-from agent.cli.shared.help_layout import WIDEST
 from agent.cli.shared.suggestions import did_you_mean
 from agent.model.faults import Refused
 from agent.telemetry.runbook_source import RUNBOOK, files
 
+WIDEST = 120  # no text is wrapped to more columns, however wide the terminal is
 MOST_MATCHES = 5  # a search prints excerpts of this many matches. It names the entries of all
 TO_PRINT = "To print one: etcd-asg-agent runbook ENTRY"
 
 DESCRIPTION = """\
-Print what an alert or a message means, and what to do. Without ENTRY, list the entries.
+Print what an alert or a message means, and what to do. Without ENTRY, list the
+entries.
 
-Give ENTRY as the log, `status`, the status page or an alert shows it: disk-full, EtcdNoQuorum,
-docs/operate.md#disk-full, or a runbook_url. The manual's other pages work too: tls, docs/tasks/tls.md.
+Give ENTRY as the log, `status`, the status page or an alert shows it:
+disk-full, EtcdNoQuorum, docs/operate.md#disk-full, or a runbook_url. The
+manual's other pages work too: tls, docs/tasks/tls.md.
 
-Any other text is searched for in the runbook and the task pages: words such as NOSPACE, s3 denied or AMI, or a
-pasted error in quotes."""
+Any other text is searched for in the runbook and the task pages: words such as
+NOSPACE, s3 denied or AMI, or a pasted error in quotes."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -39,7 +39,7 @@ def add_settings_arguments(parser: argparse.ArgumentParser, *, for_units: bool =
         group.add_argument("--cluster", type=_not_empty, metavar="NAME", help=text)
         add_aws_arguments(group)
     group.add_argument(
-        "--config", type=Path, default=DEFAULT_PATH, metavar="PATH", help="settings file (default: %(default)s)"
+        "--config", type=Path, default=DEFAULT_PATH, metavar="PATH", help="settings (default: %(default)s)"
     )
     group.add_argument(
         "--set",

@@ -13,8 +13,6 @@ from contextvars import ContextVar
 from types import MappingProxyType
 from typing import Any, NoReturn
 
-from agent.cli.shared.help_layout import FittingFormatter
-
 MOST_SUGGESTIONS = 3
 
 _raises = ContextVar("raises", default=False)
@@ -119,7 +117,8 @@ class SuggestingParser(argparse.ArgumentParser):
     """
 
     def __init__(self, *args: Any, **options: Any) -> None:
-        options.setdefault("formatter_class", FittingFormatter)
+        # This keeps the paragraphs and lists of a description, and wraps nothing. So write each for 80 columns.
+        options.setdefault("formatter_class", argparse.RawDescriptionHelpFormatter)
         super().__init__(*args, **options)
 
     def error(self, message: str) -> NoReturn:

@@ -39,35 +39,53 @@ from agent.model.faults import CallError, Refused
 from agent.wiring.place import may_be_an_instance
 
 DESCRIPTION = """\
-The agents take, expire and test snapshots automatically. These commands do the same on demand. Snapshots are stored
-compressed below PREFIX/CLUSTER/snapshots/. A snapshot is complete once its manifest exists, which is written last.
+The agents take, expire and test snapshots automatically. These commands do the
+same on demand. Snapshots are stored compressed below PREFIX/CLUSTER/snapshots/.
+A snapshot is complete once its manifest exists, which is written last.
 
-NAME is a name from `snapshot list`, such as snapshots/000001/00000000000000000812-20261122T070000Z, or `latest` for
-the snapshot that a recovery would use now. A time or a revision may stand in its place: `verify` and `drill` then take
-the newest snapshot up to that point, and the verbs that read keys take the state at that point.
+NAME is a name from `snapshot list`, such as
+snapshots/000001/00000000000000000812-20261122T070000Z, or `latest` for the
+snapshot that a recovery would use now. A time or a revision may stand in its
+place: `verify` and `drill` then take the newest snapshot up to that point, and
+the verbs that read keys take the state at that point.
 
-If backups were deleted or overwritten, --as-of TIME lets `list`, `verify` and `save` read the bucket as it was."""
+If backups were deleted or overwritten, --as-of TIME lets `list`, `verify` and
+`save` read the bucket as it was."""
 
-_TAKE = """Streams a snapshot of the local etcd, or off an instance of a voter, into the bucket, verifies it, and
-prints its name, revision and size. It needs a working cluster.
-After a quorum loss, the agents save the data of the surviving members (see `recover`).
-With --at, it replays the log archive to that point instead, and stores the result below snapshots/000000/, which no
-agent restores on its own. That needs etcd and etcdutl on this machine, and does not touch the cluster."""
-_LIST = """Lists snapshots, newest first, with age, stored size and state, and marks the one a recovery would use.
-Then lists the periods in which --at can reach any point in time."""
-_VERIFY = """Downloads snapshots and checks their sizes and digests against the manifest and etcd's trailing digest. It
-writes nothing to the local disk. With --mark, a bad snapshot is marked in the bucket, and no agent uses it again.
-Exit code 1 if any snapshot is bad or cannot be read."""
-_PRUNE = """Deletes the snapshots that snapshots.keep_newest, keep_hourly and keep_daily do not keep, as the agents do.
-It always keeps the newest valid snapshot of each generation, the source snapshot of the newest generation, and any
-snapshot that has no newer valid one. It also deletes the chunks of the log archive that no kept point in time needs."""
-_TEST = """Runs a restore test: downloads a snapshot, replays the log archive on it, and restores the result into a
-temporary etcd. It compares the keys and values of the snapshot and of the replay with a copy of another member's
-database, and checks the manifest's key count and hash if it has them. It says how far the replay reaches, and says so
-if it could compare no keys. A snapshot that has failed passes again only if all its keys can be compared. It needs free
-space below etcd.data_root. The result is recorded in the bucket, like the agents' own restore tests. Exit code 1 unless
-the test passes. Off an instance it uses this machine's etcd and TMPDIR, and records nothing. In a copy of the bucket,
-an object that has not arrived stops the replay, and does not fail the test."""
+_TAKE = """\
+Streams a snapshot of the local etcd, or off an instance of a voter, into the
+bucket, verifies it, and prints its name, revision and size. It needs a working
+cluster. After a quorum loss, the agents save the data of the surviving members
+(see `recover`). With --at, it replays the log archive to that point instead,
+and stores the result below snapshots/000000/, which no agent restores on its
+own. That needs etcd and etcdutl on this machine, and does not touch the
+cluster."""
+_LIST = """\
+Lists snapshots, newest first, with age, stored size and state, and marks the
+one a recovery would use. Then lists the periods in which --at can reach any
+point in time."""
+_VERIFY = """\
+Downloads snapshots and checks their sizes and digests against the manifest and
+etcd's trailing digest. It writes nothing to the local disk. With --mark, a bad
+snapshot is marked in the bucket, and no agent uses it again. Exit code 1 if any
+snapshot is bad or cannot be read."""
+_PRUNE = """\
+Deletes the snapshots that snapshots.keep_newest, keep_hourly and keep_daily do
+not keep, as the agents do. It always keeps the newest valid snapshot of each
+generation, the source snapshot of the newest generation, and any snapshot that
+has no newer valid one. It also deletes the chunks of the log archive that no
+kept point in time needs."""
+_TEST = """\
+Runs a restore test: downloads a snapshot, replays the log archive on it, and
+restores the result into a temporary etcd. It compares the keys and values of
+the snapshot and of the replay with a copy of another member's database, and
+checks the manifest's key count and hash if it has them. It says how far the
+replay reaches, and says so if it could compare no keys. A snapshot that has
+failed passes again only if all its keys can be compared. It needs free space
+below etcd.data_root. The result is recorded in the bucket, like the agents' own
+restore tests. Exit code 1 unless the test passes. Off an instance it uses this
+machine's etcd and TMPDIR, and records nothing. In a copy of the bucket, an
+object that has not arrived stops the replay, and does not fail the test."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

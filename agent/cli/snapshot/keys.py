@@ -33,12 +33,18 @@ from agent.system.clock import SystemClock
 from agent.system.layout import labelled
 from agent.system.quoting import abridged, quoted
 
-_GET = """Prints a key's value and revisions, quoted as for a shell. If the snapshot lacks the key, it says when the key
-was deleted, as far as compaction has left that, and exits with code 1."""
-_EXPORT = """Prints one line of JSON for each key, in order. `key_base64` and `value_base64` always have the exact
-bytes. `key` and `value` have them as text, or are null if they are not UTF-8."""
-_DIFF = """Lists the keys that were added, changed or deleted from snapshot A to snapshot B, with their revisions. A key
-has changed if its value or its lease differs. Compaction drops the revision of a deletion; a range is then shown."""
+_GET = """\
+Prints a key's value and revisions, quoted as for a shell. If the snapshot lacks
+the key, it says when the key was deleted, as far as compaction has left that,
+and exits with code 1."""
+_EXPORT = """\
+Prints one line of JSON for each key, in order. `key_base64` and `value_base64`
+always have the exact bytes. `key` and `value` have them as text, or are null if
+they are not UTF-8."""
+_DIFF = """\
+Lists the keys that were added, changed or deleted from snapshot A to snapshot
+B, with their revisions. A key has changed if its value or its lease differs.
+Compaction drops the revision of a deletion; a range is then shown."""
 
 _LISTED = (Kind.ADDED, Kind.CHANGED, Kind.DELETED)
 """The kinds of difference that get a line in `diff`. Unchanged keys, even if written again, are only counted."""

@@ -33,9 +33,12 @@ from agent.model.known import UnknownReason
 from agent.model.units import size, timestamp
 from agent.system import durable_files
 
-DESCRIPTION = """Writes a snapshot, or the state at a time or a revision, as a file that `etcdutl snapshot restore`
-accepts. The file is verified, and only its owner may read it. It needs as much room again in TMPDIR (default:
-/var/tmp). A point between two snapshots also needs etcd and etcdutl on this machine. The cluster is not touched."""
+DESCRIPTION = """\
+Writes a snapshot, or the state at a time or a revision, as a file that
+`etcdutl snapshot restore` accepts. The file is verified, and only its owner may
+read it. It needs as much room again in TMPDIR (default: /var/tmp). A point
+between two snapshots also needs etcd and etcdutl on this machine. The cluster
+is not touched."""
 
 BY_HAND = """\
 To restore it by hand:

@@ -42,10 +42,13 @@ from agent.system.quoting import abridged, as_json
 if TYPE_CHECKING:
     from agent.wiring.clients import Wiring
 
-DESCRIPTION = """Shows which prefixes fill the database and how they have grown, what compaction and defragmentation
-would free, and when the quota is reached at the current pace. It reads snapshots from the bucket, so it puts no load on
-the cluster. If an agent answers, it says whether the database has changed since. For the state of this minute, run
-`snapshot take` first. A time or a revision stands for the newest snapshot up to that point."""
+DESCRIPTION = """\
+Shows which prefixes fill the database and how they have grown, what compaction
+and defragmentation would free, and when the quota is reached at the current
+pace. It reads snapshots from the bucket, so it puts no load on the cluster. If
+an agent answers, it says whether the database has changed since. For the state
+of this minute, run `snapshot take` first. A time or a revision stands for the
+newest snapshot up to that point."""
 
 NONE = "none"  # the value of --since that compares with no earlier snapshot
 MOST_LEVELS = 100

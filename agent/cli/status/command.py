@@ -24,10 +24,13 @@ from agent.summary.values import Health
 from agent.system.clock import SystemClock
 from agent.wiring.status_client import read_agent_status
 
-DESCRIPTION = """Shows whether the cluster is healthy, what is wrong and what to do; then its members and backups, what
-the agent on this instance does, and the last changes. If that agent is down, this command reads etcd, EC2 and the
-bucket itself, and exits with 1. Off an instance it asks the cluster's agents. If none answers, it shows what EC2 and
-the bucket know, and what it could not see; with a settings file it then exits with 1."""
+DESCRIPTION = """\
+Shows whether the cluster is healthy, what is wrong and what to do; then its
+members and backups, what the agent on this instance does, and the last changes.
+If that agent is down, this command reads etcd, EC2 and the bucket itself, and
+exits with 1. Off an instance it asks the cluster's agents. If none answers, it
+shows what EC2 and the bucket know, and what it could not see; with a settings
+file it then exits with 1."""
 
 CHECK_EXITS = {Health.HEALTHY: 0, Health.DEGRADED: 3, Health.NO_QUORUM: 4, Health.UNKNOWN: EXIT_FAILED}
 WATCH_INTERVAL = timedelta(seconds=2)

@@ -41,14 +41,16 @@ That takes about 5 s, which is longer than the election that follows a transfer 
 """
 
 DESCRIPTION = """\
-Transfers etcd's leadership to another voter, and waits until that voter leads. Writes pause briefly, and clients
-may have to retry one. The new leader must apply what is committed, and have the majority's data. Its instance must
-not be terminating, about to reboot, or under a spot interruption notice. Without --to, the voter that has applied the
-most is chosen.
+Transfers etcd's leadership to another voter, and waits until that voter leads.
+Writes pause briefly, and clients may have to retry one. The new leader must
+apply what is committed, and have the majority's data. Its instance must not be
+terminating, about to reboot, or under a spot interruption notice. Without --to,
+the voter that has applied the most is chosen.
 
-A hold pauses only the agents: this command works during one, and leaves it on. The agents move the leadership
-away only from a slow or hung disk, or from wrong data. Exit code 0 if the chosen voter leads, also if it did so
-already; otherwise 1."""
+A hold pauses only the agents: this command works during one, and leaves it on.
+The agents move the leadership away only from a slow or hung disk, or from wrong
+data. Exit code 0 if the chosen voter leads, also if it did so already;
+otherwise 1."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

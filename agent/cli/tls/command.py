@@ -72,18 +72,23 @@ LIFETIME = Duration(timedelta(minutes=1), timedelta(days=366))
 """The range that `--life` accepts."""
 
 DESCRIPTION = """\
-With tls.mode = "ca", each agent issues its instance's certificates from a CA in Parameter Store. These commands
-show the CA, issue client certificates from it, and rotate it. During a change of tls.mode, `status` shows how
-far each member is, and the next step. See docs/tasks/tls.md."""
+With tls.mode = "ca", each agent issues its instance's certificates from a CA in
+Parameter Store. These commands show the CA, issue client certificates from it,
+and rotate it. During a change of tls.mode, `status` shows how far each member
+is, and the next step. See docs/tasks/tls.md."""
 ROTATE = """\
-Takes the next of three steps if the handshakes of all members show that it is safe, or names those that are not ready:
- 1. Create the next CA. Both are trusted, and the old one issues. Each etcd restarts once, one at a time.
-    The new CA is encrypted with tls.kms_key_id, which the agents must have too.
- 2. Once all members trust both, the new CA issues. First give your clients the new bundle (tls bundle). The
-    old CA signs the new one, so a client that reads its bundle only at its start may need no restart. The
-    command says under which conditions.
- 3. Once all members present new certificates, the old CA is no longer trusted. First give your clients new
-    certificates (tls issue): --dry-run names the recorded ones that have none yet. Each etcd restarts once more."""
+Takes the next of three steps if the handshakes of all members show that it is
+safe, or names those that are not ready:
+ 1. Create the next CA. Both are trusted, and the old one issues. Each etcd
+    restarts once, one at a time. The new CA is encrypted with tls.kms_key_id,
+    which the agents must have too.
+ 2. Once all members trust both, the new CA issues. First give your clients the
+    new bundle (tls bundle). The old CA signs the new one, so a client that
+    reads its bundle only at its start may need no restart. The command says
+    under which conditions.
+ 3. Once all members present new certificates, the old CA is no longer trusted.
+    First give your clients new certificates (tls issue): --dry-run names the
+    recorded ones that have none yet. Each etcd restarts once more."""
 
 NO_COMMON_NAME_HELP = (
     "for a client of etcd's HTTP gateway, such as Patroni: with authentication on, the gateway refuses a certificate "
@@ -98,8 +103,9 @@ MACHINE_HELP = (
     "client and machine, unless it lasts a day or less (default: this machine's hostname)"
 )
 FORGET = """\
-Deletes what `tls issue` has recorded, so that `status` and the alerts no longer warn of the certificate's expiry.
-The certificate stays valid. It needs an operator's credentials."""
+Deletes what `tls issue` has recorded, so that `status` and the alerts no longer
+warn of the certificate's expiry. The certificate stays valid. It needs an
+operator's credentials."""
 AFTER_REPLACEMENT = """\
 Two steps remain. Until both are done, clients cannot open new connections:
  1. On every member, wait for its new certificates, and run `systemctl stop etcd`. Its agent starts it with the new CA.

@@ -64,12 +64,16 @@ if TYPE_CHECKING:
     from agent.wiring.clients import Wiring
 
 
-_PLAN = """Shows the steps from the running etcd version to another one, what blocks them, and what to do first.
-It changes nothing. Flags are checked in this command's settings: pass --config to check those of a new image.
-Each member's agent checks its own files. Exit code 1 if any step is blocked."""
-_BACK = """Downgrades the cluster by one minor version and keeps all data. It checks the cluster, enables etcd's
-downgrade, and waits while you roll out the older etcd, by an instance refresh or in place. It exits when it has
-verified a snapshot from the older version. You can interrupt it and run it again, on any instance."""
+_PLAN = """\
+Shows the steps from the running etcd version to another one, what blocks them,
+and what to do first. It changes nothing. Flags are checked in this command's
+settings: pass --config to check those of a new image. Each member's agent
+checks its own files. Exit code 1 if any step is blocked."""
+_BACK = """\
+Downgrades the cluster by one minor version and keeps all data. It checks the
+cluster, enables etcd's downgrade, and waits while you roll out the older etcd,
+by an instance refresh or in place. It exits when it has verified a snapshot
+from the older version. You can interrupt it and run it again, on any instance."""
 _CUT_SHORT = (
     "The downgrade may still be enabled. Run this command again to follow it, or cancel it with "
     "`etcd-asg-agent upgrade back --cancel`."

@@ -41,20 +41,29 @@ if TYPE_CHECKING:
     from agent.cli.volumes.note import Note
     from agent.cli.volumes.plan.attachment import Newcomer
 
-DESCRIPTION = """With volumes.kept, a member's data volume outlives its instance and moves to the next one in its zone.
-systemd runs `attach` and `detach` as root. `list` and `delete` are for operators."""
+DESCRIPTION = """\
+With volumes.kept, a member's data volume outlives its instance and moves to the
+next one in its zone. systemd runs `attach` and `detach` as root. `list` and
+`delete` are for operators."""
 
-ATTACH = """Attaches a free volume of this cluster in this zone, waits for one that is about to be free, or creates one.
-Then it writes the volume's ID to volumes.id_file. It is safe to run again. Without volumes.kept it does nothing."""
+ATTACH = """\
+Attaches a free volume of this cluster in this zone, waits for one that is about
+to be free, or creates one. Then it writes the volume's ID to volumes.id_file.
+It is safe to run again. Without volumes.kept it does nothing."""
 
-DETACH = """Detaches the unmounted volume from this instance, never by force, and completes the terminating hook. It
-refuses unless this instance is terminating. The hook is completed even if the volume is stuck."""
+DETACH = """\
+Detaches the unmounted volume from this instance, never by force, and completes
+the terminating hook. It refuses unless this instance is terminating. The hook
+is completed even if the volume is stuck."""
 
-LIST = """Shows each volume that has the cluster's tags or a ledger in the bucket: where EC2 has it, what the ledger
-says, and an estimate of its cost."""
+LIST = """\
+Shows each volume that has the cluster's tags or a ledger in the bucket: where
+EC2 has it, what the ledger says, and an estimate of its cost."""
 
-DELETE = """Deletes volumes that are retired or were never used, and are not attached. It needs an operator's
-credentials: the instance role does not allow ec2:DeleteVolume."""
+DELETE = """\
+Deletes volumes that are retired or were never used, and are not attached. It
+needs an operator's credentials: the instance role does not allow
+ec2:DeleteVolume."""
 
 WARNING = "A retired volume may be the last source of writes that a recovery did not restore."
 

@@ -29,10 +29,12 @@ from agent.model.quantities import NotAQuantity, read_duration
 RETRY_SECONDS = 5.0
 
 DESCRIPTION = """\
-Asks EC2 when the volume and this instance were created, and changes nothing. Exit code 0: the volume cannot hold data,
-because it was created for this launch without a snapshot and this is the first boot. Exit code 1: it may hold data, or
-the check failed. A kept volume cannot hold data if `volumes attach` created it and its ledger has no entry; only that
-check reads the settings, and it is wrong if the bucket has lost the ledger."""
+Asks EC2 when the volume and this instance were created, and changes nothing.
+Exit code 0: the volume cannot hold data, because it was created for this launch
+without a snapshot and this is the first boot. Exit code 1: it may hold data, or
+the check failed. A kept volume cannot hold data if `volumes attach` created it
+and its ledger has no entry; only that check reads the settings, and it is wrong
+if the bucket has lost the ledger."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -10,6 +10,7 @@ import argparse
 import json
 import os
 import sys
+import textwrap
 import time
 from collections import Counter, deque
 from collections.abc import Callable
@@ -38,20 +39,26 @@ if TYPE_CHECKING:
     Verbs = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 - what add_subparsers returns
 
 DESCRIPTION = """\
-Emulates EC2, Auto Scaling, S3 and IMDS, and runs real etcd and the unmodified agent on every instance, all on
-loopback. Nothing leaves this computer. `lab up` starts it, `lab down` leaves nothing of it behind.
-Without a supported etcd on PATH, it first downloads one into ~/.cache/etcd-asg-agent."""
+Emulates EC2, Auto Scaling, S3 and IMDS, and runs real etcd and the unmodified
+agent on every instance, all on loopback. Nothing leaves this computer. `lab up`
+starts it, `lab down` leaves nothing of it behind. Without a supported etcd on
+PATH, it first downloads one into ~/.cache/etcd-asg-agent."""
 
 EPILOG = """\
-ID is any unique part of an instance ID, or one of: leader, follower, any, stopped.
-Each lab has its own --state-dir (or $LAB_STATE_DIR), so several can run."""
+ID is any unique part of an instance ID, or one of: leader, follower, any,
+stopped. Each lab has its own --state-dir (or $LAB_STATE_DIR), so several can
+run."""
 
 ON_EPILOG = """\
 examples:
-  lab on leader status                     any command of etcd-asg-agent
-  lab on follower journalctl -u etcd -n 5  also etcdctl, systemctl, aws, curl, ss and sudo
-  lab on any                               a shell for the runbook's commands
-  lab on any < script                      the same, from standard input"""
+  lab on leader status
+      any command of etcd-asg-agent
+  lab on follower journalctl -u etcd -n 5
+      also etcdctl, systemctl, aws, curl, ss and sudo
+  lab on any
+      a shell for the runbook's commands
+  lab on any < script
+      the same, from standard input"""
 
 PORTS = range(1, 65536)
 FORMED_WITHIN_S = 30.0
@@ -144,7 +151,7 @@ def add_parser(subparsers: Verbs) -> argparse.ArgumentParser:
 def _verb(
     verbs: Verbs, name: str, text: str, handler: Callable[[argparse.Namespace], int], *, temporary: bool = False
 ) -> argparse.ArgumentParser:
-    parser = verbs.add_parser(name, help=text, description=f"{text[0].upper()}{text[1:]}.")
+    parser = verbs.add_parser(name, help=text, description=textwrap.fill(f"{text[0].upper()}{text[1:]}.", 80))
     folder, shown = (None, "a temporary folder") if temporary else (default_folder(), "%(default)s")
     parser.add_argument("--state-dir", type=Path, default=folder, metavar="DIR", help=f"default: {shown}")
     parser.set_defaults(handler=handler)
@@ -193,7 +200,7 @@ def _add_up(verbs: Verbs) -> None:
         "published (default: port 9379 of the lab's own loopback address)",
     )
     up.epilog = (
-        f"refusals of the real AWS, all off by default (`--refuse all`: those that always apply):\n{help_text()}"
+        f"refusals of the real AWS, all off by default\n(`--refuse all`: those that always apply):\n{help_text()}"
     )
     up.add_argument(
         "--set", action="append", default=[], metavar="KEY=VALUE", help="agent setting, e.g. timing.loop_interval=2s"
