@@ -18,13 +18,13 @@ from importlib import import_module
 from itertools import chain
 from pathlib import Path
 from types import ModuleType
-from typing import NoReturn
 
 from agent import __version__
 from agent.cli.shared import console
 from agent.cli.shared.exit_codes import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_USAGE
+from agent.cli.shared.passwords import hiding_passwords
 from agent.cli.shared.recording import recording
-from agent.cli.shared.suggestions import Misuse, SuggestingParser, misuse_of, raising_misuse
+from agent.cli.shared.suggestions import SuggestingParser
 from agent.model.faults import CallError
 from agent.settings.problems import SettingsError
 from agent.system.terminal import escaping
@@ -78,11 +78,7 @@ TASKS = {
         ("lab", "run a whole cluster on this computer, on an emulated AWS", "agent.lab.commands.main"),
     ),
 }
-"""The name, one-line help and module of each operator's command, under the heading of its group in `--help`.
-
-Put a command under "Look" only if it changes nothing. For those, a suggestion drops a verb such as `get`: it corrects
-`get members` to `members`.
-"""
+"""The name, one-line help and module of each operator's command, under the heading of its group in `--help`."""
 
 FOR_UNITS = (
     ("run", "run the agent, which manages this instance's etcd member", "agent.cli.run"),
@@ -95,23 +91,6 @@ FOR_UNITS = (
 """The commands that only systemd's units call. `--help` leaves them out."""
 
 COMMANDS = (*chain.from_iterable(TASKS.values()), *FOR_UNITS)
-
-LIST = "`clusters`, `members`, `snapshot list` and `volumes list` list things"  # the advice for `list` and `ls`
-OTHER_WORDS = {
-    "rollback": "`recover` replaces the cluster with a backup, and `give-back` writes deleted keys back",
-    "logs": "`history` shows what changed. On an instance, journalctl has the logs of the agent and of etcd",
-    "failover": "`switchover` moves the leadership, and `recover` starts again after a lost quorum",
-    "pause": "`hold on --why TEXT` pauses changes to the cluster",
-    "resume": "`hold off` releases a hold",
-    "list": LIST,
-    "ls": LIST,
-    "health": "`status --check` gives the health as its exit code",
-    "remove": "`replace INSTANCE` retires a member; lower the group's capacity to have fewer",
-}
-"""Words that other tools use for a command, each with this program's commands for that purpose.
-
-The advice is only printed. No command is run in the word's place, because most of these words have two meanings.
-"""
 
 NAME_A_CLUSTER = (
     "Add --cluster NAME to say which cluster you mean. `etcd-asg-agent clusters` lists the names.",
@@ -131,16 +110,19 @@ If one reaches `_run`, it comes from standard output. The code that writes other
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run one command and return its exit code. `argv` is given if another program, such as a test, calls this."""
+    words = sys.argv[1:] if argv is None else argv
+
     # `escaping` filters the output, so that a quoted argument cannot control the terminal. `console.running` does the
     # same for the command. `recording` collects the command's changes, and uploads them for `history` at the end.
-    with escaping():
-        args = parse(sys.argv[1:] if argv is None else argv, owns_process=argv is None)
-    with console.running(args), recording():
-        return _run(args)
+    with hiding_passwords(words):  # a command can raise a usage error too
+        with escaping():
+            args = parse(words, owns_process=argv is None)
+        with console.running(args), recording():
+            return _run(args)
 
 
 def parse(argv: Sequence[str], *, owns_process: bool) -> argparse.Namespace:
-    """Return the parsed arguments. If they are invalid, print a correction and exit.
+    """Return the parsed arguments. If they are invalid, print the usage with the error, and exit.
 
     `owns_process` is false if the command runs inside another program's process.
     """
@@ -153,11 +135,7 @@ def parse(argv: Sequence[str], *, owns_process: bool) -> argparse.Namespace:
         console.note(*parser.format_help().splitlines())
         raise SystemExit(EXIT_USAGE)
 
-    try:
-        with raising_misuse():
-            args = parser.parse_args(ordered)
-    except Misuse as misuse:
-        _reject(parser, argv, misuse)
+    args = parser.parse_args(ordered)
 
     # A command may run as root, while the data root belongs to another user, who could put links there. Root must not
     # follow those. Only the settings say where the data root is, so `load_settings` calls `args.on_data_root` later.
@@ -166,26 +144,6 @@ def parse(argv: Sequence[str], *, owns_process: bool) -> argparse.Namespace:
     if owns_process and not getattr(args, "for_units", False):
         args.on_data_root = _distrust_links
     return args
-
-
-def _reject(parser: argparse.ArgumentParser, argv: Sequence[str], misuse: Misuse) -> NoReturn:
-    """Print what is wrong with the command line and what it may have meant, and exit."""
-    from agent.cli.near_miss.answer import answer  # late, so that a valid command starts quickly
-    from agent.cli.near_miss.commands import Program
-    from agent.cli.near_miss.passwords import without_passwords
-
-    names = [name for name, _, _ in COMMANDS]
-    only_reading = [name for name, _, _ in TASKS["Look"]]
-    program = Program(names, only_reading, OTHER_WORDS, parser_for)
-
-    # An error quotes the words of the line. So parse again without any password, to get a message that lacks it.
-    shown = without_passwords(argv)
-    with console.muted():  # each trial would otherwise print how it has understood a time
-        misuse = misuse_of(parser, _command_first(shown)) or misuse
-        lines = list(answer(program, shown, misuse))
-
-    console.note(*lines)
-    raise SystemExit(EXIT_USAGE)
 
 
 @cache  # a command may load its settings twice
@@ -264,7 +222,6 @@ def _print_problems(error: SettingsError, *, as_json: bool) -> int:
 def parser_for(chosen: Collection[str]) -> argparse.ArgumentParser:
     """Return a parser that lists all commands, but knows the arguments of only the chosen ones."""
     parser = SuggestingParser("etcd-asg-agent", description=DESCRIPTION, epilog=EPILOG)
-    parser.other_words = OTHER_WORDS
     parser.add_argument("--version", action="version", version=f"%(prog)s {__version__}")
 
     # argparse would list the commands that have a `help`, without headings. So only the chosen ones get theirs, which

@@ -15,7 +15,8 @@ from typing import NamedTuple
 
 import pytest
 
-from agent.cli.main import COMMANDS, OTHER_WORDS, main, parser_for
+from agent.cli.main import COMMANDS, main, parser_for
+from agent.cli.shared.suggestions import OTHER_WORDS
 from agent.lab.prerequisites import LIBRARIES
 from tests.render_docs.commands import all_commands
 
@@ -163,6 +164,9 @@ def test_the_bare_command_prints_the_help_and_fails(typed: Typed) -> None:
         ("policy", "iam-policy"),
         ("help", "--help"),
         ("version", "--version"),
+        ("stauts", "status"),
+        ("member list", "members"),
+        ("snapshot lsit", "list"),
         ("hold of", "off"),
     ],
 )
@@ -177,6 +181,8 @@ def test_a_typo_gets_a_suggestion(words: str, meant: str, typed: Typed) -> None:
     [
         ("restore", "recover --from"),
         ("restore", "give-back"),
+        ("snapshot restore b.db", "recover --from"),
+        ("endpoint health", "etcd-asg-agent etcdctl"),
         ("backup", "snapshot take"),
         ("failover", "switchover"),
         ("Pause", "hold on --why TEXT"),
@@ -184,14 +190,54 @@ def test_a_typo_gets_a_suggestion(words: str, meant: str, typed: Typed) -> None:
     ],
 )
 def test_another_tools_word_leads_to_the_command(word: str, meant: str, typed: Typed) -> None:
-    done = typed(word, "--yes")
+    done = typed(*word.split(), "--yes")
     assert (done.code, done.out) == (2, "")
     assert f"`{meant}`" in done.err
 
 
 def test_the_commands_that_other_words_lead_to_exist(typed: Typed) -> None:
     for command in sorted(set(re.findall(r"`([a-z -]+?)(?: -.*?| [A-Z]+)?`", " ".join(OTHER_WORDS.values())))):
-        assert typed(*command.split(), "--help").code == 0, command
+        assert typed(*command.removeprefix("etcd-asg-agent").split(), "--help").code == 0, command
+
+
+def test_an_unknown_argument_gets_the_usage_of_its_command(typed: Typed) -> None:
+    done = typed("status", "prod")
+    assert done.code == 2
+    assert "[--cluster NAME]" in done.err
+    assert done.err.endswith("etcd-asg-agent status: error: unrecognized arguments: prod\n")
+
+
+def test_an_argument_cannot_forge_a_line_of_the_error(typed: Typed) -> None:
+    assert "\nHealthy" not in typed("status", "a\nHealthy").err
+
+
+@pytest.mark.parametrize("password", ["hunter2", "hunter2\\'", "hunter2'\"", "hunter2\n", "hunter2:@="])
+@pytest.mark.parametrize(
+    "line",
+    [
+        "--user root:{} nonsense",
+        "--password {} status",
+        "members --user=root:{}",
+        "members -uroot:{}",
+        "status user add bob {}",
+        "status --password {}",
+        "status --new-user-password={}",
+        "status auth.password={}",
+        "status --set auth.password {}",
+        "status ETCDCTL_PASSWORD={}",
+        "status --region=https://root:{}@10.0.0.1:2379",
+        "recover https://root:{}@10.0.0.1:2379",
+    ],
+)
+def test_no_usage_error_repeats_a_password(line: str, password: str, typed: Typed) -> None:
+    done = typed(*(word.format(password) for word in line.split()))
+    assert done.code == 2
+    assert "***" in done.err
+    assert "hunter2" not in done.err
+
+
+def test_a_short_password_leaves_the_error_readable(typed: Typed) -> None:
+    assert typed("status", "--password", "e").err.endswith("error: unrecognized arguments: --password ***\n")
 
 
 @pytest.mark.parametrize(

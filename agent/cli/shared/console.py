@@ -21,7 +21,7 @@ import os
 import shutil
 import sys
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager, redirect_stderr, suppress
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from enum import IntEnum
@@ -53,13 +53,6 @@ def running(args: argparse.Namespace) -> Iterator[None]:
             yield
     finally:
         _run.reset(token)
-
-
-@contextmanager
-def muted() -> Iterator[None]:
-    """Drop all notes within the block, as while `near_miss/` tries whether corrected command lines parse."""
-    with redirect_stderr(None):
-        yield
 
 
 def _current() -> _Run:
@@ -104,7 +97,7 @@ def _text_stream() -> TextIO:
 def _write(pieces: Iterable[str], stream: TextIO | None) -> int:
     """Write the pieces and flush. Return how many were written."""
     count = 0
-    if stream is not None:  # None: it is muted, or was closed before the command started
+    if stream is not None:  # None: it was closed before the command started
         for piece in pieces:
             stream.write(piece)
             count += 1

@@ -32,7 +32,7 @@ def add_settings_arguments(parser: argparse.ArgumentParser, *, for_units: bool =
 
     `for_units` marks a command that only systemd's units run. It gets only `--config` and `--set`.
     """
-    parser.set_defaults(for_units=for_units)  # read by `main` and by `near_miss/`
+    parser.set_defaults(for_units=for_units)  # read by `main`
     group = parser.add_argument_group("which cluster")
     if not for_units:
         text = f"its name, or s3://BUCKET/PREFIX/NAME: use its published settings (default: ${CLUSTER_VARIABLE})"

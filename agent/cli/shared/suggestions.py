@@ -1,22 +1,44 @@
-"""The class of all argument parsers, `SuggestingParser`, which suggests what a mistyped word may have meant.
-
-`near_miss/` goes further, and corrects a whole command line. For that, this module lets it try a line without exiting,
-and read what a parser declares.
-"""
+"""The class of all argument parsers, `SuggestingParser`, which suggests what a mistyped word may have meant."""
 
 from __future__ import annotations
 
 import argparse
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import contextmanager
-from contextvars import ContextVar
-from types import MappingProxyType
+from collections.abc import Callable, Collection, Sequence
 from typing import Any, NoReturn
+
+from agent.cli.shared.passwords import without_passwords
+from agent.system.terminal import one_line
 
 MOST_SUGGESTIONS = 3
 
-_raises = ContextVar("raises", default=False)
-"""True within `raising_misuse`. It is no attribute of a parser, because the subparser that rejects must see it too."""
+_RESTORE = "`recover --from` replaces the cluster with a backup, and `give-back` writes deleted keys back"
+_ETCDCTL = ("get", "put", "del", "txn", "watch", "lease", "alarm", "defrag", "compaction", "endpoint", "user", "role")
+OTHER_WORDS = {
+    **dict.fromkeys(("restore", "rollback"), _RESTORE),
+    "snapshot restore": f"{_RESTORE}. To write only a data directory, use etcd's own etcdutl",
+    "snapshot status": "`snapshot list` shows the snapshots, and `snapshot verify` checks one",
+    **dict.fromkeys(("backup", "backups"), "`snapshot take` makes a backup, and `snapshot list` lists them"),
+    "logs": "`history` shows what changed. On an instance, journalctl has the logs of the agent and of etcd",
+    "events": "`history` shows what changed",
+    "failover": "`switchover` moves the leadership, and `recover` starts again after a lost quorum",
+    "move-leader": "`switchover` moves the leadership",
+    "pause": "`hold on --why TEXT` pauses changes to the cluster",
+    "resume": "`hold off` releases a hold",
+    **dict.fromkeys(("list", "ls"), "`clusters`, `members`, `snapshot list` and `volumes list` list things"),
+    **dict.fromkeys(("nodes", "instances"), "`members` lists the members with their instances"),
+    **dict.fromkeys(("health", "cluster-health"), "`status --check` gives the health as its exit code"),
+    **dict.fromkeys(
+        ("remove", "drain"), "`replace INSTANCE` retires a member; lower the group's capacity to have fewer"
+    ),
+    **dict.fromkeys(("cert", "certs"), "`tls` shows the CA and issues certificates"),
+    "settings": "`config show` prints the settings",
+    "demo": "`lab demo` runs a cluster on this computer",
+    **dict.fromkeys(_ETCDCTL, "to run a command of etcdctl, put `etcd-asg-agent etcdctl` before it"),
+}
+"""Words that other tools use for a command, each with this program's commands for that purpose.
+
+The advice is only printed. No command is run in the word's place, because most of these words have two meanings.
+"""
 
 
 def did_you_mean(typed: str, known: Collection[str]) -> str:
@@ -37,78 +59,8 @@ def did_you_mean(typed: str, known: Collection[str]) -> str:
     return f" Did you mean {' or '.join(map(repr, close))}?" if close else ""
 
 
-# ---- trying a command line -------------------------------------------------------------------------------------------
-
-
-class Misuse(Exception):
-    """A parser has rejected its arguments."""
-
-    def __init__(self, parser: argparse.ArgumentParser, message: str) -> None:
-        super().__init__(message)
-        self.parser = parser
-        self.message = message
-
-
-@contextmanager
-def raising_misuse() -> Iterator[None]:
-    """Let every `SuggestingParser` raise Misuse, instead of printing its error and exiting."""
-    token = _raises.set(True)
-    try:
-        yield
-    finally:
-        _raises.reset(token)
-
-
-def misuse_of(parser: argparse.ArgumentParser, words: Sequence[str]) -> Misuse | None:
-    """Return why the parser rejects these arguments, or None."""
-    try:
-        with raising_misuse():
-            parser.parse_args(words)
-    except Misuse as misuse:
-        return misuse
-    return None
-
-
-# ---- what a parser declares. argparse has no public way to read that -------------------------------------------------
-
-
-def verbs_of(parser: argparse.ArgumentParser) -> Mapping[str, argparse.ArgumentParser]:
-    """Return the subparsers by name: the commands of the main parser, or the verbs of a command. Empty without any."""
-    # Only the action of `add_subparsers` has a dictionary as its choices.
-    return next((action.choices for action in parser._actions if isinstance(action.choices, dict)), {})  # noqa: SLF001
-
-
-def options_of(parser: argparse.ArgumentParser) -> Mapping[str, argparse.Action]:
-    """Return the options by each of their names, without `-h` and `--help`."""
-    options = parser._option_string_actions  # noqa: SLF001
-    return {name: action for name, action in options.items() if action.dest != "help"}
-
-
-def operands_of(parser: argparse.ArgumentParser) -> list[argparse.Action]:
-    """Return the positional arguments."""
-    return [action for action in parser._actions if not action.option_strings]  # noqa: SLF001
-
-
-def is_repeatable(action: argparse.Action) -> bool:
-    """Return whether the option collects a value each time it is given (`action="append"`)."""
-    return isinstance(action, argparse._AppendAction)  # noqa: SLF001
-
-
-def accepts(parser: argparse.ArgumentParser, action: argparse.Action, word: str) -> bool:
-    """Return whether the word is of the argument's type, and among its choices."""
-    try:
-        parser._check_value(action, parser._get_value(action, word))  # noqa: SLF001
-    except argparse.ArgumentError:
-        return False
-    return True
-
-
-# ---- the parser ------------------------------------------------------------------------------------------------------
 class SuggestingParser(argparse.ArgumentParser):
     """A parser whose errors suggest a correction. Its subparsers are of this class too."""
-
-    other_words: Mapping[str, str] = MappingProxyType({})
-    """Words that are no command here, each with a text that says what to use instead. `main.py` sets them."""
 
     divided: Callable[[Sequence[str]], tuple[list[str], list[str]]] | None = None
     """A function that divides the arguments into this parser's own and those for another program.
@@ -122,9 +74,8 @@ class SuggestingParser(argparse.ArgumentParser):
         super().__init__(*args, **options)
 
     def error(self, message: str) -> NoReturn:
-        if _raises.get():
-            raise Misuse(self, message)
-        super().error(message)
+        """Print the usage and the message, and exit. The message may quote any word that was typed."""
+        super().error(one_line(without_passwords(message)))
 
     def _check_value(self, action: argparse.Action, value: Any) -> None:
         """Check the value against the argument's choices, and add a suggestion to the error.
@@ -134,8 +85,11 @@ class SuggestingParser(argparse.ArgumentParser):
         try:
             super()._check_value(action, value)
         except argparse.ArgumentError:
-            if instead := self.other_words.get(str(value).lower()):
-                raise argparse.ArgumentError(action, f"there is no command {value!r}: {instead}") from None
+            _program, *command = self.prog.split()
+            typed = " ".join((*command, str(value)))
+            if instead := OTHER_WORDS.get(typed.lower()):
+                raise argparse.ArgumentError(action, f"there is no command {typed!r}: {instead}") from None
+
             # The operator may have left out the dashes, as in `etcd-asg-agent version`.
             general_options = {"--help", "--version"} & set(self._option_string_actions)
             known = [*map(str, action.choices or ()), *general_options]
@@ -147,6 +101,11 @@ class SuggestingParser(argparse.ArgumentParser):
         """Parse as argparse does, but first take out the arguments that `divided` passes on to another program."""
         own, passed_on = (args, None) if self.divided is None else self.divided(args)
         parsed, unknown = super().parse_known_args(own, namespace)
+
+        # argparse would leave this error to the main parser, whose usage does not show the command's options.
+        if unknown:
+            self.error(f"unrecognized arguments: {' '.join(unknown)}")
+
         if passed_on is not None:
             parsed.passed_on = passed_on
         return parsed, unknown
