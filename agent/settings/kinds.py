@@ -3,8 +3,8 @@
 `read` takes any TOML value, and `read_text` any string from an environment variable or a flag. Both return the value or
 raise `InvalidValue`, and nothing else. `expected` is one phrase that serves both error messages and the documentation.
 
-A kind accepts every spelling that has only one meaning. `toml` writes the normal form, which the agents of all releases
-can read.
+A kind accepts every spelling that has only one meaning. `toml` writes the normal form, which the agents of the last
+release can read too.
 """
 
 import ipaddress

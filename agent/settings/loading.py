@@ -30,8 +30,8 @@ DEFAULT_PATH = Path("/etc/etcd-asg-agent/config.toml")
 OPTIONAL = ".optional.toml"
 """The ending of a second file beside the settings file, such as config.optional.toml.
 
-A release refuses to start with a setting that it does not know. A newer setting can go into this file, which older
-releases never open, and in which an unknown setting is only a warning.
+A release refuses to start with a setting that it does not know. In this file, an unknown setting is only a warning. So
+a new setting can go here while the operator may still go back to the release before it.
 """
 
 

@@ -4,10 +4,9 @@ A value is *doubtful* if it parses, but was probably meant otherwise. `Key=a,Val
 tag a=b, but is read here as two tags, named Key and Value. `Table.doubt` finds such values. Whether a doubtful value is
 refused depends on its form, because an upgrade of the agent must not refuse the settings of a running cluster:
 
-- Earlier releases accepted a TOML table, and `a=1,b=2` in a variable or a flag. A doubtful value in these forms is
-  accepted here. The loader calls `Table.doubt` afterwards, and only warns.
-- They did not accept JSON, a string in the file, or a name that needs normalising. A doubtful value in one of those
-  forms is refused.
+- A cluster may run with a doubtful value in a TOML table, or in `a=1,b=2` in a variable or a flag, because 0.7.0
+  accepts those. So they are accepted here. The loader calls `Table.doubt` afterwards, and only warns.
+- A doubtful value is refused in JSON, in a string in the file, or with a name that needs normalising.
 """
 
 import json
@@ -72,7 +71,7 @@ class Table:
         Each form is parsed into a dictionary or a list, which `read` then checks.
         """
 
-        # 1. `a=1,b=2`. If no name had to be normalised, earlier releases accepted the text, so it is not refused even
+        # 1. `a=1,b=2`. If no name had to be normalised, a cluster may run with the text, so it is not refused even
         # if it is doubtful. That includes a repeated name, of which `dict` keeps the last value.
         if pairs := _pairs(text):
             entries = self.read(dict(pairs))

@@ -1,4 +1,4 @@
-"""The optional file beside the settings file, which older releases never open."""
+"""The optional file beside the settings file, in which an unknown setting is only a warning."""
 
 import os
 

@@ -1,4 +1,4 @@
-"""Compares the readers of this checkout with those of each release, on values pieced together from awkward parts."""
+"""Compares the readers of this checkout with those of the last release, on values made of awkward parts."""
 
 import json
 import random
@@ -13,17 +13,14 @@ import pytest
 from agent.settings.schema import DECLARED
 from packer.image import data_volume
 from tests.kit.checkout import ROOT
-from tests.kit.releases import each_release
+from tests.kit.releases import LAST_RELEASE
 
 pytestmark = pytest.mark.tier("release")
 
 READER = """
 import agent, json, os, sys
 assert agent.__file__ == os.path.abspath("agent/__init__.py")
-try:
-    from agent.settings.schema import DECLARED
-except ImportError:
-    from agent.settings import DECLARED
+from agent.settings.schema import DECLARED
 
 def normal_form(key, method, raw):
     if key not in DECLARED:
@@ -87,9 +84,8 @@ def ours():
     return asked, normal_forms(ROOT, asked)
 
 
-@each_release()
-def test_what_a_release_accepts_keeps_its_value_and_the_release_reads_the_normal_form(release, ours, tmp_path):
-    release.check_out(tmp_path, "agent")
+def test_what_a_release_accepts_keeps_its_value_and_the_release_reads_the_normal_form(ours, tmp_path):
+    LAST_RELEASE.check_out(tmp_path, "agent")
     asked, now = ours
     printed = sorted({(key, form) for (key, _, _), form in zip(asked, now, strict=True) if form})
     again = [(key, "read", tomllib.loads(f"value = {form}")["value"]) for key, form in printed]
@@ -99,8 +95,6 @@ def test_what_a_release_accepts_keeps_its_value_and_the_release_reads_the_normal
     assert [(case, old, new) for case, old, new in compared if old is not None and old != new] == []
     assert [case for case, old in zip(again, then[len(asked) :], strict=True) if old is None] == []
     assert sum(old is not None for _, old, _ in compared) > 1000, "the release accepts enough of the cases"
-    if not release.reads_loose_values:
-        assert sum(old is None and new is not None for _, old, new in compared) > 1000, "this checkout accepts more"
 
 
 LINES = [
@@ -116,9 +110,8 @@ LINES = [
 ]
 
 
-@each_release()
-def test_a_data_volume_file_with_which_a_release_ran_names_the_same_device(release, tmp_path):
-    release.check_out(tmp_path, "packer/image/data_volume.py")
+def test_a_data_volume_file_with_which_a_release_ran_names_the_same_device(tmp_path):
+    LAST_RELEASE.check_out(tmp_path, "packer/image/data_volume.py")
     released = runpy.run_path(str(tmp_path / "packer/image/data_volume.py"))
     file, ran = tmp_path / "data-volume", 0
     for lines in product(LINES, repeat=3):
