@@ -263,7 +263,7 @@ class Loader:
         """Read one section of the settings file. An unknown section or key is a problem."""
         sections = dict.fromkeys(declaration.section for declaration in self.declared.values())
         if section not in sections:
-            self._unknown(section, source, content, _suggestion(section, sections))
+            self._unknown(section, source, _suggestion(section, sections))
         elif not isinstance(content, dict):
             self.problems.append(Problem(section, source, _short_repr(content), f"a table: [{section}]"))
             self.failed_keys |= {key for key in self.declared if key.startswith(f"{section}.")}
@@ -273,7 +273,7 @@ class Loader:
                 if declared := self.declared.get(key):
                     self._store(declared, source, raw, declared.kind.read)
                 else:
-                    self._unknown(key, source, raw, _suggestion(key, self.declared))
+                    self._unknown(key, source, _suggestion(key, self.declared))
 
     def environment(self, env: Mapping[str, str]) -> None:
         """Read the variables that begin with `ENVIRONMENT_PREFIX`, and note the misspelt ones that are ignored."""
@@ -286,7 +286,7 @@ class Loader:
             if declared:
                 self._store(declared, f"environment {variable}", text, declared.kind.read_text)
             else:
-                self._unknown(variable, "environment", text, _suggestion(variable, variables))
+                self._unknown(variable, "environment", _suggestion(variable, variables))
 
     def flags(self, flags: Mapping[str, str]) -> None:
         """Read the values of `--set`."""
@@ -295,7 +295,7 @@ class Loader:
             if declared:
                 self._store(declared, "flag", text, declared.kind.read_text)
             else:
-                self._unknown(key, "flag", text, _suggestion(key, self.declared))
+                self._unknown(key, "flag", _suggestion(key, self.declared))
 
     # ---- noting values and problems
 
@@ -324,9 +324,10 @@ class Loader:
             self.problems.append(Problem(declared.key, source, _short_repr(raw), expected))
             self.failed_keys.add(declared.key)
 
-    def _unknown(self, key: str, source: str, raw: object, expected: str) -> None:
+    def _unknown(self, key: str, source: str, expected: str) -> None:
         """Add the problem of an unknown section, key or variable. `expected` is the hint from `_suggestion`."""
-        self.problems.append(Problem(_printable(key), source, _short_repr(raw), expected))
+        # The value is not shown, because it may be a secret, as with `auth.password` for `auth.password_file`.
+        self.problems.append(Problem(_printable(key), source, "an unknown name", expected))
 
         # A misspelled key is one problem: do not also report the intended key as missing. A wrong guess here hides a
         # problem, so it needs a closer match (0.85, where 1 means equal) than the mere hint of `_suggestion` (0.75).

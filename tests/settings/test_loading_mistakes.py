@@ -233,6 +233,17 @@ def test_mistakes_in_the_environment(key: str, problems_of: Problems) -> None:
         assert [(each.key, each.source) for each in found] == [(key, f"environment {variable}")], text
 
 
+def test_the_value_of_an_unknown_setting_is_not_shown(problems_of: Problems) -> None:
+    """It may be a password, for which the settings have only `auth.password_file`."""
+    found = problems_of(
+        b'[auth]\npassword = "hunter2"\n[login]\npassword = "hunter2"\n',
+        env={"ETCD_ASG_AGENT__AUTH__PASSWORD": "hunter2"},
+        flags={"auth.secret": "hunter2"},
+    )
+    assert {each.key for each in found} >= {"auth.password", "login", "ETCD_ASG_AGENT__AUTH__PASSWORD", "auth.secret"}
+    assert "hunter2" not in str(found)
+
+
 UNREADABLE = [
     (b"[cluster\nname = 1", "line 1"),
     (b'[cluster]\nname = "prod"\nname = "prod2"\n', "line 3"),
