@@ -8,9 +8,9 @@ must not.
     STATE/TIME-NONCE/                            a set
 
 STATE is the unit's state directory `etcd-asg-agent-tls`. If the unit has none, STATE is DATA_ROOT/tls on the data
-volume. The agent's release 0.2.0 always keeps the sets there.
+volume. A data volume of release 0.2.0 may still have its sets there.
 
-- Every reader goes through the link, so a running etcd and an older agent need not know where the set is.
+- Every reader goes through the link, so a running etcd need not know where the set is.
 - If the data volume moves to another instance, the link leads nowhere. That instance then has no certificates yet.
 - etcd opens the certificate and the key separately for each handshake. If the link changes in between, that handshake
   fails and the client reconnects. The previous set is kept, for a process that has just resolved the link.

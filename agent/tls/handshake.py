@@ -37,7 +37,6 @@ class ServerHandshake:
 
     certificate: bytes
     authorities: frozenset[bytes]  # empty if the server asks for no client certificate
-    has_chain: bool  # whether certificates of CAs follow the server's; `tls` checks that during a rotation
 
 
 def read_handshake(host: str, port: int, within: timedelta) -> ServerHandshake:
@@ -76,12 +75,12 @@ def _client_hello() -> bytes:
 
 def _read_first_flight(connection: socket.socket) -> ServerHandshake:
     """Read the server's messages up to ServerHelloDone. Raise ValueError if they are not those of TLS 1.2."""
-    certificate = chain = b""
+    certificate = b""
     authorities = frozenset[bytes]()
     for kind, body in _messages(connection):
         if kind == CERTIFICATE:
             # After the 3 bytes with the length of the whole list comes the server's certificate, and then its chain.
-            certificate, chain = _vector(body[3:], 3)
+            certificate, _ = _vector(body[3:], 3)
         elif kind == CERTIFICATE_REQUEST:
             authorities = frozenset(_names(body))
         elif kind == SERVER_HELLO_DONE:
@@ -89,7 +88,7 @@ def _read_first_flight(connection: socket.socket) -> ServerHandshake:
     if not certificate:
         raise ValueError("no certificate")
 
-    return ServerHandshake(certificate, authorities, bool(chain))
+    return ServerHandshake(certificate, authorities)
 
 
 def _messages(connection: socket.socket) -> Iterator[tuple[int, bytes]]:

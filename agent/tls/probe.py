@@ -149,7 +149,7 @@ class HandshakeProbe:
             return NOT_ASKED
 
         # `process.authorities` is the digest of the bundles at etcd's start, and is compared with their present digest.
-        # An etcd that an older agent started has no such digest, so one is assumed, once for each process:
+        # If etcd's environment cannot be read, or lacks that digest, one is assumed, once for each process:
         # - If etcd's handshakes name the CAs in the files, the present digest is assumed. Later changes then show.
         # - Otherwise "" is assumed. It differs from every digest, so the result is True until etcd has restarted.
         try:

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import shutil
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -12,7 +10,6 @@ import pytest
 from agent.model.faults import Refused
 from agent.tls.certificate_sets import CertificateSets, current_set, state_directory
 from tests.kit.aws.moto_server import Gateway
-from tests.kit.releases import newest_release
 from tests.tls.instance import FIRST, Instance
 
 A, B, C = (f"20270101T000000Z-{each}" for each in "abc")
@@ -113,34 +110,3 @@ def test_on_another_root_volume_there_are_no_certificates(gateway: Gateway, root
     assert client.issued() is None
     client.issue(FIRST)
     assert client.issued() is not None
-
-
-AS_RELEASED = """
-import os, sys
-from datetime import UTC, datetime, timedelta
-from pathlib import Path
-from agent.tls import certificates
-assert certificates.__file__.startswith(os.getcwd())
-root = Path(sys.argv[1])
-before = certificates.read_issued(root)
-here = certificates.CertifiedInstance("i-older", "127.0.0.1")
-client = certificates.InstanceCertificates(root, None, here, timedelta(1), None, lambda: "older", None)
-pair = certificates.Pair(*((root / "tls/current" / name).read_text() for name in ("agent.crt", "agent.key")))
-keys = type("Keys", (), {"peers": pair, "clients": pair})
-client._put_in_place({"agent": pair}, {1: keys}, before.authorities, datetime.now(UTC))
-"""
-
-
-@pytest.mark.tier("night")
-def test_a_downgraded_agent_reads_and_replaces_the_set(gateway: Gateway, root: Path, state: Path) -> None:
-    """Its unit cannot write to the state directory."""
-    client = Instance(root, state=state).client()
-    client.issue(FIRST)
-    before = sorted(state.rglob("*"))
-    newest_release(has_keys_on_the_root_volume=False).check_out(root.with_name("release"), "agent")
-    subprocess.run([sys.executable, "-c", AS_RELEASED, root], cwd=root.with_name("release"), check=True)
-    assert sorted(state.rglob("*")) == before
-    CertificateSets(root, state).move_off_the_volume()
-    found = client.issued()
-    assert found is not None
-    assert (found.instance, names_in(root / "tls")) == ("i-older", ["current"])

@@ -18,8 +18,6 @@ import pytest
 from agent.cli.auth.clients import read_usage
 from agent.cli.shared.traffic import Usage
 from agent.cli.tls.command import issue_client
-from agent.cli.tls.handshakes import check_member
-from agent.cli.tls.plan import Handshakes, missing_chains
 from agent.etcd.channels import TlsFiles
 from agent.etcd.client import Deadlines, EtcdClient
 from agent.tls.authorities import Keys, chain_to
@@ -143,20 +141,6 @@ def test_after_rotations_every_earlier_bundle_verifies_the_member_but_no_earlier
         retired = replace(replace(etcd, keys=line[1]).files("retired"), ca=tmp_path / "ca")
         with pytest.raises((ssl.SSLError, ConnectionError)):
             etcd.post(retired, "kv/put", KEY)
-
-
-@pytest.mark.parametrize(("has_chain", "presents_it"), [(True, True), (True, False), (False, False)])
-def test_the_handshake_shows_a_member_that_omits_the_chain(
-    version: EtcdVersion, tmp_path: Path, has_chain: bool, presents_it: bool
-) -> None:
-    bare = authority(2)
-    keys = replace(bare, chain=chain_to(authority(1), bare, NOW)) if has_chain else bare
-    with member(version, tmp_path, keys if presents_it else bare) as etcd:
-        with closing(EtcdClient(etcd.files("app"), Deadlines(status=LONG, read=LONG, change=LONG))) as agent:
-            (listed,) = agent.membership(etcd.server.client_url).members
-        found = check_member(listed, 2380, {2: keys}, LONG)
-    assert isinstance(found, Handshakes)
-    assert bool(missing_chains([found])) is (has_chain and not presents_it)
 
 
 def test_the_metrics_tell_the_gateway_from_go_clients_and_from_the_agent(version: EtcdVersion, tmp_path: Path) -> None:

@@ -153,7 +153,7 @@ def test_files_that_do_not_load_concern_clients_only_if_etcd_reads_them_for_each
 
 @pytest.mark.etcd
 @pytest.mark.every_line
-def test_an_etcd_that_an_older_agent_started_is_judged_by_names_once(etcd: Secured, tmp_path: Path) -> None:
+def test_an_etcd_without_a_digest_is_judged_by_names_once(etcd: Secured, tmp_path: Path) -> None:
     tls, unmarked = files(joined(tmp_path / "bundle", etcd.ca.cert), etcd.ca.issue("member")), EtcdRunning(1)
     asking = probe(tls)
     assert asking.bundles_changed(unmarked, etcd.endpoint) is False

@@ -195,9 +195,9 @@ def clients_need(step: str, number: int, issuer: Keys, now: datetime) -> str:
     older = inherited_chain(issuer, now)
     until = min(map(expiry_of, (issuer.clients.certificate, *older)))
     return (
-        f"{bundle} needs no restart until {timestamp(until)} if it read CA {number - len(older)} or later, "
-        "and if every agent is newer than release 0.2.0. This command checks neither. Otherwise restart it with the "
-        "new bundle before that step, or the step cuts it off from members."
+        f"{bundle} needs no restart until {timestamp(until)} if it read CA {number - len(older)} or later. "
+        "This command does not check that. Otherwise restart it with the new bundle before that step, or the step "
+        "cuts it off from members."
     )
 
 
@@ -247,7 +247,7 @@ def _status(args: argparse.Namespace) -> int:
         plan.refused_steps(tls.mode, tls.also, try_read(partial(_in_use, clients, membership))) if tls.also else ()
     )
     warnings = [why_unreached] if why_unreached else []
-    warnings += [*plan.gateway_risks(tls.mode, tls.also), *plan.missing_chains(members)]
+    warnings += plan.gateway_risks(tls.mode, tls.also)
     now = SystemClock().wall()
     certificates = None if authorities is None else of_one_read(try_read(clients.client_records), now)
     if authorities is not None:
@@ -459,7 +459,7 @@ def _rotate(args: argparse.Namespace) -> int:
     # 2. Show the next step, and what it waits for.
     members = check_members(_membership(clients), settings.etcd.peer_port, keys)
     number, step, waits = plan.next_step(authorities, members)
-    warnings = [*plan.missing_chains(members), *_shut_out_by(step, clients)]
+    warnings = list(_shut_out_by(step, clients))
     console.record(authority=number, step=step, waits=list(waits), warnings=warnings, changed=False)
     console.say(str(authorities), f"next step: {STEP_TEXT[step].format(number)}")
     _print_warnings(warnings)

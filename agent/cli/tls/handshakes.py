@@ -17,7 +17,6 @@ from agent.model.etcd.cluster import Member, Membership
 from agent.model.faults import CallError
 from agent.model.host.certificates import UNKNOWN_AUTHORITY
 from agent.model.settings.shared_settings import is_tls
-from agent.system.clock import SystemClock
 
 if TYPE_CHECKING:
     from agent.tls.authorities import Keys
@@ -73,11 +72,4 @@ def check_member(member: Member, peer_port: int, keys: Mapping[int, Keys], withi
     issuers = frozenset(
         {client_cas.get(client_issuer, UNKNOWN_AUTHORITY), peer_cas.get(peer_issuer, UNKNOWN_AUTHORITY)}
     )
-
-    # After a rotation, a client with an old bundle accepts the server only by a chain that leads to an earlier CA. So
-    # if the issuer has such a chain, the server should present it.
-    owes_chain = client_issuer in client_cas and bool(keys[client_cas[client_issuer]].chain_at(SystemClock().wall()))
-    omits_chain = owes_chain and not client.has_chain
-    return Handshakes(
-        name, trusts, issuers, min(client_expiry, peer_expiry), answers_plain=plain, omits_chain=omits_chain
-    )
+    return Handshakes(name, trusts, issuers, min(client_expiry, peer_expiry), answers_plain=plain)

@@ -33,10 +33,6 @@ GATEWAY_WITH_FILES = (
     "(docs/tasks/tls.md#change-the-mode)"
 )
 ISSUE_LATER = 'Issue it once all members run with tls.mode = "ca"; tls.also = "files" may still be set'
-OMITS_CHAIN = (
-    "{name} presents no chain to the earlier CAs, as with an agent of release 0.2.0. A client that has not "
-    "read the new bundle rejects it: restart that client with the bundle, or upgrade the agent by an instance refresh"
-)
 SHUTS_OUT = (
     "the last step SHUTS OUT these clients (client/machine), whose recorded certificate is from an older CA: {}. "
     "Give each a new one (tls issue), or delete the record of one that is not in use (tls forget)"
@@ -60,7 +56,6 @@ class Handshakes:
     shows: frozenset[int]  # the issuers of its certificates on both ports
     expires_at: datetime  # of the certificate that expires first
     answers_plain: bool = False  # it answers plain text as well as TLS
-    omits_chain: bool = False  # its issuer has a chain to the earlier CAs, and the client port does not present it
 
 
 @dataclass(frozen=True, slots=True)
@@ -180,7 +175,7 @@ def key_warnings(own: str, published: str | None, *, is_in_use: bool) -> tuple[s
     """Return a warning if nothing shows that the agents can decrypt with a key that `key_refusal` accepts."""
     if is_ssm_key(own) or is_in_use or (published is not None and is_same_key(own, published)):
         return ()
-    why = "they have published none, as in release 0.2.0" if published is None else f'it is "{published}"'
+    why = "they have published none" if published is None else f'it is "{published}"'
     return (f"{NOT_COMPARED}: {why}. If their role may not use {own}, they get no certificates until you allow it",)
 
 
@@ -191,15 +186,6 @@ def numbers_text(numbers: frozenset[int]) -> str:
     """Return the CAs in words, such as "CA 1 and CA 2"."""
     names = ("another CA" if number == UNKNOWN_AUTHORITY else f"CA {number}" for number in sorted(numbers))
     return " and ".join(names) or "no CA"
-
-
-def missing_chains(members: Sequence[Handshakes | Unchecked]) -> list[str]:
-    """Return a warning for each member that a client with an earlier bundle rejects."""
-    return [
-        OMITS_CHAIN.format(name=member.name)
-        for member in members
-        if isinstance(member, Handshakes) and member.omits_chain
-    ]
 
 
 # ---- a change of mode ------------------------------------------------------------------------------------------------

@@ -15,7 +15,6 @@ from agent.cli.tls.plan import (
     key_refusal,
     key_text,
     key_warnings,
-    missing_chains,
     next_step,
     refuse_nameless,
     refused_steps,
@@ -109,12 +108,6 @@ def test_tls_status_names_the_end_of_a_change_that_cannot_work() -> None:
 def test_no_nameless_certificate_is_issued_in_the_mode_files() -> None:
     with pytest.raises(Refused, match=r'this instance has tls\.mode = "files"'):
         refuse_nameless("files", "ca", lambda: pytest.fail("the members cannot lift this"))
-
-
-def test_only_a_member_that_omits_its_chain_is_warned_of() -> None:
-    members = [seen("i-a", {1}, {1}), replace(seen("i-b", {1}, {1}), omits_chain=True), Unchecked("i-c", "no answer")]
-    (warning,) = missing_chains(members)
-    assert "i-b" in warning
 
 
 ARN = "arn:aws:kms:eu-west-1:123456789012"
