@@ -56,8 +56,7 @@ CAUSES = {
 class Setback(StrEnum):
     """The kinds of trouble that `status` counts, in order to report one that recurs.
 
-    The kind is stored as the aspect of the subject, as in `i-0abc exit`. An older agent passes the subject on
-    unchanged, but would drop a new field.
+    The kind is stored as the aspect of the subject, as in `i-0abc exit`.
     """
 
     EXIT = "exit"  # etcd has exited

@@ -205,7 +205,7 @@ class Reporter:
     def report_prerequisites(self, seen: Prerequisites) -> None:
         """Publish a check of what a new instance needs, and log its new findings.
 
-        A failed read is not logged, and only shows in `/status`: the role of an older release lacks some of the rights.
+        A failed read is not logged, and only shows in `/status`: a role may lack the optional statements for it.
         """
         logged = {finding.need for finding in findings(self._prerequisites)}
         self._prerequisites = seen

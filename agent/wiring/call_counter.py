@@ -29,8 +29,8 @@ def count_refusals_separately(on_call: OnCall) -> OnCall:
     """Wrap `on_call` so that it counts refused calls under the result "could-not-look".
 
     A call is refused if AWS denies it ("denied"), or if this agent's own credentials or settings are at fault ("ours").
-    Both results raise the alert EtcdAgentDenied. That must not happen for a role that only lacks the statements of a
-    later release, such as SeeHazards.
+    Both results raise the alert EtcdAgentDenied. That must not happen for a role that only lacks optional
+    statements, such as SeeHazards.
     """
 
     def count(service: str, operation: str, result: str, seconds: float) -> None:

@@ -203,7 +203,7 @@ class InstanceWiring(Wiring):
     def _background_session(self) -> Aws:
         """Return a copy of the session with a new budget of retries, whose denied calls raise no alert.
 
-        The alert EtcdAgentDenied must not fire for a role that only lacks the rights that a later release has added.
+        The alert EtcdAgentDenied must not fire for a role that only lacks optional statements.
         """
         return self.aws.with_on_call(count_refusals_separately(self._counter.aws_call), new_retries())
 

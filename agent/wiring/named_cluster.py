@@ -111,8 +111,8 @@ def read_named(aws: Aws, tagged: TaggedCluster, as_of: datetime | None = None) -
     if publication is None:
         of_a_copy = "" if tagged.groups else f" (for a bucket copy, add --set storage.bucket={place.storage.bucket})"
         raise NothingPublished(
-            f"no settings are published in {tagged.url}: its agents are older than 0.3.0 or have not run yet, or "
-            f"objects were deleted or not copied. Give its settings file with --config instead of --cluster{of_a_copy}",
+            f"no settings are published in {tagged.url}: its agents have not run yet, or objects were deleted or not "
+            f"copied. Give its settings file with --config instead of --cluster{of_a_copy}",
             UnknownReason.OURS,
         )
     return NamedCluster(tagged, publication)

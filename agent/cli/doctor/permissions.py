@@ -60,7 +60,7 @@ class Trial:
     what_for: str
     outcome: Outcome | Unknown
     image_only: bool = False
-    """Whether only programs of the image need the statement. Older images do not have them."""
+    """Whether only programs of the image need the statement. An operator's own image may not have them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -372,7 +372,8 @@ def check(trials: Sequence[Trial]) -> Iterator[Finding]:
     for trial, why in unknowns:
         if why.why is UnknownReason.DENIED:
             fix = remedy_for(why)
-            # An older image does not make these calls, and works without the statement. So a denial only warns.
+            # An image with only the package makes none of these calls, and works without the statement.
+            # So a denial only warns.
             if trial.image_only:
                 impact = f"instances of an image that needs it do not start etcd: {trial.what_for}"
                 yield warning(f"permission-{trial.sid}", why.detail, impact, fix)

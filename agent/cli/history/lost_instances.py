@@ -49,7 +49,7 @@ def _fate(name: str, proof: Provenance) -> tuple[str, str] | None:
         return "was excluded by an operator", "were excluded by an operator"
 
     report = (proof.reports or {}).get(name)
-    if report is None:  # as for an unmanaged member, or one of which an older agent's proof did not know
+    if report is None:  # as for an unmanaged member, or one that the record's proof does not name
         return "did not report", "did not report"
     if report.data == ReportedData.DAMAGED:
         return "had damaged data", "had damaged data"

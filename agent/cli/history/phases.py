@@ -11,8 +11,8 @@ Each phase but the first is measured on one clock, because the clocks of instanc
 The *writer* is the agent that wrote the record. The first phase begins with the outage, whose time `outage.py` finds.
 Each other phase begins where the one before it ends.
 
-Agents of older releases do not record the time of the proof, so their second and third phase are shown as one. After
-an operator's `recover`, one phase takes the place of the first three.
+A record of an earlier release may lack the time of the proof, and the second and third phase are then shown as one.
+After an operator's `recover`, one phase takes the place of the first three.
 """
 
 from __future__ import annotations

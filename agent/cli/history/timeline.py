@@ -181,7 +181,7 @@ def of_restore_test(record: RestoreTestRecord, now: datetime) -> Entry:
     at = (now - timedelta(seconds=record.age_seconds)).replace(microsecond=0)
     text = f"restore test {record.result} on {record.instance}"
     if record.result is RestoreTestResult.PASSED:
-        caveat = "; it compared no keys" if record.compared_keys is False else ""  # None: an older agent does not say
+        caveat = "; it compared no keys" if record.compared_keys is False else ""  # None: the record does not say
         return Entry(at, RESTORE_TEST, f"{text} for revision {record.name.revision}{caveat}", routine=True)
     return Entry(at, RESTORE_TEST, f"{text} for {record.name}: {record.detail}")
 

@@ -53,7 +53,7 @@ def notices_in(statuses: Mapping[str, object]) -> Notices:
                 found.append(instance)
             case {"instance": name, "observation": {"spot": None}} if name == instance:
                 pass  # the agent has asked IMDS, and there is no notice
-            case _:  # no answer; or an agent of release 0.2.0 or older, after a round that did not ask IMDS
+            case _:  # no answer, or IMDS has not answered the agent
                 unknown.append(instance)
     return Notices(tuple(found), tuple(unknown))
 

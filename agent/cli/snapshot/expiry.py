@@ -33,7 +33,7 @@ RETENTION = ("snapshots.keep_newest", "snapshots.keep_hourly", "snapshots.keep_d
 def retention_lines(settings: Settings, publication: Publication) -> list[str]:
     """Return the lines that show a named cluster's retention settings, and where each value comes from.
 
-    The published settings may be outdated, as after a return to older agents that publish none. So show their date.
+    The published settings may be outdated, as when the agents may not write them. So show their date.
     """
     since = f"{publication.instance} published the settings at {timestamp(publication.written_at)}. These apply:"
     return [since, *(f"  {key} = {settings.toml(key)} ({settings.origins[key]})" for key in RETENTION)]

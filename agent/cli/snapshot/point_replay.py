@@ -4,8 +4,8 @@
 the caller can inspect it first, and then store it.
 
 The result is stored as an imported snapshot (generation 0). Under the generation that it comes from, it would be the
-latest snapshot, and yet have a lower revision than earlier ones. Agents up to release 0.4.0 would take that for a
-rollback, and treat those earlier snapshots as undone.
+latest snapshot, and yet have a lower revision than earlier ones. That is also what a rollback of all disks
+looks like.
 """
 
 from __future__ import annotations

@@ -100,7 +100,7 @@ class Attaching:
     def add_user_tags(self, volume: VolumeId) -> None:
         """Give the volume those of the launch template's tags for volumes that it lacks.
 
-        A failure is only printed: an instance role from an older release denies this call, and the volume works anyway.
+        A failure is only printed: an operator's own role may deny this call, and the volume works anyway.
         """
         try:
             if self._missing_tags:
@@ -253,7 +253,9 @@ class Attaching:
     def _request_volume(self, number: int, facts: attachment.Facts) -> VolumeId:
         """Create a volume with the launch template's tags for volumes, or without them if EC2 refuses that.
 
-        An account may require the tags at a volume's creation, and an instance role from an older release forbids them.
+        An account may require the tags at a volume's creation, but an operator's own role may forbid them. A member
+        must not stay without a disk for the sake of a tag.
+
         After a refusal, the next attempt begins with the tags again: a new role may not have applied yet.
         """
         me = self._me

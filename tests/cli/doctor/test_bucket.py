@@ -147,7 +147,6 @@ def test_missing_bucket_settings_are_empty(gateway: Gateway, objects: Objects) -
     assert isinstance(seen.versioning, Unknown)
 
 
-def test_the_owner_is_advised_without_a_word_on_older_releases() -> None:
+def test_the_owner_is_advised() -> None:
     (found,) = (each for each in bucket.check(replace(BUCKET, owner="")) if each.check == "bucket-owner")
     assert found.fix.startswith("set storage.owner")
-    assert "release" not in found.fix

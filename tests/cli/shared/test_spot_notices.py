@@ -36,7 +36,7 @@ def test_a_failed_read_of_imds_is_no_answer():
     assert notices_in({A: round_status(played, None)}) == Notices(unknown=(A,))
 
 
-def test_an_older_agent_that_leaves_the_notice_out_has_not_answered():
+def test_an_agent_that_leaves_the_notice_out_has_not_answered():
     assert notices_in({A: {"instance": A, "observation": {}}}) == Notices(unknown=(A,))
 
 

@@ -49,7 +49,7 @@ HINDERING = {
     "'leaving' of autoscaling.hooks": replace(WELL, named_hooks=("launching", "leaving")),
     "clients/0a was detached": with_group(target_groups=()),
     "recoveries stop": replace(WELL, rules=BucketRules(records=RULE, old_records=RULE)),
-    "so agents of 0.5.0 and older exit": replace(WELL, rules=BucketRules(old_records=ARCHIVING)),
+    "can be restored only for a time": replace(WELL, rules=BucketRules(old_records=ARCHIVING)),
     "only backup": replace(WELL, rules=BucketRules(snapshots=RULE)),
     "a replay stops": replace(WELL, rules=BucketRules(log=RULE)),
 }
