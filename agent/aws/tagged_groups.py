@@ -3,8 +3,7 @@
 The command `clusters` and the flag `--cluster` use it, because they have no settings that say where a cluster is.
 
 A cluster's groups have two tags that together identify it: `CLUSTER_TAG` with its name, and `BUCKET_TAG` with the place
-of its objects. The groups of an older release of the Terraform module have the name only in `MODULES_TAG`, and no tag
-for the bucket. Such a cluster can be listed (`without_tags`), but not read.
+of its objects. A cluster whose groups have only the first can be listed (`without_tags`), but not read.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ from agent.aws.groups import group_in
 from agent.aws.pages import items
 from agent.aws.session import Aws
 from agent.model.aws.ebs import BUCKET_TAG, CLUSTER_TAG, Owner
-from agent.model.aws.fleet import GROUP_TAG, MODULES_TAG, Fleet, Instance
+from agent.model.aws.fleet import GROUP_TAG, Fleet, Instance
 from agent.model.ids import InstanceId
 from agent.model.settings.named_cluster import TaggedCluster
 
@@ -32,15 +31,16 @@ Described = Mapping[str, Mapping[str, Any]]
 """AWS's descriptions of groups, by name."""
 
 
-def described(aws: Aws, *tags: str) -> Described:
-    """Return the groups that have a tag with one of these keys, whatever its value."""
+def described(aws: Aws) -> Described:
+    """Return the groups that have the tag `CLUSTER_TAG`, whatever its value."""
     request = ApiCall("autoscaling", "DescribeAutoScalingGroups")
-    groups = items(aws, request, "AutoScalingGroups", Filters=[{"Name": "tag-key", "Values": tags}], MaxRecords=100)
+    filters = [{"Name": "tag-key", "Values": [CLUSTER_TAG]}]
+    groups = items(aws, request, "AutoScalingGroups", Filters=filters, MaxRecords=100)
     return {group["AutoScalingGroupName"]: group for group in groups}
 
 
 def tagged_clusters(aws: Aws) -> list[TaggedCluster]:
-    return clusters_in(described(aws, CLUSTER_TAG))
+    return clusters_in(described(aws))
 
 
 def clusters_in(groups: Described) -> list[TaggedCluster]:
@@ -76,14 +76,12 @@ def without_tags(groups: Described) -> dict[str, list[str]]:
 
     The result maps each such cluster's name to the names of its groups.
     """
-    tags_by_group = {name: tags_of(groups[name]) for name in sorted(groups)}
-    complete = [tags for tags in tags_by_group.values() if CLUSTER_TAG in tags and BUCKET_TAG in tags]
-    # A cluster is not missed if one of its groups has both tags. Its other groups may know it by either tag's name.
-    found_names = {tags.get(key) for tags in complete for key in (CLUSTER_TAG, MODULES_TAG)}
+    # A cluster is not missed if one of its groups has both tags.
+    found_names = {cluster.name for cluster in clusters_in(groups)}
 
     groups_by_cluster: dict[str, list[str]] = {}
-    for group, tags in tags_by_group.items():
-        name = tags.get(CLUSTER_TAG, tags.get(MODULES_TAG))
+    for group in sorted(groups):
+        name = tags_of(groups[group]).get(CLUSTER_TAG)
         if name is not None and name not in found_names:
             groups_by_cluster.setdefault(name, []).append(group)
     return groups_by_cluster

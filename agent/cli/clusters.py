@@ -25,7 +25,7 @@ from agent.cli.shared.colours import print_text
 from agent.cli.shared.remote_cluster import look, read_fleet
 from agent.cli.shared.settings_arguments import add_aws_arguments, aws_options
 from agent.model.aws.ebs import BUCKET_TAG, CLUSTER_TAG
-from agent.model.aws.fleet import MODULES_TAG, Fleet
+from agent.model.aws.fleet import Fleet
 from agent.model.faults import CallError, try_read
 from agent.model.known import Unknown
 from agent.model.settings.named_cluster import TaggedCluster
@@ -68,11 +68,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def show_clusters(args: argparse.Namespace) -> int:
     aws = operators_session(aws_options(args))
-    # Every release of the Terraform module sets `MODULES_TAG`. So this also finds the groups of an older release, which
-    # name their cluster but not its bucket. Such a cluster cannot be read, and its line says how to fix that.
-    groups = tagged_groups.described(aws, CLUSTER_TAG, MODULES_TAG)
+    groups = tagged_groups.described(aws)
     tagged = tagged_groups.clusters_in(groups)
-    without_bucket = tagged_groups.without_tags(groups)  # the names of such groups, by cluster
+    without_bucket = tagged_groups.without_tags(groups)  # the groups that lack the tag of their bucket, by cluster
 
     # Clusters that share a name are shown by their URLs.
     same_name = Counter(cluster.name for cluster in tagged)
@@ -92,9 +90,7 @@ def show_clusters(args: argparse.Namespace) -> int:
 
 def _without_bucket(name: str, groups: Sequence[str]) -> Overview:
     """Return the line of a cluster whose groups do not name its bucket, with the way to fix that."""
-    fix = (
-        f"apply the current Terraform module, or add the tags {CLUSTER_TAG} and {BUCKET_TAG} to {' and '.join(groups)}"
-    )
+    fix = f"add the tag {BUCKET_TAG} to {' and '.join(groups)}"
     return overview.of_failure(name, None, f"its bucket is unknown: {fix}. Until then, use `status --config FILE`")
 
 

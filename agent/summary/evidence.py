@@ -132,7 +132,7 @@ class Evidence:
             for view in own_first
             if view.recovery is not None
         )
-        # Leave out a proof about an earlier generation. Generation 0 means that its agent's version does not say.
+        # Leave out a proof about an earlier generation. Generation 0 means that its agent has read no record.
         return [proof for proof in proofs if not 0 < proof.generation < newest]
 
     @property

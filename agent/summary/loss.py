@@ -125,7 +125,7 @@ def _why_not_replayable(views: Sequence[AgentView], newest: Shipper) -> str:
     """Return why the newest series of chunks cannot be replayed on a snapshot, or "" if it can."""
     # The agents may know different things of the same series. Only the one that ships checks for missing chunks, so a
     # single `lacks_chunks` outweighs what the others say.
-    shippers = [view.shipper for view in views if view.shipper and view.shipper.series == newest.series]
+    shippers = [view.shipper for view in views if view.shipper.series == newest.series]
     if any(shipper.lacks_chunks for shipper in shippers):
         return LACKS_CHUNKS
     return "" if any(shipper.continues_snapshot for shipper in shippers) else NO_SNAPSHOT
@@ -151,19 +151,19 @@ def _with_backlog(lost: timedelta, archive: LogArchive, evidence: Evidence, befo
 
 
 def _on_own_clock(evidence: Evidence) -> Iterator[AgentView]:
-    """Yield the views that have a shipper. The round's and the shipper's times are converted to this agent's clock."""
+    """Yield the views, with the round's and the shipper's times converted to this agent's clock."""
     for view in evidence.views:
-        if (shipper := view.shipper) is not None:
-            ahead = evidence.agents[view.instance].clock_ahead
-            since, saved_at = (at and at - ahead for at in (shipper.unsaved_since, shipper.saved_at))
-            yield replace(view, at=view.at - ahead, shipper=replace(shipper, unsaved_since=since, saved_at=saved_at))
+        shipper = view.shipper
+        ahead = evidence.agents[view.instance].clock_ahead
+        since, saved_at = (at and at - ahead for at in (shipper.unsaved_since, shipper.saved_at))
+        yield replace(view, at=view.at - ahead, shipper=replace(shipper, unsaved_since=since, saved_at=saved_at))
 
 
 def _best_informed(views: Sequence[AgentView], evidence: Evidence) -> _Informed:
     """Return the agents that know the highest chunk of the newest generation."""
     generation = evidence.facts.generation.number if evidence.facts.generation else 0
     # A shipper that knows no chunk has generation 0. Its state still counts while no agent knows a chunk.
-    current = [(view, view.shipper) for view in views if view.shipper and view.shipper.generation in (0, generation)]
+    current = [(view, view.shipper) for view in views if view.shipper.generation in (0, generation)]
     highest = max((shipper.chunk for _, shipper in current), default=0)
     return [(view, shipper) for view, shipper in current if shipper.chunk == highest]
 
@@ -180,7 +180,7 @@ def _archive(informed: _Informed, evidence: Evidence) -> LogArchive | None:
     shown = State.SHIPPING if state is State.STANDBY else state
     # A role that was never allowed to write chunks just does not use the archive. But if there is a chunk, the role has
     # lost a permission that it had, and that is a failure.
-    has_lost_access = state is State.DENIED and (shipper.has_lost_access or shipper.chunk > 0)
+    has_lost_access = state is State.DENIED and shipper.has_lost_access
     if has_lost_access:
         shown = State.FAILING
 
@@ -210,11 +210,7 @@ def _without_quorum(evidence: Evidence, snapshots: Snapshots) -> timedelta | Non
         return None if _may_be_a_rescue(evidence, snapshots) else _age_of_snapshot(evidence, snapshots)
 
     # No agent reaches a quorum, so the shippers of all views count here.
-    shippers = [
-        view.shipper
-        for view in _on_own_clock(evidence)
-        if view.shipper and view.shipper.generation == restorable.generation
-    ]
+    shippers = [view.shipper for view in _on_own_clock(evidence) if view.shipper.generation == restorable.generation]
     saved_until = restorable.snapshot_until
     if restorable.archive_until is not None and not any(shipper.lacks_chunks for shipper in shippers):
         # The last chunk may be part of a backlog, and hold much older writes than its time suggests. A shipper that

@@ -1,7 +1,7 @@
 """Records in the history when each problem that degrades the cluster began, and when it ended.
 
 A line has only the fixed sentence of the problem's kind. The problem's own text may quote a key or an error, and
-viewers read the history. An older agent that passes the line on to the bucket would not remove such a quote.
+viewers read the history.
 
 The agents tell one story, because each compares its summary with the history that they share, and not with its own
 previous summary. A problem is *open* if its last line in that history is not its end:

@@ -36,6 +36,7 @@ from agent.summary.problem_kinds import Kind
 from agent.summary.problems.ending_disks import with_deadline
 from agent.summary.problems.handover import open_handover
 from agent.summary.problems.no_certificate import of_notices
+from agent.summary.problems.older_agents import of_older_agents
 from agent.summary.problems.sites import moved_to
 from agent.summary.problems.verdict import with_verdict_from_aws
 from agent.summary.values import Backups, ClientCertificates, Health, Problem, Summary
@@ -51,6 +52,7 @@ class AwsState:
     settlement: Settlement | Unknown | None = NOT_ASKED  # of the old site, if the newest record names one
     notices: tuple[Notice, ...] | Unknown = NOT_ASKED
     client_certificates: ClientCertificates | None = None  # None: the cluster has no CA of its own
+    older: tuple[str, ...] = ()  # the instances whose agents answer, but are too old for their summaries to count
 
 
 def summary_from_aws(state: AwsState, policy: Policy) -> Summary:
@@ -84,7 +86,8 @@ def summary_from_aws(state: AwsState, policy: Policy) -> Summary:
     lost = None if may_be_in_handover else _no_quorum(observed)
     booting = _booting(state, facts)
     boots = f"; {counted(len(booting), 'instance')} may still be booting" if booting else ""
-    unknown = f"no agent answers, and AWS does not show whether there is a quorum{boots}"
+    silence = "no newer agent answers" if state.older else "no agent answers"
+    unknown = f"{silence}, and AWS does not show whether there is a quorum{boots}"
     problem = lost or Kind.NO_AGENT_ANSWERS.problem(unknown)
     health = Health.UNKNOWN if lost is None else Health.NO_QUORUM
     summary = replace(summary, health=health, no_quorum_since=problem.since)
@@ -112,9 +115,12 @@ def summary_from_aws(state: AwsState, policy: Policy) -> Summary:
 
     # Reports without a leader are worth stating even if they prove nothing.
     leaderless = _leaderless_reports(observed) if lost is None else ()
-    return with_verdict_from_aws(
-        summary, evidence, *_without_certificate(state), problem.advising(*advice), *leaderless
-    )
+
+    # Older agents explain why the quorum is unknown. But a quorum that is known to be lost is more urgent.
+    of_quorum = problem.advising(*advice)
+    older = of_older_agents(state.older)
+    first = (*older, of_quorum) if lost is None else (of_quorum, *older)
+    return with_verdict_from_aws(summary, evidence, *_without_certificate(state), *first, *leaderless)
 
 
 def _without_certificate(state: AwsState) -> Iterator[Problem]:

@@ -264,9 +264,8 @@ def _agent(row: values.Row) -> Text:
         return Text(f"{row.agent_version}, alerts", Tone.BAD) if alerts else Text(row.agent_version or "?")
     if row.agent is values.AgentState.UNKNOWN:
         return UNKNOWN
-    return Text(
-        row.agent.value, Tone.BAD if row.agent in (values.AgentState.DOWN, values.AgentState.STUCK) else Tone.PLAIN
-    )
+    is_at_fault = row.agent in (values.AgentState.DOWN, values.AgentState.STUCK, values.AgentState.OLDER)
+    return Text(row.agent.value, Tone.BAD if is_at_fault else Tone.PLAIN)
 
 
 def table_note(summary: values.Summary) -> str:
@@ -393,7 +392,6 @@ def _finding(test: values.LastRestoreTest) -> str:
     """Return the words that follow a restore test's result."""
     if test.result == "passed":
         return "; it compared no keys" if test.compared_keys is False else ""
-    # An older agent passes the result on without its reason.
     return f": {test.reason}" if test.reason else "; `etcd-asg-agent history` says why"
 
 

@@ -3,8 +3,8 @@
 That is whether they answer, their shared settings, which members differ, how much room their members have, and
 whether they will restart their etcd.
 
-It needs only fields that released agents also serve. The response is not authenticated, because an instance with the
-wrong `tls.mode` cannot verify it. No secret is sent, and a response can only cause an alert, or decide on a wait.
+The response is not authenticated, because an instance with the wrong `tls.mode` cannot verify it. No secret is sent,
+and a response can only cause an alert, or decide on a wait. An agent whose response lacks a field has not answered.
 
 `status_client` reads the same routes for the commands and the summary, and with `http.tls` verifies the CA.
 """
@@ -101,7 +101,7 @@ class HttpAgents:
             findings = self._read(address, "/view").sequence("differing", Document.within)
             return [MemberId(document.hexadecimal("member")) for document in findings]
         except (Unavailable, ValueError):
-            return []  # an agent that is down or older must not keep the cluster from healing
+            return []  # an agent that is down must not keep the cluster from healing
 
     def spaces(self, addresses: Sequence[str]) -> Mapping[str, Space]:
         """Return the quota and the disk of each agent's member, by address. An agent that does not tell is left out."""
@@ -117,7 +117,7 @@ class HttpAgents:
 
     def reload_due(self, address: str) -> bool:
         """Return whether that agent will restart its etcd for changed CAs. Raise Unavailable without its status."""
-        # If the status lacks the field, the agent has not ended a round yet, or is older and does not watch the CAs.
+        # If the status lacks the field, the agent has not ended a round yet.
         tls = self._read(address).value.get("tls")
         return isinstance(tls, dict) and tls.get("reload_due") is True
 
@@ -142,18 +142,12 @@ def _settings(status: Document) -> SharedSettings:
     url = urlsplit(observation.within("membership").text("via"))  # the client URL at which that agent reached etcd
     identity = observation.within("disk").within("identity")
 
-    # An older agent does not state its TLS mode, so infer it. Only in the mode `ca` does the observation have the
-    # fact `issued`. Otherwise the URL's scheme tells `files` from `off`. A stated mode replaces this guess.
-    mode = "ca" if "issued" in observation.value else "files" if url.scheme == "https" else "off"
-    also = ""
-    if status.has("tls"):
-        mode = status.within("tls").text("mode")
-        also = status.within("tls").text("also")
-    return SharedSettings((mode,), url.port, identity.text("cluster"), also)
+    tls = status.within("tls")
+    return SharedSettings((tls.text("mode"),), url.port, identity.text("cluster"), tls.text("also"))
 
 
 def _space(view: Document) -> Space:
-    """Extract the quota and the disk. An older agent's view lacks some figures of the disk, or all."""
+    """Extract the quota and the disk. The view lacks the figures of a disk that its agent could not measure."""
     installation = Document({}) if view.lacks("installation") else view.within("installation")
 
     def figure(key: str) -> int | None:

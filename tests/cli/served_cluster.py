@@ -10,10 +10,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from functools import cache, partial
-from http.server import HTTPServer, SimpleHTTPRequestHandler
+from functools import cache
 from pathlib import Path
-from threading import Thread
 
 import pytest
 
@@ -106,15 +104,9 @@ class ServedCluster(Desk):
         given = replace(EMPTY_SOURCES, status=lambda: document, **sources)
         self.stack.enter_context(StatusServer(self.addresses[name], self.port, given, tls))
 
-    def serve_as_released(self, name, status) -> None:
-        """Answer only `/status`, as an agent without `/history` does."""
-        folder = self.config.parent / name
-        folder.mkdir()
-        (folder / "status").write_text(self.real(json.dumps(status | {"cluster": self.cluster})))
-        handler = partial(SimpleHTTPRequestHandler, directory=folder)
-        server = self.stack.enter_context(HTTPServer((self.addresses[name], self.port), handler))
-        Thread(target=server.serve_forever).start()
-        self.stack.callback(server.shutdown)
+    def serve_as_older(self, name) -> None:
+        """Answer as an agent of an unsupported release does, which finds the cluster healthy."""
+        self.serve(name, status_of(Scene(), name), view=lambda: {"version": "0.6.0"})
 
     def serve_all(self, scene: Scene) -> None:
         for name in (A, B, C):

@@ -48,7 +48,12 @@ def test_each_cluster_has_its_line_whatever_happens_to_the_others(cluster, gatew
     cluster("denied")
     cluster("odd").serve(A, status_of(Scene(), A) | {"summary": None, "observation": {"membership": {}}})
     cluster("silent", publishes=False)
-    cluster("released", publishes=False, tagged=False)
+    cluster("untagged", publishes=False, tagged=False)
+    name_only = {"Key": "etcd-asg-agent:cluster", "Value": "untagged", "PropagateAtLaunch": False}
+    client("autoscaling").create_or_update_tags(
+        Tags=[{"ResourceId": "untagged", "ResourceType": "auto-scaling-group", **name_only}]
+    )
+    cluster("old").serve_as_older(A)
     gateway.clear()
     gateway.spoil("GET .*denied", 403, s3_error("AccessDenied"), times=99)
 
@@ -64,7 +69,8 @@ def test_each_cluster_has_its_line_whatever_happens_to_the_others(cluster, gatew
         "denied": "s3:ListBucket",
         "odd": "the agent has no summary",
         "silent": "no settings are published",
-        "released": "add the tags etcd-asg-agent:cluster and etcd-asg-agent:bucket to released",
+        "untagged": "add the tag etcd-asg-agent:bucket to untagged",
+        "old": r"^the agent on i-\w+ is older than 0.7.0; ",
     }
     assert found.keys() == details.keys()
     assert all(re.search(text, found[name][5]) for name, text in details.items()), found

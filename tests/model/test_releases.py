@@ -1,7 +1,7 @@
 import pytest
 
 from agent import __version__
-from agent.model.releases import is_too_old
+from agent.model.releases import is_too_old, upgrade_first
 
 
 @pytest.mark.parametrize("version", ["0.1.0", "0.6.0", "0.6.12", "0.6.0+build.5", "0.7.0.dev0", "0.7.0rc1"])
@@ -19,3 +19,8 @@ def test_these_are_not(version: str) -> None:
 @pytest.mark.parametrize("text", ["", "0", "0.6", "v0.6.0", "0.6.0\n", "0.6.x", "-1.0.0", "٠.٦.٠", "0.6." + "1" * 5000])
 def test_other_texts_say_nothing(text: str) -> None:
     assert is_too_old(text) is None
+
+
+def test_the_refusal_names_every_instance() -> None:
+    assert upgrade_first(["i-a"]).startswith("the agent on i-a is older than 0.7.0: upgrade it to 0.7.0 first")
+    assert upgrade_first({"i-b", "i-a"}).startswith("the agents on i-a, i-b are older than 0.7.0: upgrade them")

@@ -88,18 +88,14 @@ def test_following_status_ends_the_outage(begin: Begin, outage, seed: int) -> No
     assert taken == OUTAGES[outage]
 
 
-@pytest.mark.parametrize(("older", "step"), [((), "repair"), (("i-0001",), "terminate")], ids=["current", "older"])
-def test_data_that_was_damaged_before_its_member_id_was_known_is_given_up(
-    begin: Begin, older: tuple[str, ...], step: str
-) -> None:
-    """A current agent's alert reaches `status`. An older agent shares no view, so its member is only silent there."""
-    sim = backed_up(begin, 0, has_status=True, without_archive=older)
+def test_data_that_was_damaged_before_its_member_id_was_known_is_given_up(begin: Begin) -> None:
+    sim = backed_up(begin, 0, has_status=True)
     machine = sim.machines["i-0001"]
     machine.identity = replace(machine.identity, stage=Stage.STARTING, member_id=None, cluster_id=None)
     sim.damage(machine.id)
     sim.run(60)
     assert alert_of(sim.agents[machine.id]) is Reason.UNNAMED_DATA
-    assert f"advice: {step}" in follows_status(sim)
+    assert "advice: repair" in follows_status(sim)
     assert sim.whole()
     assert sim.acknowledged() <= sim.kept()
 

@@ -57,8 +57,8 @@ def test_a_walk_through_the_archives_faults_keeps_all_promises(seed: int) -> Non
     steps = (Step("forget", 0, 15), *drawn, *draw(chance, 1, {"lose_all": 1}))
     short = tuple(replace(step, pause=step.pause % 40, moment="") for step in steps)
     trial = Trial(seed, frozenset({Feature.ARCHIVE}), short, fatal=1.0, keeps_little=True, is_busy=True)
-    older, instances = frozenset({f"i-{chance.randint(1, 12):04d}"}), chance.choice((1, 3, 3))
-    ended = play(replace(trial, older=older, instances=instances, archive_interval=chance.choice((1, 3))))
+    some, instances = frozenset({f"i-{chance.randint(1, 12):04d}"}), chance.choice((1, 3, 3))
+    ended = play(replace(trial, without_archive=some, instances=instances, archive_interval=chance.choice((1, 3))))
     assert ended.broke is None, "\n".join((ended.broke, "the end of the timeline:", *ended.story[-60:]))
 
 
@@ -404,9 +404,9 @@ def test_the_next_agent_replays_if_the_first_cannot(begin: Begin) -> None:
 
 
 @pytest.mark.tier("night")
-@pytest.mark.parametrize("older", [("i-0001", "i-0002", "i-0004"), ("i-0001", "i-0004", "i-0005", "i-0006")])
-def test_older_agents_work_beside_the_archive(begin: Begin, older: tuple[str, ...]) -> None:
-    sim = archived(begin, 0, without_archive=older)
+@pytest.mark.parametrize("some", [("i-0001", "i-0002", "i-0004"), ("i-0001", "i-0004", "i-0005", "i-0006")])
+def test_agents_that_ship_nothing_work_beside_the_archive(begin: Begin, some: tuple[str, ...]) -> None:
+    sim = archived(begin, 0, without_archive=some)
     all_are_lost(sim)
     recovers(sim)
 

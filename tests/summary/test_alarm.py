@@ -183,7 +183,6 @@ def test_an_agent_that_starts_during_a_problem_tests_with_a_1(agents: Agents) ->
 
 
 def test_no_0_is_sent_while_another_agent_raises_the_alarm(healthy: Agents) -> None:
-    """An agent of 0.6.0 does so for a lifecycle rule that is no problem for this release."""
     scene = healthy.scene
     scene.agents[C].learn(Facts(alarm_metric=SentMetric(scene.now, C)), scene.now)
     healthy.start(B)

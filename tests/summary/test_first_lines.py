@@ -15,7 +15,7 @@ from agent.summary.problem_kinds import Kind
 from agent.summary.problems.verdict import with_verdict_from_aws
 from agent.summary.values import AgentState, Copy, Summary
 from agent.summary.views import Facts
-from agent.summary.wording import listed
+from agent.summary.wording import listed, without_problems
 from agent.telemetry.json_values import plain
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import A, B, C
@@ -67,17 +67,17 @@ def test_only_a_short_and_whole_first_clause_of_a_reason_stays_in_the_headline(r
     assert problem.what == f"i-a: {reason}"
 
 
-def test_a_row_that_warns_gives_the_second_line_also_of_an_older_agents_summary(scene: Scene) -> None:
+def test_a_row_that_warns_gives_the_second_line(scene: Scene) -> None:
     healthy = scene.summary()
     *others, last = healthy.members
     empty_copy = replace(healthy.backups, copy=Copy(scene.now, None, is_empty=True))
     one_zone = replace(healthy.voters, zones_that_may_fail=(), zones_that_must_not_fail=("a",))
 
-    assert lines_of(healthy)[1] == "Nothing to do."
-    assert "three zones" in lines_of(replace(healthy, voters=one_zone))[1]
-    assert lines_of(replace(healthy, voters=one_zone, backups=empty_copy))[1].endswith("see the line `copy`.")
+    assert without_problems(healthy) == "Nothing to do."
+    assert "three zones" in without_problems(replace(healthy, voters=one_zone))
+    assert without_problems(replace(healthy, voters=one_zone, backups=empty_copy)).endswith("see the line `copy`.")
     down = replace(healthy, members=(*others, replace(last, agent=AgentState.DOWN)))
-    assert lines_of(down)[1].endswith(f"see the row of {C}.")
+    assert without_problems(down).endswith(f"see the row of {C}.")
 
 
 def test_a_leader_that_has_just_stepped_down_is_not_healthy(scene: Scene) -> None:

@@ -86,12 +86,12 @@ def test_an_absurd_wait_makes_a_view_invalid() -> None:
         msgspec.convert({"do": Do.WAIT, "seconds": 10**15}, Step)
 
 
-def test_an_older_agents_copy_of_a_fact_erases_nothing(scene: Scene) -> None:
+def test_a_copy_of_a_fact_that_lacks_a_field_erases_nothing(scene: Scene) -> None:
     scene.passes(20)
     scene.aws.put(Hold("an operator", "", NOW, stops_generation=1))
     scene.summary(B)
     view = scene.agents[B].view()
     stripped = replace(view.facts.hold, hold=replace(view.facts.hold.hold, stops_writes=False))
-    older = AgentAnswer("running", replace(view, instance=A, facts=replace(view.facts, hold=stripped)))
-    found = scene.agents[B].refresh(replace(scene.witnesses, agent=lambda _: older), watched=False)
+    other = AgentAnswer("running", replace(view, instance=A, facts=replace(view.facts, hold=stripped)))
+    found = scene.agents[B].refresh(replace(scene.witnesses, agent=lambda _: other), watched=False)
     assert found.holds[0].stops_writes

@@ -6,7 +6,6 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
-import msgspec
 import pytest
 
 from agent.cli.status.screen import screen
@@ -20,9 +19,7 @@ from agent.model.known import Denial, Unknown, UnknownReason
 from agent.model.observation import BucketUnsound
 from agent.summary import wording
 from agent.summary.display import overview
-from agent.summary.display.document import summary_in
 from agent.summary.values import AgentState, Copy, Health
-from agent.summary.views import AgentView, Shipper
 from agent.telemetry.gauges import SUMMARY_GAUGES
 from agent.telemetry.json_values import plain
 from tests.kit.examples import cluster as ex
@@ -50,7 +47,9 @@ def reports(
     trouble = seen.pop("trouble", {State.DENIED: NO_STATEMENT, State.FAILING: SLOW_DOWN}.get(state))
     checked = seen.pop("continuation", None)
     read = {"manifest": ex.manifest(), **seen}
-    scene.quiet_round(name, shipping=Shipping(state, newest, since, trouble, checked), **read)
+    has_lost_access = state is State.DENIED and newest is not None
+    shipping = Shipping(state, newest, since, trouble, checked, has_lost_access=has_lost_access)
+    scene.quiet_round(name, shipping=shipping, **read)
 
 
 def all_report(scene: Scene, *what: Any, **more: Any) -> None:
@@ -93,7 +92,7 @@ def test_the_figure_stays_known_after_this_instances_clock_is_set_back(scene: Sc
 
 
 def test_a_shipper_whose_etcd_is_silent_vouches_for_nothing(scene: Scene) -> None:
-    scene.states |= dict.fromkeys((A, B), AgentState.OLDER)
+    scene.states |= dict.fromkeys((A, B), AgentState.UNKNOWN)
     reports(scene, C, State.SHIPPING, BEHIND, 1)
     assert scene.summary(C).backups.unsaved_seconds == 1
     scene.answers[C] = ex.SILENT
@@ -254,14 +253,6 @@ def test_without_a_quorum_the_lines_name_a_time_and_only_the_json_counts_up(scen
     assert dict(wording.facts(with_copy))["copy"].text == f"a restore from it would lack any writes after {until}"
 
 
-def test_without_a_quorum_an_older_agents_summary_names_a_time_too(scene: Scene) -> None:
-    scene.loses(A)
-    scene.loses(C)
-    document = plain(scene.summary())
-    del document["backups"]["saved_until"]
-    assert dict(wording.facts(summary_in({"summary": document})))["at risk"].text == line(scene, "at risk")
-
-
 def test_without_a_quorum_or_a_snapshot_no_write_is_called_backed_up(scene: Scene) -> None:
     scene.has_snapshots()
     all_report(scene, State.WAITING, snapshots=())
@@ -379,29 +370,9 @@ def test_the_alarm_of_a_recovery_degrades_but_is_no_full_database(scene: Scene) 
     assert summary.advice[0].may_lose_writes, "it completes a decided recovery, which undoes writes"
 
 
-def test_the_view_of_an_older_agent_is_read(scene: Scene) -> None:
-    view = plain(scene.agents[A].view())
-    assert isinstance(view, dict)
-    del view["shipper"], view["snapshot"], view["facts"]["generation"]["replay"]
-    del view["facts"]["snapshots"]["newest"]["taken_at"]
-    assert msgspec.convert(view, AgentView).shipper is None
-
-
-@pytest.mark.parametrize(
-    ("trouble", "lacking"),
-    [
-        ('add {"Sid":"WriteLogArchive"} to the instance role', True),
-        ('add {"Sid":"UseKey"} to the instance role', False),
-        ('no Allow in the instance role helps: the permissions boundary must allow {"Sid":"WriteLogArchive"}', False),
-    ],
-)
-def test_an_older_agents_sentence_tells_what_its_role_lacks(trouble: str, lacking: bool) -> None:
-    assert msgspec.convert({"state": "denied", "trouble": trouble}, Shipper).lacks_statements is lacking
-
-
-def test_among_older_voters_the_snapshot_counts(scene: Scene) -> None:
+def test_among_voters_without_a_view_the_snapshot_counts(scene: Scene) -> None:
     all_report(scene, State.WAITING)
-    scene.states = {A: AgentState.OLDER, C: AgentState.OLDER}
+    scene.states = {A: AgentState.UNKNOWN, C: AgentState.UNKNOWN}
     scene.quiet_round(B, membership=ex.membership(ex.voter(A), ex.learner(B), ex.voter(C)))
     assert found(scene) == (SNAPSHOT_AGE, None)
 

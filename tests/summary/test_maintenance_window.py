@@ -55,11 +55,11 @@ def test_a_member_that_cannot_wait_ends_the_quiet(scene, leads):
     assert not GAUGE.value(summary)
 
 
-@pytest.mark.parametrize("change", ["older", "outdated", "no longer leads"])
+@pytest.mark.parametrize("change", ["silent", "outdated", "no longer leads"])
 def test_only_a_recent_view_of_the_present_leader_counts(scene, leads, change):
     leads(outside_the_window())
-    if change == "older":
-        scene.states[A] = AgentState.OLDER
+    if change == "silent":
+        scene.states[A] = AgentState.UNKNOWN
     elif change == "outdated":
         scene.passes(31)
     else:

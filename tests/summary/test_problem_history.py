@@ -125,7 +125,7 @@ def test_a_problem_that_one_agent_alone_sees_lasts_through_that_agents_restart(s
 
 
 def test_beside_an_agent_that_does_not_tell_the_end_comes_later_but_has_its_time(scene: Scene) -> None:
-    scene.states[C] = AgentState.OLDER
+    scene.states[C] = AgentState.UNKNOWN
     is_corrupt(scene, True)
     is_corrupt(scene, False)
     assert story(scene) == [(10, BEGAN)]
@@ -135,7 +135,7 @@ def test_beside_an_agent_that_does_not_tell_the_end_comes_later_but_has_its_time
 
 def test_an_agent_that_was_stopped_learns_of_the_end(scene: Scene) -> None:
     is_corrupt(scene, True)
-    scene.states[B] = AgentState.OLDER
+    scene.states[B] = AgentState.UNKNOWN
     is_corrupt(scene, False)
     all_look(scene, 90)
     for name in (A, C):

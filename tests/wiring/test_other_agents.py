@@ -30,8 +30,9 @@ from tests.kit.examples.successors import FIT
 from tests.kit.tls_material import Authority
 
 
-def status(name: str = A, **seen: Any) -> bytes:
-    return json.dumps({"instance": name, "observation": evidence(a_healthy_three().seeing(**seen).observed)}).encode()
+def status(name: str = A, mode: str = "off", **seen: Any) -> bytes:
+    observation = evidence(a_healthy_three().seeing(**seen).observed)
+    return json.dumps({"instance": name, "observation": observation, "tls": {"mode": mode, "also": ""}}).encode()
 
 
 def read(body: Iterable[bytes], tls: ssl.SSLContext | None = None, seconds: float = 30) -> list[SharedSettings]:
@@ -71,14 +72,14 @@ def test_an_agent_that_accepts_a_connection_but_gives_no_status_is_silent() -> N
 
 
 def test_a_step_of_a_change_is_read() -> None:
-    body = json.dumps(json.loads(status(issued=SILENT)) | {"tls": {"mode": "files", "also": "ca"}}).encode()
+    body = json.dumps(json.loads(status(mode="ca")) | {"tls": {"mode": "files", "also": "ca"}}).encode()
     assert read([body]) == [SharedSettings(("files",), 2379, "prod", "ca")]
 
 
 def test_settings_are_read_over_tls(tmp_path: Path) -> None:
     pair, context = Authority(tmp_path, "ca").issue("member"), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(pair.cert, pair.key)
-    assert read([status(issued=SILENT)], context) == [SharedSettings(("ca",), 2379, "prod")]
+    assert read([status(mode="ca")], context) == [SharedSettings(("ca",), 2379, "prod")]
 
 
 @pytest.mark.parametrize(
@@ -118,7 +119,7 @@ def test_only_an_agent_that_says_so_is_going_to_restart_its_etcd() -> None:
     ("view", "named"),
     [(b'{"differing": [{"member": "c"}]}', {0xC}), (b"{}", set()), (b'{"differing": [7]}', set()), (b"no", set())],
 )
-def test_findings_are_read_and_an_older_or_broken_agent_has_none(view: bytes, named: set[int]) -> None:
+def test_findings_are_read_and_a_broken_agent_has_none(view: bytes, named: set[int]) -> None:
     with serving([view]) as agents:
         assert agents.differing(["127.0.0.1"]) == named
 

@@ -40,11 +40,13 @@ from agent.model.etcd.members import UnmanagedMember
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, GenerationNumber
 from agent.model.known import Unknown, UnknownReason
+from agent.model.releases import upgrade_first
 from agent.model.units import counted, duration
+from agent.summary.values import AgentState
 from agent.system.terminal import one_line
 from agent.wiring.clients import Wiring
 from agent.wiring.place import may_be_an_instance
-from agent.wiring.status_client import ask_for_view
+from agent.wiring.status_client import agent_states, ask_for_view
 
 STATUS = "status"  # the argument of `adopt status` and `release status`
 STOPPED = "stopped: nothing is undone, and the agents keep working; run the command again to go on"
@@ -145,6 +147,13 @@ def handover_clients(clients: Wiring) -> HandoverClients:
 # ---- the outline and the confirmation --------------------------------------------------------------------------------
 
 
+def _refuse_older_agents(wiring: Wiring) -> None:
+    """Raise Refused if an agent of the fleet is too old for this command."""
+    states = agent_states(wiring.settings, wiring.cloud.fleet(frozenset(), desired_capacity_too=False))
+    if older := [name for name, state in states.items() if state is AgentState.OLDER]:
+        raise Refused(f"nothing was changed: {upgrade_first(older)}")
+
+
 def go_on(
     wiring: Wiring,
     clients: HandoverClients,
@@ -158,6 +167,10 @@ def go_on(
     `endpoints` are the URLs that were given to `adopt`, which are asked besides those of the known members.
     Only `release` passes `how_to_start`, because only its learners are started by the operator.
     """
+    # `--back` is allowed beside an older agent, so that a handover that has begun can always be undone.
+    if not args.back:
+        _refuse_older_agents(wiring)
+
     facts = read_facts(clients, endpoints)
     steps = outline(facts, request)
     if args.json:

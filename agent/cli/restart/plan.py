@@ -17,7 +17,9 @@ from dataclasses import dataclass
 
 from agent.decide.shared.fitness import RESTART, reasons_to_keep
 from agent.model.aws.standing import FAR_BEHIND
+from agent.model.releases import upgrade_first
 from agent.model.units import counted
+from agent.summary.problems.older_agents import older_agents
 from agent.summary.values import AgentState, Role, Row, Summary
 from agent.summary.views import AgentAnswer
 
@@ -26,10 +28,7 @@ _BY_HAND = "`systemctl stop etcd` on its instance, and the agent starts it again
 
 _ORDER = (Role.LEARNER, Role.VOTER, Role.LEADER)
 """The order of the restarts. The leader goes last, so that the leadership has to move only once."""
-_TOO_OLD = f"is too old for this command: upgrade it, or run {_BY_HAND}"
 _AGENT_FAULTS = {
-    AgentState.RUNNING: _TOO_OLD,  # it runs, and yet its view has no part about restarts
-    AgentState.OLDER: _TOO_OLD,
     AgentState.STARTING: "is starting: try again",
     AgentState.STUCK: "makes no progress: see `status`",
     AgentState.DOWN: "is not running: start it",
@@ -68,6 +67,10 @@ def choose(
     `agents` has, by instance, the answer of the agent of each member in `members_of(summary)`. `noticed` are the
     instances that have a spot interruption notice. Return a `NoRestart` if the restarts must not begin now.
     """
+    # An older agent's view is not read, so it is unknown whether that agent is about to restart its own etcd.
+    older = {*older_agents(summary), *(name for name, agent in agents.items() if agent.state is AgentState.OLDER)}
+    if older:
+        return NoRestart(upgrade_first(older))
     if why := why_not_now(summary, wanted, noticed):
         return NoRestart(why)
 
@@ -110,7 +113,7 @@ def effects(targets: Sequence[Target], agents: Mapping[str, AgentAnswer], given:
     views = [view for target in targets if (view := agents[target.instance].view) is not None]
 
     # Each agent names the settings that a restart of its etcd would change. None: that agent does not know.
-    applied = [view.restart.applies if view.restart else None for view in views]
+    applied = [view.restart.applies for view in views]
     if changes := sorted({change for of_one_agent in applied for change in of_one_agent or ()}):
         yield f"It applies the changed {', '.join(changes)}."
     elif None not in applied:

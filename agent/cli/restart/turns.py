@@ -116,7 +116,7 @@ class Turns:
             return []
 
         # Without a row and a running agent's view, no step can be told. Wait for them, until the timeout.
-        if row is None or view is None or view.restart is None or answer.state is not AgentState.RUNNING:
+        if row is None or view is None or answer.state is not AgentState.RUNNING:
             return [f"waiting for the agent on {target.instance} ({answer.state}); see `status`"]
 
         # 1. The old process still works: ask for the restart.
@@ -140,7 +140,6 @@ class Turns:
 
     def _ask(self, target: plan.Target, view: AgentView, *, leads: bool) -> str:
         """Ask the agent for the restart, unless the cluster cannot spare the member now. Return what is awaited."""
-        assert view.restart is not None  # `_poll` has checked that
 
         # An obstacle needs an operator, so give up. The reasons below may pass by themselves, so wait for those.
         if view.restart.obstacle:

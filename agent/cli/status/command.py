@@ -1,7 +1,7 @@
 """`etcd-asg-agent status`: prints the cluster's summary, and the latest round of one agent.
 
-On an instance it needs only one HTTP request, to the local agent. If that agent does not answer, or the cluster was
-named, `fallback.py` gets the status in another way. Only then are the rules and the clients imported, so that the usual
+On an instance it asks only the local agent. If that agent does not answer or is too old, or the cluster was named,
+`fallback.py` gets the status in another way. Only then are the rules and the clients imported, so that the usual
 case starts quickly. Both ways give a `Shown`: the status as a JSON document and as lines, and what went wrong.
 """
 
@@ -22,7 +22,7 @@ from agent.settings.schema import Settings
 from agent.summary.display.document import summary_in
 from agent.summary.values import Health
 from agent.system.clock import SystemClock
-from agent.wiring.status_client import read_agent_status
+from agent.wiring.status_client import ask_local_agent
 
 DESCRIPTION = """\
 Shows whether the cluster is healthy, what is wrong and what to do; then its
@@ -89,9 +89,9 @@ def _statuses(settings: Settings, args: argparse.Namespace) -> Iterator[Shown]:
 
         # `local` is one of three things:
         # - a dictionary: the local agent's status;
-        # - Unavailable: why that agent did not answer;
+        # - Unavailable: why that agent gave none;
         # - None: the cluster was named, as by `--cluster`, so there is no local agent to ask.
-        local = None if settings.named else _ask_local_agent(settings)
+        local = None if settings.named else _local_status(settings)
         if isinstance(local, dict):
             # Another cluster's agent may listen at this address. Its status is shown, but with a warning.
             ours = settings.cluster.name
@@ -106,9 +106,9 @@ def _statuses(settings: Settings, args: argparse.Namespace) -> Iterator[Shown]:
         yield fallback.status(local, layout)
 
 
-def _ask_local_agent(settings: Settings) -> dict[str, Any] | Unavailable:
-    """Return the local agent's status with a newly made summary, or else why it did not answer."""
+def _local_status(settings: Settings) -> dict[str, Any] | Unavailable:
+    """Return the local agent's status with a newly made summary, or else why it gave none."""
     try:
-        return read_agent_status(settings, fresh=True)
+        return ask_local_agent(settings, fresh=True)
     except Unavailable as trouble:
         return trouble

@@ -1,4 +1,4 @@
-"""Makes the status if the local agent is down, or if this machine is no instance of the cluster.
+"""Makes the status if the local agent is down or too old, or if this machine is no instance of the cluster.
 
 Normally `status` only prints what the local agent answers. There are two ways to do without that answer:
 
@@ -71,7 +71,7 @@ def _read_directly(settings: Settings, local_error: Unavailable, layout: Layout)
     This changes nothing. Raise Unavailable if IMDS does not answer.
     """
     # Decide one round without carrying out its action, and summarise it with the agent's own code. The summary gets the
-    # local agent's state from the error: down after a refused connection, and otherwise unknown.
+    # local agent's state from the error: older, down after a refused connection, and otherwise unknown.
     wiring = wire(settings)
     history = known_or(history_file.read(settings.etcd.data_root), ())
     summariser = Summariser(wiring.policy, lambda: state_after(local_error), history)

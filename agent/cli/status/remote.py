@@ -7,7 +7,7 @@ a `Reader` then rewords the advice, so that it can be followed from this machine
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from datetime import timedelta
 from typing import Any
 
@@ -51,7 +51,7 @@ def remote_status(wiring: Wiring, reader: Reader, layout: Layout) -> Shown:
         # With a quorum, the summary already shows the state of the agents that did not answer this command.
         unanswered = {} if reaches_quorum(status) else agents.unanswered
         document = {**status, "unanswered": plain(unanswered)}
-        lines = [*screen(status, reader, layout), *_unanswered(unanswered)]
+        lines = [*screen(status, reader, layout), *_unanswered(unanswered, agents.older)]
     else:
         assert summary is not None and state is not None  # noqa: PT018 - without an agent, `look` makes both from AWS
         document = _document(wiring.policy, summary, state, agents)
@@ -60,7 +60,7 @@ def remote_status(wiring: Wiring, reader: Reader, layout: Layout) -> Shown:
             *_instances(state, layout.width),
             *fact_lines(_facts(summary, state, document, wiring.policy)),
         ]
-        lines += _unanswered(agents.unanswered)
+        lines += _unanswered(agents.unanswered, agents.older)
         if isinstance(state.observed.fleet, Unknown) and isinstance(state.observed.head, Unknown):
             trouble = f"neither EC2 nor the bucket could be read: {state.observed.head.cause}"
 
@@ -73,9 +73,10 @@ def remote_status(wiring: Wiring, reader: Reader, layout: Layout) -> Shown:
     return Shown(document, [*lines, *_log_in(summary, wiring.settings)], trouble)
 
 
-def _unanswered(unanswered: dict[str, Unknown]) -> Iterator[Text]:
-    """Yield a line for each instance whose agent gave no status, with the reason."""
-    return fact_lines(("no answer", Text(f"{name}: {why.detail}", Tone.WARNING)) for name, why in unanswered.items())
+def _unanswered(unanswered: dict[str, Unknown], older: Collection[str]) -> Iterator[Text]:
+    """Yield a line with the reason for each instance whose agent gave no status. A problem names the `older` ones."""
+    reasons = (f"{name}: {why.detail}" for name, why in unanswered.items() if name not in older)
+    return fact_lines(("no answer", Text(reason, Tone.WARNING)) for reason in reasons)
 
 
 def _log_in(summary: Summary | None, settings: Settings) -> Iterator[Text]:

@@ -51,11 +51,13 @@ from agent.model.etcd.versions import (
 from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown, UnknownReason
+from agent.model.releases import upgrade_first
 from agent.model.units import duration
 from agent.settings import published
 from agent.settings.schema import Settings
 from agent.summary.display.document import summary_in
 from agent.summary.problem_kinds import Kind
+from agent.summary.problems.older_agents import older_agents
 from agent.telemetry.json_values import plain
 
 if TYPE_CHECKING:
@@ -158,8 +160,13 @@ def _tls_problems(clients: Wiring) -> tuple[Problem, ...] | Unknown:
 
     status = read_any_status(clients)
     summary = None if status is None else summary_in(status)
-    if summary is None and clients.settings.tls.mode != "off":
-        return Unknown(UnknownReason.UNREACHABLE, f"no agent reports it on port {clients.settings.http.listen.port}")
+    if clients.settings.tls.mode != "off":
+        if summary is None:
+            port = clients.settings.http.listen.port
+            return Unknown(UnknownReason.UNREACHABLE, f"no agent reports it on port {port}")
+        # Each agent tests only its own member's handshakes, and an older agent's result is not read.
+        if older := older_agents(summary):
+            return Unknown(UnknownReason.FAILED, upgrade_first(older))
 
     # A problem's kind is recognised by the name of its entry in the runbook.
     entries = (Kind.CLIENT_TLS_FAILS.entry, Kind.PEER_TLS_FAILS.entry)

@@ -27,7 +27,7 @@ GROUP_TAG = "aws:autoscaling:groupName"
 """Auto Scaling puts this tag on each instance of a group."""
 
 MODULES_TAG = "etcd-cluster"
-"""Every release of the Terraform module puts the cluster's name in this tag of its groups, instances and volumes."""
+"""The Terraform module puts the cluster's name in this tag of its groups, instances and volumes."""
 
 
 class InstanceState(StrEnum):

@@ -1,6 +1,6 @@
 """Chooses and words the lines of `status` about the answering agent itself, from the JSON of its `/status`.
 
-These are the fields that are read here. An older agent may lack any of them.
+These are the fields that are read here. An agent that is starting lacks most of them.
 
 - `instance`, `observation`, `decision` and `hold`: the agent's last round;
 - `recovery`: the state of its proof of loss. It is present only while the agent tries to prove one;

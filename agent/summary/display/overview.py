@@ -69,8 +69,9 @@ def of_aws(cluster: str, url: str, summary: Summary, state: AwsState, why_no_age
         return overview  # the cluster runs at another site, so the age of the backups here does not matter
 
     # If EC2 and the bucket do not show the health, the first problem only says that no agent answers. Say why none
-    # does instead. A fleet that `stands_aside` is meant to have no member, so its first problem is kept.
-    aws_proves_nothing = summary.health is Health.UNKNOWN and not summary.stands_aside
+    # does instead. A fleet that `stands_aside` is meant to have no member, so its first problem is kept. So is
+    # the problem of older agents, which have answered.
+    aws_proves_nothing = summary.health is Health.UNKNOWN and not summary.stands_aside and not state.older
     notes = [why_no_agent.detail if aws_proves_nothing else overview.detail]
     notes += [problem.headline for problem in summary.problems[1:]]
 

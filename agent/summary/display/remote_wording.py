@@ -1,7 +1,7 @@
 """Rewords what an agent says for a reader who is not on its instance, and makes its commands work there.
 
 For example, "run `etcd-asg-agent doctor`" gets the reader's `--cluster` option, and "this instance" becomes "that
-instance". It works on finished texts, because the agents that wrote them may be of any release.
+instance". It works on finished texts, because the agents that wrote them may be of another release.
 """
 
 from __future__ import annotations

@@ -47,7 +47,7 @@ A healthy join may fail once or twice, as during a downgrade, or while a peer's 
 
 # The three tuples below name the fields of the Observation whose failed reads can be a cause. Two kinds are left out:
 # - `head` and `fleet`, which `outages.py` judges;
-# - the other reads of AWS, because a role that still has an earlier release's IAM policy may be denied them.
+# - the other reads of AWS, because their IAM statements are optional, so a role may lack them.
 LOCAL_READS = ("disk", "process", "etcd_version", "issued")
 """The reads of this instance's disk, its etcd, and the certificates that its agent has issued."""
 NEEDED_READS = (
@@ -67,7 +67,7 @@ OTHER_READS = ("dns", "targets")
 """The reads of AWS that no repair needs."""
 
 MAY_BE_DENIED = (actions.WriteLocation, actions.ExpireSnapshots)
-"""The actions whose failure is no cause: the IAM policy of an earlier release, or S3's Object Lock, may deny them."""
+"""The actions whose failure is no cause: an operator's own IAM policy, or S3's Object Lock, may deny them."""
 
 DENIED_ENTRY = f"unknown-{UnknownReason.DENIED}"
 """The runbook's entry for a denied call."""

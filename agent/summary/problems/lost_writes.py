@@ -52,7 +52,7 @@ def _period(head: Generation, now: datetime) -> tuple[str, list[str]]:
     end = timestamp((head.created_at or now) + timedelta(microseconds=999_999), now)
 
     # A chunk has only the time at which it was shipped, and its last write may be older.
-    # An older agent's fact does not say whether `backup_at` is a chunk's time, but it tells of any replay.
+    # After a replay, `backup_at` is a chunk's time too.
     start = max(filter(None, (head.backup_at, head.archived_at)), default=None)
     is_of_a_chunk = head.replay is not None or start == head.archived_at
     if start is None:

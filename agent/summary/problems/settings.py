@@ -76,7 +76,7 @@ def _outdated(summary: Summary, evidence: Evidence) -> dict[str, tuple[str, ...]
     """
     staying = {row.instance for row in summary.members if row.member is not None and not row.terminating}
     restarts = {view.instance: view.restart for view in evidence.views if view.instance in staying}
-    return {name: restart.applies for name, restart in restarts.items() if restart is not None and restart.applies}
+    return {name: restart.applies for name, restart in restarts.items() if restart.applies}
 
 
 def _restart(names: Sequence[str], summary: Summary) -> Step:

@@ -27,7 +27,7 @@ from agent.summary.wording import listed
 def moved_to(facts: Facts) -> str | None:
     """Return the new site's name if this site is fenced. Return None if it is not, or if no record has been read."""
     head = facts.generation
-    # An older agent that has read the record does not pass on the site's name.
+    # A record fences the site even if its evidence, which has the new site's name, is invalid.
     return (head.moved_to or "another site") if head is not None and head.cause == MOVED else None
 
 

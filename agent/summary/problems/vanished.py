@@ -24,7 +24,7 @@ from agent.model.policy import Policy
 from agent.model.round import Round
 from agent.summary.evidence import Target
 from agent.summary.values import AgentState, Vanished
-from agent.summary.views import AgentAnswer, Retention
+from agent.summary.views import LEAST_POSSIBLE, AgentAnswer, Retention
 
 STATED_FOR = timedelta(days=1)
 """How long the problem lasts after the last finding. New snapshots do not end it: they bring no earlier state back."""
@@ -38,8 +38,6 @@ DELETION_TAKES = timedelta(minutes=5)
 A recursive deletion empties `log/` before it reaches `snapshots/`. If that takes longer than this, the shipper notices
 the missing chunks first, and its finding gives the time.
 """
-
-LEAST_POSSIBLE = Retention(newest=1, hourly=0, daily=0)
 
 Place = tuple[GenerationNumber, int]
 """A chunk's generation and number."""
@@ -289,9 +287,8 @@ def retention_in_fleet(asked: Collection[Target], answers: Mapping[str, AgentAns
     if not members or any(answer.view is None and answer.state is not AgentState.DOWN for answer in of_members):
         return LEAST_POSSIBLE
 
-    # A view without a retention is of an older release. An agent without a member counts too, which can only lower
-    # the result.
-    stated = [answer.view.retention or LEAST_POSSIBLE for answer in answers.values() if answer.view is not None]
+    # An agent without a member counts too, which can only lower the result.
+    stated = [answer.view.retention for answer in answers.values() if answer.view is not None]
     return least(*stated) if stated else LEAST_POSSIBLE
 
 

@@ -116,8 +116,8 @@ def _takers(volume: Volume, summary: Summary) -> list[Worker]:
 
 def _may_have_data(view: AgentView) -> bool:
     """Return whether the agent may have a member's data, which it needs to start a member or to retire a volume."""
-    # `may_serve` is the generation of the agent's unfenced data: 0 if it has none, and None if its release does not
-    # say. An agent that `stays_out` of a handover has no data, whatever its release.
+    # `may_serve` is the generation of the agent's unfenced data, or 0 if it has none. An agent that `stays_out` of a
+    # handover has no data either, although its disk may still have the identity file that `may_serve` goes by.
     return view.may_serve != 0 and not stays_out(view)
 
 
@@ -126,7 +126,7 @@ def _relying_on(workers: list[Worker], wait: Step, summary: Summary, evidence: E
 
     If all that could are down or stuck, return the step that revives one. If none could, return no step.
     """
-    # A worker without a view, such as an older agent, may be able. If it is not, the wait's deadline will show that.
+    # A worker without a view may be able. If it is not, the wait's deadline will show that.
     views = {view.instance: view for view in evidence.views}
     able = {
         worker.instance for worker in workers if worker.instance not in views or worker.is_able(views[worker.instance])

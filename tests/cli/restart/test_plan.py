@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from agent.cli.restart import plan
+from agent.model.releases import upgrade_first
 from agent.summary.values import ActiveHold, AgentState, EtcdState, Role, Row
 from agent.summary.views import AgentAnswer, RestartView, SettingsFile, TlsView
 from tests.kit.examples.cluster import NOW, A, B, C, D
@@ -40,8 +41,15 @@ def test_learners_go_first_and_the_leader_last():
 
 def test_only_the_named_members_and_their_agents_count():
     held = replace(HEALTHY, holds=(ActiveHold("a tag", "", instance=C),))
-    assert order(held, with_view(restart=None), [A, B, A]) == [B, A]
+    assert order(held, with_view(restart=RestartView("")), [A, B, A]) == [B, A]
     assert order(with_row(C, unmanaged=True)) == [B, A]
+
+
+def test_no_member_restarts_beside_an_older_agent():
+    refusal = plan.NoRestart(upgrade_first([C]))
+    assert plan.choose(HEALTHY, {**AGENTS, C: AgentAnswer(AgentState.OLDER)}, [B]) == refusal
+    without_member = with_row(C, agent=AgentState.OLDER, role=Role.NONE, member=None)
+    assert plan.choose(without_member, {A: AGENTS[A], B: AGENTS[B]}, [B]) == refusal
 
 
 def test_a_learner_may_restart_beside_too_few_voters():
@@ -80,7 +88,7 @@ def test_a_member_serves_once_it_has_caught_up():
         (replace(HEALTHY, holds=None), "on hold is unknown"),
         (replace(HEALTHY, holds=(ActiveHold("ada", "ticket 1"),)), "the cluster is held by ada: ticket 1"),
         (replace(HEALTHY, holds=(ActiveHold("a tag", "", instance=C),)), "i-c is held by a tag"),
-        (with_row(C, terminating=True, lifecycle=None), "i-c is leaving"),  # as an older agent says it
+        (with_row(C, terminating=True, lifecycle="Terminating:Wait"), "i-c is leaving"),
         (with_row(C, etcd=EtcdState.SILENT), "i-c does not serve"),
         (with_row(C, etcd=EtcdState.SILENT, unmanaged=True), "i-c does not serve"),
         (with_row(C, stalled_since=NOW), "i-c is stalled"),
@@ -96,8 +104,6 @@ def test_a_cluster_that_cannot_spare_a_member_is_refused(summary, why):
 @pytest.mark.parametrize(
     ("agents", "why"),
     [
-        (with_view(restart=None), "i-c is too old"),
-        ({**AGENTS, C: AgentAnswer(AgentState.OLDER)}, "i-c is too old"),
         ({**AGENTS, C: AgentAnswer(AgentState.UNKNOWN)}, "i-c does not answer"),
         ({**AGENTS, C: AgentAnswer(AgentState.DOWN)}, "i-c is not running"),
         ({**AGENTS, C: AgentAnswer(AgentState.STARTING)}, "i-c is starting"),

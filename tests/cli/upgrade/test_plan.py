@@ -106,7 +106,7 @@ def test_each_members_files_count_for_the_step_that_would_fail_on_them() -> None
     files = {
         A: FilesCheck(A),
         B: FilesCheck(B, V2Data(keys=True), v2_requests=4),
-        C: FilesCheck(C, trouble="its agent is too old"),
+        C: FilesCheck(C, trouble="its agent had no result"),
     }
     to_3_6, to_3_7 = plan(replace(on_versions(V5, V5, V5), files=files), "3.7.3")
     assert [f"{B} has v2 keys" in each.fact for each in to_3_6.problems] == [True]

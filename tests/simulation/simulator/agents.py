@@ -94,7 +94,7 @@ class Agent:
     def _create_clients(self) -> None:
         self.s3 = S3Requests(self)
         self.unread_facts = UnreadFacts()
-        self.status = Status(self) if self.sim.has_status and not self.is_older else None
+        self.status = Status(self) if self.sim.has_status else None
         self.task_runner = SimTaskRunner(self)
         bucket = bucket_on(S3Session(self))
         here = SimMetadata(self), self.cloud, bucket, SimEtcd(self), SimHost(self), self.task_runner
@@ -131,7 +131,7 @@ class Agent:
         return Shipper(self.name, self.policy.archive_interval, store, etcd, raft_log, self.clients.clock)
 
     def _with_window(self, policy: Policy) -> Policy:
-        if self.sim.window is None or self.is_older:
+        if self.sim.window is None:
             return policy
         window = Window.read(self.sim.window.setting)
         return replace(policy, maintenance_window=window, maintenance_after=timedelta(seconds=20))
@@ -152,11 +152,6 @@ class Agent:
     @property
     def machine(self) -> Machine:
         return self.sim.machines[self.name]
-
-    @property
-    def is_older(self) -> bool:
-        """Whether it is of release 0.1.0, which has no log archive and no summary."""
-        return self.name in self.sim.without_archive
 
     def summary(self, *, watched: bool = True) -> Summary | None:
         """Return what `status` shows here now. None: the agent has no summary, or dies while it makes one."""

@@ -120,7 +120,7 @@ class Sim:
         self.protect_voters = protect_voters
         self.on_root = on_root  # etcd's data is on the root volume
         self.archive_interval = archive_interval  # seconds; 0: the log archive is off
-        self.without_archive = set(without_archive)  # instances whose agent is older than the log archive
+        self.without_archive = set(without_archive)  # instances whose settings turn the log archive off
         self.tune = tune  # changes the policy of each new agent
         self.image = image  # the etcd version of new instances
         self.names, self.zone = names, dict[tuple[str, RecordType], RecordSet]()

@@ -101,15 +101,8 @@ def test_two_alternatives_show_and_every_usual_step(scene):
     ]
 
 
-@pytest.mark.parametrize(
-    "deadline",
-    [
-        Step(Do.RUN, command=("aws", "beat"), only_if="you need more time", has_deadline=True),
-        run("aws beat", only_if="you need more time for i-c, which its group ends with its disk at noon"),
-    ],
-    ids=["current", "0.5.0"],
-)
-def test_a_deadline_shows_also_for_a_further_problem(scene, deadline):
+def test_a_deadline_shows_also_for_a_further_problem(scene):
+    deadline = Step(Do.RUN, command=("aws", "beat"), only_if="you need more time", has_deadline=True)
     assert "aws beat" in str(briefed(scene, [repair("look")], [*ALTERNATIVES, deadline])[1])
 
 

@@ -9,10 +9,6 @@ from tests.kit.examples.cluster import A, B, C
 from tests.summary.scene import Scene
 
 
-def of_the_first_release(name):
-    return {key: value for key, value in status_of(Scene(), name).items() if key != "summary"}
-
-
 def test_the_leaders_agent_decides_unless_it_is_stuck(scene) -> None:
     follower, leader = status_of(scene, B), status_of(scene, A)
     assert deciding([follower, leader]) is leader
@@ -26,11 +22,11 @@ def test_the_leaders_agent_decides_unless_it_is_stuck(scene) -> None:
 def test_a_quorum_outweighs_a_summary_without_one(scene) -> None:
     for each in (A, B):
         scene.answers[each], scene.states[each] = ex.SILENT, AgentState.UNKNOWN
-    cut_off, older = status_of(scene, C, ex.a_lost_three(C)), of_the_first_release(A)
+    cut_off, serving = status_of(scene, C, ex.a_lost_three(C)), status_of(Scene(), B)
     assert cut_off["summary"]["health"] == "no-quorum"
-    assert deciding([cut_off, older]) is older
-    assert deciding([older | {"observation": {}}, cut_off]) is cut_off
+    assert deciding([cut_off, serving]) is serving
+    assert deciding([serving | {"summary": None}, cut_off]) is cut_off
 
 
-def test_the_first_release_gives_the_same_members() -> None:
-    assert member_rows(of_the_first_release(A)) == member_rows(status_of(Scene(), A))
+def test_a_status_without_a_summary_lists_no_members(scene) -> None:
+    assert member_rows(status_of(scene, A) | {"summary": None}) == []

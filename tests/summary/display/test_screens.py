@@ -29,6 +29,7 @@ from agent.host import history_file
 from agent.model.containment import reraise
 from agent.model.hold import Hold
 from agent.model.known import Unknown, UnknownReason
+from agent.summary.display.document import beside_hazards
 from agent.summary.values import AgentState, Summary
 from agent.summary.views import AgentAnswer
 from agent.telemetry.gauges import SUMMARY_GAUGES, Value
@@ -114,11 +115,11 @@ def test_only_check_turns_the_health_into_an_exit_code(scene: Scene) -> None:
         assert codes() == [0, 0, 1, 1]
 
 
-def test_an_older_agent_is_shown_without_a_verdict(capsys: pytest.CaptureFixture[str]) -> None:
+def test_an_agent_without_a_summary_is_shown_without_a_verdict(capsys: pytest.CaptureFixture[str]) -> None:
     with StatusServer("127.0.0.1", 0, replace(EMPTY_SOURCES, status=lambda: ROUND)) as server:
         assert (main(status(server.port)), main(status(server.port, "--check"))) == (0, 1)
     lines = capsys.readouterr().out.splitlines()
-    assert lines[0].startswith("Unknown: the running agent is older")
+    assert lines[0].startswith("Unknown: the agent has no summary")
     assert "           because  all is well" in lines
 
 
@@ -329,6 +330,7 @@ def test_a_healthy_status_reads_as_healthy_and_points_to_a_hazards_fix(scene: Sc
         "Clients are served, and the cluster tolerates the loss of 1 voter.",
     ]
     status["hazards"] = {"found": [{"fact": "a", "consequence": "b", "command": "c"}]}
+    status["summary"] = plain(beside_hazards(scene.summary(), status["hazards"]))
     for shown in (
         str(list(screen(status))),
         page((True, ""), (True, ""), status, paused=True).partition("<details")[0],

@@ -164,10 +164,6 @@ def test_a_join_that_keeps_failing_is_no_wait_even_without_a_cause(scene: Scene)
     joining = ex.membership(ex.voter(A), ex.voter(B), ex.unstarted(C))
     exits(scene, times=2, membership=joining)
     scene.quiet_round(A, membership=joining)
-    assert scene.summary(A).verdict.startswith(f"Degraded: {C} is joining"), "0.4.0 says the same of old damage"
-    scene.passes(60)
-    exits(scene, times=2, membership=joining)
-    scene.quiet_round(A, membership=joining)
     s = scene.summary(A)
     assert s.verdict.startswith(f"Degraded: {C} cannot join: its etcd keeps exiting")
     assert s.advice[0].do == "repair"

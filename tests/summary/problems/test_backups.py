@@ -25,7 +25,8 @@ DENIED = Unknown(UnknownReason.DENIED, ERROR, denial=Denial(role_can_help=False)
 
 def ships(scene: Scene, state: State, trouble: Unknown | None, *, has_worked: bool = True, **seen: object) -> None:
     newest = header(990 if trouble is not None else 1000)  # the members have applied 1000 entries
-    shipping = Shipping(state, newest if has_worked else None, scene.now, trouble)
+    has_lost_access = state is State.DENIED and has_worked
+    shipping = Shipping(state, newest if has_worked else None, scene.now, trouble, has_lost_access=has_lost_access)
     for name in (A, B, C):
         scene.quiet_round(name, shipping=shipping, manifest=ex.manifest(), **seen)
 

@@ -36,14 +36,8 @@ def test_a_new_agent_calls_back_no_instance_before_it_has_asked_ec2():
     assert [step.do for step in problem.advice] == [Do.WAIT]
 
 
-def test_it_names_the_way_out_for_an_agent_that_drops_no_former_member():
+def test_it_names_the_way_out_for_an_agent_that_could_not_drop_a_former_member():
     lost = with_a_stale_report(UNNAMED).seeing(head=ex.record(A, B, C), formed=ex.formed(A, B, C))
     wait, exclusion = first_problem(lost, seen_by_e=lost.seeing(served_manifest=None)).advice
     assert wait.do is Do.WAIT
     assert str(exclusion).startswith("If that does not happen, run `etcd-asg-agent recover --exclude f2`")
-
-
-def test_it_names_the_instances_that_only_such_an_agent_awaits():
-    """Without the location, an agent has no timer to tell of, like one of release 0.5.0."""
-    _, exclusion = first_problem(an_old_loss(), seen_by_e=an_old_loss().seeing(location=ex.TIMEOUT)).advice
-    assert exclusion.command[1:] == ("recover", "--exclude", "i-f1")

@@ -331,5 +331,5 @@ def test_an_older_agent_that_starts_during_a_handover_is_named() -> None:
     scene = scene_with(entry(Phase.SHARED))
     scene.states[C] = AgentState.OLDER
     s = scene.summary()
-    assert f"an older agent runs on {C}" in s.verdict
-    assert s.todo == "Install this version on all instances."
+    assert s.verdict == f"Degraded: the agent on {C} is older than 0.7.0."
+    assert "waiting-handover" in [problem.label for problem in s.problems]

@@ -13,7 +13,6 @@ from agent.model.host.disk import EtcdStopped
 from agent.model.host.tls import CertificateInUse, LocalTls, Port, TlsFileContents
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.observation import OPERATOR, Observation
-from agent.summary.problems.verdict import lacks_notices, with_notices
 from agent.summary.values import AgentState, Health
 from agent.summary.without_agents import AwsState, summary_from_aws
 from agent.summary.wording import impact
@@ -146,17 +145,6 @@ def test_a_command_on_the_instance_needs_no_notice_but_does_not_blame_files_that
     assert EXACT in summary(scene, at=C).verdict
     plays(scene, issued=OURS)
     assert "no usable certificate" not in str(summary(scene, at=C).problems)
-
-
-def test_a_command_completes_the_summary_of_an_agent_that_reads_no_notices() -> None:
-    scene = without_an_agent_on_c()
-    of_an_older = scene.summary(A)
-    assert lacks_notices(of_an_older)
-    completed = with_notices(of_an_older, [OF_C])
-    assert completed.problems[0] == summary(scene, OF_C).problems[0]
-    assert EXACT in completed.verdict
-    assert not lacks_notices(completed)
-    assert with_notices(of_an_older, [replace(OF_C, instance=B)]) == of_an_older
 
 
 def test_without_any_agent_the_running_instances_share_one_problem() -> None:

@@ -67,7 +67,7 @@ def test_a_test_that_did_not_pass_shows_its_reason(result: str, ending: str) -> 
     assert dict(wording.facts(s))["restore test"].text.endswith(ending)
 
 
-def test_a_failure_that_an_older_agent_has_read_points_to_the_history() -> None:
+def test_a_failure_without_a_reason_points_to_the_history() -> None:
     document = msgspec.to_builtins(last_tested(timedelta(minutes=10), "failed").summary())
     del document["backups"]["restore_test"]["snapshot"], document["backups"]["restore_test"]["reason"]
     s = msgspec.convert(document, Summary)

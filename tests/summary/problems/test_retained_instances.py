@@ -79,7 +79,6 @@ def test_without_a_quorum_its_termination_is_only_the_last_resort(either, lifecy
 
 
 def test_a_listing_that_omits_the_groups_policy_still_shows_a_retained_instance(either) -> None:
-    """As that of an older agent does."""
     retains_c(either, RETAINED)
     either.listing = replace(either.listing, groups=(Group("group", 3),))
     assert "retain" in either.summary().todo

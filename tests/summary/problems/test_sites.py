@@ -74,5 +74,5 @@ def test_the_old_site_shows_its_move_without_an_agent() -> None:
     assert overview.of_aws("prod", "", s, state, ex.TIMEOUT).detail == s.problems[0].what
 
 
-def test_an_older_agents_fact_shows_a_move_too() -> None:
+def test_a_record_without_the_sites_name_shows_a_move_too() -> None:
     assert moved_to(Facts(generation=Generation(NOW, 2, cause=MOVED))) == "another site"

@@ -227,9 +227,9 @@ def test_an_agent_that_does_not_run_expires_nothing(whole: Scene) -> None:
     assert lists(whole, MIDDLE, NEW) is not None
 
 
-def test_the_retention_is_unknown_without_members_or_in_the_view_of_an_earlier_release(whole: Scene) -> None:
+def test_the_retention_is_unknown_without_members(whole: Scene) -> None:
     view = whole.agents[A].view()
     member = Target(A, None, whole.agents[A]._roster.members[0], None)
-    told, untold = (AgentAnswer(AgentState.RUNNING, each) for each in (view, replace(view, retention=None)))
+    told = AgentAnswer(AgentState.RUNNING, view)
     assert retention_in_fleet([member], {A: told}) == view.retention
-    assert retention_in_fleet([member], {A: untold}) == retention_in_fleet([], {A: told}) == LEAST_POSSIBLE
+    assert retention_in_fleet([], {A: told}) == LEAST_POSSIBLE

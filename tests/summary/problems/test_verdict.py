@@ -106,7 +106,7 @@ def test_voters_far_behind(scene: Scene) -> None:
     [
         (AgentState.DOWN, "Degraded: the agent on i-c is down."),
         (AgentState.STUCK, "Degraded: the agent on i-c is stuck."),
-        *((each, "Healthy: 3 of 3 voters answer.") for each in (AgentState.UNKNOWN, AgentState.OLDER)),
+        (AgentState.UNKNOWN, "Healthy: 3 of 3 voters answer."),
     ],
 )
 def test_only_an_agent_known_to_fail_degrades(scene: Scene, state: AgentState, verdict: str) -> None:

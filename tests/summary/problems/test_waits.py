@@ -214,10 +214,3 @@ def test_a_terminating_instance_without_an_agent_ends_with_its_hooks_timeout(sce
     scene.listing = ex.fleet(ex.instance(A), ex.instance(B), ex.instance(C, lifecycle="Terminating:Wait"))
     steps = [(each.do, each.seconds) for each in goes_on(scene, 30).advice]
     assert steps == [("wait", 1200), ("repair", None), ("terminate", None)]
-
-
-def test_a_hold_may_be_what_keeps_an_older_agents_member_silent(scene: Scene) -> None:
-    scene.passes(20)
-    scene.aws.put(Hold("an operator", "", NOW))
-    scene.answers[C], scene.states[C] = ex.SILENT, AgentState.OLDER
-    assert "If the hold is no longer needed, run `etcd-asg-agent hold off`" in scene.summary().todo

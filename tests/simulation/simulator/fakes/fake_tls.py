@@ -236,12 +236,12 @@ class SimAgents:
 
     def differing(self, addresses: Sequence[str]) -> frozenset[MemberId]:
         here = self.sim.machines[self.asker]
-        asked = (each for each in self.sim.agents.values() if each.machine.ip in addresses and not each.is_older)
+        asked = (each for each in self.sim.agents.values() if each.machine.ip in addresses)
         return frozenset().union(*(each.memory.cluster.differing for each in asked if each.machine.reaches(here)))
 
     def spaces(self, addresses: Sequence[str]) -> dict[str, Space]:
         here = self.sim.machines[self.asker]
-        asked = (each for each in self.sim.agents.values() if each.machine.ip in addresses and not each.is_older)
+        asked = (each for each in self.sim.agents.values() if each.machine.ip in addresses)
         reached = (each for each in asked if each.machine.reaches(here))
         return {each.machine.ip: Space(each.policy.quota_bytes, each.machine.free_bytes) for each in reached}
 

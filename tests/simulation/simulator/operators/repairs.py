@@ -64,7 +64,7 @@ class Repairs:
         """Return whether the step's condition is true. One that is not listed here never is."""
         sim, condition = self.sim, step.only_if
         if condition.endswith(("beyond repair", "that is impossible")):
-            given_up = (self._is_given_up(name, has_tried_the_others) for name in step.instances)
+            given_up = (self._is_given_up(name) for name in step.instances)
             return bool(step.instances) and all(given_up)
         if condition.startswith("the unmanaged members are stopped for good"):
             return isinstance(sim, MixedSim) and not any(each.exists for each in sim.unmanaged)
@@ -85,17 +85,13 @@ class Repairs:
         newest = max(disks, key=lambda each: each.data.appended.position, default=None)
         return newest and f"/mnt/{newest.id}"
 
-    def _is_given_up(self, name: str, has_tried_the_others: bool) -> bool:
+    def _is_given_up(self, name: str) -> bool:
         """Only an instance with a fault is, and only if a backup exists."""
         machine, newest = self.sim.machines.get(name), max(self.sim.records, default=0)
         if isinstance(self.sim, MixedSim) and machine in self.sim.unmanaged:
             return not machine.exists
         if machine is None or not any(each.generation == newest for each, _ in self.sim.sound_snapshots()):
             return False
-        # No repair of the machine mends damaged data, and an older agent's alert about it cannot reach `status`.
-        # With a current agent, `status` must name the damage.
-        if has_tried_the_others and _is_unfit(machine) and name in self.sim.without_archive:
-            return True
         has_a_fault = _is_faulty(machine) or machine.state is InstanceState.STOPPED
         return has_a_fault and random.Random(f"{name} {machine.launched_at}").random() < self.beyond_repair
 
@@ -174,11 +170,7 @@ class Repairs:
             self.sim.tell(f"the operator removes member {member}")
 
     def provide_status(self) -> None:
-        """End all faults, and upgrade the older agents if that has not been enough."""
-        if not self.lasting():
-            older, self.sim.without_archive = self.sim.without_archive, set()
-            for name in sorted(older & self.sim.agents.keys()):
-                self.sim.kill_agent(name)
+        """End all faults."""
         self.walk.mend_all()
 
 

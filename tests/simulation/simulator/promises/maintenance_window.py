@@ -46,10 +46,10 @@ class TrueWindow:
 
 
 def at_defragmentation(agent: Agent, endpoint: ClientUrl) -> None:
-    """Check a defragmentation that this agent begins. An older agent has no window."""
+    """Check a defragmentation that this agent begins."""
     sim = agent.sim
     machine = sim.at(endpoint)
-    if sim.window is None or agent.is_older or machine is None or machine.data is None:
+    if sim.window is None or machine is None or machine.data is None:
         return
 
     is_full = any(alarm.kind is AlarmKind.NOSPACE for alarm in machine.data.lineage.alarms)
