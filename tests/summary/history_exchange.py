@@ -1,6 +1,6 @@
 """A program that writes and reads the history in all its forms, with the code of its working folder.
 
-It also runs in the checkout of release 0.6.0, so it may use only the names that this release and its tests have.
+It also runs in the checkout of the last release, so it may use only the names that this release and its tests have.
 """
 
 import json
@@ -45,7 +45,7 @@ def write():
         scene.summary(A)
 
     lost = ex.a_lost_three(A)
-    evidence = judge_loss(*vars(lost).values()).evidence  # the release has another name for the first field
+    evidence = judge_loss(lost.observed, lost.memory, lost.policy).evidence
     record = replace(ex.next_record(ex.manifest()), cause=Cause("quorum-lost", evidence))
     return {**stored_by(scene, A), "record": record.to_json()}
 
@@ -75,8 +75,7 @@ def read():
     batch = Batch.from_json(BatchName.in_key(given["upload"]["key"]), given["upload"]["body"])
 
     record = GenerationRecord.from_json(given["record"])
-    further_sources = ([], []) if hasattr(timeline, "of_last_backup") else ()
-    *_, loss = timeline.of_loss(record, *further_sources)
+    *_, loss = timeline.of_loss(record, [], [])
     return {
         "file": [change.text for change in in_file if change.subject != "generation"],
         "upload": [change.text for change in merging.of_agents([], [batch])],

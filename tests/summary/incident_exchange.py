@@ -1,6 +1,6 @@
 """A program that writes and reads the views and the status of several incidents, with the code of its working folder.
 
-It also runs in the checkouts of releases from 0.5.0 on, so it may use only the names that they and their tests have.
+It also runs in the checkout of the last release, so it may use only the names that this release and its tests have.
 """
 
 import json
@@ -9,6 +9,7 @@ from dataclasses import replace
 
 import msgspec
 
+from agent import __version__
 from agent.cli.status.screen import screen
 from agent.decide.upkeep.maintenance import HINT
 from agent.model.aws.fleet import InstanceState, TerminatingHook
@@ -57,15 +58,9 @@ def failed_restore_test(scene):
 
 def denied_backups(scene):
     denied = Unknown(UnknownReason.DENIED, f"s3:PutObject was denied: {'a long text ' * 20}")
-    shipping = Shipping(ShippingState.DENIED, header(990), scene.now, denied)
-
-    # A release calls this a problem only once two summaries that are a minute apart have shown it.
-    for seconds in (0, 70):
-        scene.passes(seconds)
-        for name in (A, B, C):
-            scene.quiet_round(name, shipping=shipping, manifest=ex.manifest())
-        for name in (A, B):
-            scene.summary(name)
+    shipping = Shipping(ShippingState.DENIED, header(990), scene.now, denied, has_lost_access=True)
+    for name in (A, B, C):
+        scene.quiet_round(name, shipping=shipping, manifest=ex.manifest())
 
 
 INCIDENTS = (stopped_member, disk_about_to_end, no_quorum, full_database, failed_restore_test, denied_backups)
@@ -96,11 +91,15 @@ def understood(incident, served):
 
     summary = scene.agents[B].refresh(replace(own_witnesses, agent=ask), watched=True)
     assert scene.exceptions == []
-    return {"screen": [line.text for line in screen({"summary": served["summary"]})], "summary": plain(summary)}
+    return {
+        "screen": [line.text for line in screen({"summary": served["summary"]})],
+        "summary": plain(summary),
+        "own verdict": scene_of(incident).summary(B).verdict,  # with the view of an A that runs this code
+    }
 
 
 def write():
-    return {incident.__name__: written(incident) for incident in INCIDENTS}
+    return {"version": __version__} | {incident.__name__: written(incident) for incident in INCIDENTS}
 
 
 def read():

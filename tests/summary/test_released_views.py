@@ -1,4 +1,4 @@
-"""During an incident, the agents, `status` and `history` of a release and of this checkout understand each other."""
+"""During an incident, the agents, `status` and `history` of the last release and this checkout work together."""
 
 import json
 import os
@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.kit.releases import CHECKOUT, RELEASES
+from tests.kit.releases import CHECKOUT, LAST_RELEASE
 
 pytestmark = pytest.mark.tier("push")  # they need git and its history
 
@@ -16,10 +16,10 @@ PROGRAM = Path(__file__).with_name("incident_exchange.py")
 HISTORY = Path(__file__).with_name("history_exchange.py")
 
 
-@pytest.fixture(scope="module", params=["0.5.0", "0.6.0"])
-def released(request, tmp_path_factory):
+@pytest.fixture(scope="module")
+def released(tmp_path_factory):
     folder = tmp_path_factory.mktemp("released")
-    next(release for release in RELEASES if release.name == request.param).check_out(folder)
+    LAST_RELEASE.check_out(folder)
     return folder
 
 
@@ -35,7 +35,8 @@ def run(folder, job, given=None, program=PROGRAM):
 def test_each_reads_the_others_view_and_status(released, reader_is_released):
     reader, writer = (released, CHECKOUT) if reader_is_released else (CHECKOUT, released)
     served = run(writer, "write")
-    assert ("retried" in served["no_quorum"]["view"]) == reader_is_released, "each runs its own code"
+    version = served.pop("version")
+    assert (version == LAST_RELEASE.name) == (writer == released), "each runs its own code"
 
     for incident, understood in run(reader, "read", served).items():
         original = served[incident]["summary"]
@@ -43,6 +44,7 @@ def test_each_reads_the_others_view_and_status(released, reader_is_released):
         assert understood["screen"][0] == original["verdict"], incident
         assert understood["summary"]["health"] == original["health"], incident
         assert understood["summary"]["members"][0]["agent"] == "running", incident
+        assert understood["summary"]["verdict"] == understood["own verdict"], incident
         for step in original["advice"]:
             if "record-lifecycle-action-heartbeat" in step["command"]:
                 assert " ".join(step["command"]) in str(understood["screen"]), incident
@@ -58,11 +60,10 @@ def test_no_value_or_required_field_differs(released):
 
 
 @pytest.mark.parametrize("writer_is_released", [True, False])
-def test_each_passes_on_and_reads_the_others_history(tmp_path, writer_is_released):
-    next(release for release in RELEASES if release.name == "0.6.0").check_out(tmp_path)
-    writer, other = (tmp_path, CHECKOUT) if writer_is_released else (CHECKOUT, tmp_path)
+def test_each_passes_on_and_reads_the_others_history(released, writer_is_released):
+    writer, other = (released, CHECKOUT) if writer_is_released else (CHECKOUT, released)
     problem = [f"problem {turn}: etcd has found corrupt data" for turn in ("began", "ended")]
-    story = ["i-c fell silent"] if writer_is_released else [*problem, "i-c fell silent"]
+    story = [*problem, "i-c fell silent"]
 
     written = run(writer, "write", program=HISTORY)
     passed_on = run(other, "pass-on", written, HISTORY)
@@ -70,5 +71,4 @@ def test_each_passes_on_and_reads_the_others_history(tmp_path, writer_is_release
         read = run(reader, "read", stored, HISTORY)
         assert read["file"] == story
         assert read["upload"] == story
-        lost = "i-b, i-c were terminated; " if reader == CHECKOUT else ""
-        assert read["loss"].endswith(f"had lost its quorum; {lost}members' data was left on i-a")
+        assert read["loss"].endswith("had lost its quorum; i-b, i-c were terminated; members' data was left on i-a")
