@@ -32,7 +32,7 @@ from agent.system.terminal import escaping
 DESCRIPTION = """\
 Forms, repairs and backs up an etcd cluster on AWS Auto Scaling groups.
 Run a command on an instance, or anywhere with AWS credentials and
---cluster NAME."""
+--cluster NAME. Each has --help and --json."""
 
 EPILOG = """\
 To try it without an AWS account, run `etcd-asg-agent lab demo`."""
@@ -230,7 +230,7 @@ def parser_for(chosen: Collection[str]) -> argparse.ArgumentParser:
         title="commands",
         description=_commands_by_task(),
         metavar="COMMAND",
-        help="one of these; each has --help and --json",
+        help="one of these",
         required=True,
     )
     for name, text, module in COMMANDS:
