@@ -32,7 +32,7 @@ UNKNOWN_ISSUER = (
 left out, because it is no sign of different CAs."""
 
 REJECTED = ("TLSV1_ALERT_UNKNOWN_CA", "SSLV3_ALERT_BAD_CERTIFICATE")
-"""The alerts with which Go rejects a client's certificate. Older releases send only the second."""
+"""The alerts with which Go rejects a client's certificate. Older releases of Go send only the second."""
 
 OWN_AUTHORITY = re.compile(rb" etcd clients (\d{6}) [0-9a-f]{8}")
 """The end of the name that `agent.tls.authorities` gives to a CA, with its number."""

@@ -175,7 +175,7 @@ def found(seen: AwsSettings) -> tuple[HazardFinding, ...]:
 def needs_an_administrator(command: str) -> bool:
     """Return whether this fix takes more rights than `iam-policy --for operator` gives.
 
-    It reads the command's text, because the command may come from the status of an agent of any release.
+    It reads the command's text, because the command may come from the JSON of an agent's status.
     """
     allowed_to_operators = {"cancel-instance-refresh", "terminate-instance-in-auto-scaling-group"}
     return allowed_to_operators.isdisjoint(command.split())
