@@ -51,7 +51,7 @@ from agent.lab.aws import account, foundation
 from agent.lab.aws.autoscaling import api as autoscaling_api
 from agent.lab.aws.autoscaling import attached_targets, hazards, lifecycle
 from agent.lab.aws.calls import USER, Call
-from agent.lab.aws.ec2 import images, launch_volumes
+from agent.lab.aws.ec2 import images, instance_ids, launch_volumes
 from agent.lab.aws.ec2.ebs import Ebs
 from agent.lab.aws.ec2.power import StateTransitions
 from agent.lab.aws.ec2.volume_folders import VolumeFolders
@@ -94,6 +94,7 @@ class Cloud:
         archives.install(lambda: self.pace if "slow-restores" in refusals.read(self.spec.refusals) else None)
         object_lock.install()
         images.install()
+        instance_ids.install(spec.first_ids)
         enforcement.install()
 
         self.spec = spec

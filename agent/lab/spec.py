@@ -94,6 +94,8 @@ class LabSpec:
     """The parameters of a lab. `settings` overrides the agent's configuration, by section."""
 
     instances: int = 3
+    first_ids: tuple[str, ...] = ()
+    """The IDs of the first instances, for disks that another lab has written. Later instances get random ones."""
     asgs: int = 1
     region: str = REGION
     cluster: str = "lab"
@@ -159,6 +161,7 @@ class LabSpec:
         raw = json.loads(text)
         raw["pace"] = Pace(**raw["pace"])
         raw["agent_command"] = tuple(raw["agent_command"])
+        raw["first_ids"] = tuple(raw["first_ids"])
         raw["refusals"] = tuple(raw["refusals"])
         raw["page"] = raw.get("page") and tuple(raw["page"])
         return cls(**raw)
