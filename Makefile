@@ -264,6 +264,10 @@ TAG :=
 release: ## wheel, sdist, packages, SBOMs and SHA256SUMS, into dist/release (PACKAGES as above; TAG=vX.Y.Z checks version and changelog)
 	@packer/package/release $(if $(TAG),--tag "$$TAG") $(PACKAGES)
 
+.PHONY: stored-data
+stored-data: etcd setup ## run a release in the lab, and save what it stores as the tests' fixtures (RELEASE=X.Y.Z; needs root)
+	@$(BIN)/python -m tests.stored_data --jobs $(JOBS) $(RELEASE)
+
 # Each Debian has a folder. Its tree holds what is on any instance; the tests copy it. Only they run without a network.
 DELIVERY := .cache/delivery
 DELIVERY_ARCH = $(shell dpkg --print-architecture)
