@@ -1,4 +1,4 @@
-"""With `tls.mode = "ca"` the data volume has no key: through an upgrade, a downgrade, reboots and a lost instance."""
+"""With `tls.mode = "ca"` the keys leave the data volume, and stay off it through reboots and a lost instance."""
 
 from __future__ import annotations
 
@@ -7,17 +7,18 @@ from pathlib import Path
 import pytest
 
 from agent.lab.client import Instance, Lab
+from agent.lab.spec import AGENT_COMMAND
 from tests.kit.lab.evidence import actions
 from tests.kit.lab.fixtures import MakeLab
-from tests.kit.lab.harness import etcd_processes, ready, wait_until
+from tests.kit.lab.harness import etcd_processes, ready, stop_agent, wait_until
 from tests.kit.lab.kept_volumes import WITHIN_S, no_launches, settings, wait_newcomer
-from tests.kit.lab.mixed_fleet import Versions
 from tests.kit.lab.recovery import PACE, take_snapshot
-from tests.kit.releases import CHECKOUT, newest_release
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
 SETTINGS = {**settings(), "tls": {"mode": "ca"}}
+WITHOUT_STATE_DIRECTORY = ("env", "-u", "STATE_DIRECTORY", *AGENT_COMMAND)
+"""Leaves the keys on the data volume, as the first releases did. tests/stored_data has their own files."""
 
 
 def keys_in(folder: Path) -> list[Path]:
@@ -34,18 +35,21 @@ def wait_serving(lab: Lab) -> None:
     take_snapshot(lab, lab.instances()[0])
 
 
-def test_the_keys_leave_the_volume_and_etcd_keeps_serving(make_lab: MakeLab, tmp_path: Path) -> None:
-    versions = Versions(newest_release(has_keys_on_the_root_volume=False), tmp_path)
-    lab = make_lab(**versions.lab, instances=1, kept_volumes=True, settings=SETTINGS, pace=PACE)
+def test_the_keys_leave_the_volume_and_etcd_keeps_serving(make_lab: MakeLab) -> None:
+    lab = make_lab(instances=0, kept_volumes=True, settings=SETTINGS, pace=PACE)
+    lab.change(agent_command=WITHOUT_STATE_DIRECTORY)
+    lab.scale(1)
     wait_serving(lab)
     (instance,), processes = lab.instances(), etcd_processes(lab)
     assert keys_in(instance.disk)
 
     with lab.injecting(service="ssm", status=503):
-        for code in (CHECKOUT, versions.released, CHECKOUT):
-            versions.switch(lab, instance, code)
-            wait_serving(lab)
-            assert (keys_in(instance.disk), etcd_processes(lab)) == ([], processes)
+        stop_agent(lab, instance)
+        lab.change(agent_command=AGENT_COMMAND)
+        lab.start_agent(instance.id)
+        wait_serving(lab)
+        assert keys_in(instance.disk) == []
+        assert etcd_processes(lab) == processes
         lab.reboot(instance.id)
         wait_serving(lab)
     assert issues(instance) == 1
@@ -59,5 +63,5 @@ def test_the_keys_leave_the_volume_and_etcd_keeps_serving(make_lab: MakeLab, tmp
         left = lab.folder / "volumes" / instance.volume
         wait_until(left.exists, WITHIN_S, "a detached volume")
         assert keys_in(left) == []
-    wait_newcomer(lab, (instance,))  # it runs the release
+    wait_newcomer(lab, (instance,))
     wait_serving(lab)

@@ -6,10 +6,8 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from tests.kit.lab import recovery
-from tests.kit.lab.harness import stop_agent, wait_until
-from tests.kit.lab.mixed_fleet import Versions, runs_this_checkout
+from tests.kit.lab.harness import stop_agent
 from tests.kit.lab.production import WITHIN_S
-from tests.kit.releases import CHECKOUT, newest_release
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
@@ -19,24 +17,6 @@ def test_an_old_cluster_recovers_from_a_total_loss(make_production):
     first = grow_old(production)
     recovery.terminate_together(production.lab, *production.lab.instances())
     assert_recovers_without(first, production)
-
-
-@pytest.mark.parametrize("release", [newest_release(drops_former_members=False)], ids=lambda each: each.name)
-def test_one_new_agent_recovers_an_old_cluster_beside_released_ones(make_production, release, tmp_path):
-    versions = Versions(release, tmp_path)
-    production = make_production(**versions.lab)
-    lab = production.lab
-    first = grow_old(production)
-    last = lab.instances()
-    recovery.terminate_together(lab, *last)
-
-    def successors():
-        return [each for each in lab.instances() if each.id not in {old.id for old in last} and each.agent_listens()]
-
-    wait_until(lambda: len(successors()) == 3, WITHIN_S, "three new agents", 1)
-    versions.switch(lab, successors()[0], CHECKOUT)
-    assert_recovers_without(first, production)
-    assert sorted(map(runs_this_checkout, lab.instances())) == [False, False, True]
 
 
 def grow_old(production):

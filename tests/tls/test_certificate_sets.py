@@ -9,7 +9,10 @@ import pytest
 
 from agent.model.faults import Refused
 from agent.tls.certificate_sets import CertificateSets, current_set, state_directory
+from agent.tls.certificates import read_issued
 from tests.kit.aws.moto_server import Gateway
+from tests.kit.releases import RELEASES, Release
+from tests.stored_data.fixture_files import unpack
 from tests.tls.instance import FIRST, Instance
 
 A, B, C = (f"20270101T000000Z-{each}" for each in "abc")
@@ -50,7 +53,7 @@ def test_the_volume_has_only_a_link_and_two_sets_are_kept(root: Path, state: Pat
     assert (names_in(root / "tls"), names_in(state)) == (["current"], [B, C])
 
 
-def test_an_older_agents_set_moves_and_its_keys_are_overwritten(root: Path, state: Path, tmp_path: Path) -> None:
+def test_a_set_on_the_volume_moves_and_its_keys_are_overwritten(root: Path, state: Path, tmp_path: Path) -> None:
     put(CertificateSets(root), A, B)
     for name in (A, B):  # another name for the same blocks
         (tmp_path / name).hardlink_to(root / "tls" / name / "agent.key")
@@ -110,3 +113,17 @@ def test_on_another_root_volume_there_are_no_certificates(gateway: Gateway, root
     assert client.issued() is None
     client.issue(FIRST)
     assert client.issued() is not None
+
+
+@pytest.mark.parametrize("release", RELEASES[:2], ids=lambda release: release.name)
+def test_the_set_that_a_release_left_on_the_volume_moves(release: Release, state: Path, tmp_path: Path) -> None:
+    root = unpack(release, "secured", tmp_path / "fixture") / "site" / "disk"
+    files, issued = in_use(root), read_issued(root)
+    assert issued is not None
+    assert list(root.glob("tls/*/agent.key"))
+
+    CertificateSets(root, state).move_off_the_volume()
+    assert names_in(root / "tls") == ["current"]
+    assert current_set(root).resolve().parent == state
+    assert in_use(root) == files
+    assert read_issued(root) == issued
