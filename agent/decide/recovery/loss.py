@@ -185,8 +185,7 @@ class Lost:
     evidence: Mapping[str, Any]  # only to be stored in the next record
     excluded: Collection[InstanceId] = ()  # what an operator's exclusions name, and any `supposed_gone`
     forgotten: frozenset[InstanceId] = frozenset()
-    """The instances that neither EC2 nor a group remembers. `status` gets them, because an agent of an older release
-    may still wait for them although this proof does not."""
+    """The instances that neither EC2 nor a group remembers. `status` tells no operator to bring them back."""
 
 
 def judge_loss(
