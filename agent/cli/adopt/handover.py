@@ -32,7 +32,7 @@ from agent.cli.shared.recording import changed
 from agent.cli.shared.settings_arguments import add_settings_arguments
 from agent.cli.shared.whoami import whoami
 from agent.decide.shared.unmanaged import unmanaged_urls
-from agent.model.aws.fleet import Instance
+from agent.model.aws.fleet import Fleet, Instance
 from agent.model.bucket.handover import Direction, applying_to
 from agent.model.bucket.snapshot import Origin
 from agent.model.etcd.cluster import Member, quorum_of
@@ -147,9 +147,9 @@ def handover_clients(clients: Wiring) -> HandoverClients:
 # ---- the outline and the confirmation --------------------------------------------------------------------------------
 
 
-def _refuse_older_agents(wiring: Wiring) -> None:
+def _refuse_older_agents(wiring: Wiring, fleet: Fleet) -> None:
     """Raise Refused if an agent of the fleet is too old for this command."""
-    states = agent_states(wiring.settings, wiring.cloud.fleet(frozenset(), desired_capacity_too=False))
+    states = agent_states(wiring.settings, fleet)
     if older := [name for name, state in states.items() if state is AgentState.OLDER]:
         raise Refused(f"nothing was changed: {upgrade_first(older)}")
 
@@ -167,11 +167,13 @@ def go_on(
     `endpoints` are the URLs that were given to `adopt`, which are asked besides those of the known members.
     Only `release` passes `how_to_start`, because only its learners are started by the operator.
     """
-    # `--back` is allowed beside an older agent, so that a handover that has begun can always be undone.
-    if not args.back:
-        _refuse_older_agents(wiring)
-
     facts = read_facts(clients, endpoints)
+
+    # `--back` is allowed beside an older agent, so that a handover that has begun can always be undone. Without a
+    # listing no agent can be asked. That must not end the command: its steps wait for EC2 themselves.
+    if not args.back and isinstance(facts.fleet, Fleet):
+        _refuse_older_agents(wiring, facts.fleet)
+
     steps = outline(facts, request)
     if args.json:
         console.result({"steps": steps})
