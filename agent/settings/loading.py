@@ -321,7 +321,10 @@ class Loader:
             # Text that was pasted from a web page may have typographic quotes or spaces, which look right.
             retype = pasted.lookalikes(raw) if isinstance(raw, str) else ""
             expected = "; ".join(filter(None, (str(error), retype)))
-            self.problems.append(Problem(declared.key, source, _short_repr(raw), expected))
+            # etcdctl takes a user as NAME:PASSWORD, and operators type that from habit.
+            has_password = declared.key == "auth.user" and ":" in str(raw)
+            got = "a name with a password" if has_password else _short_repr(raw)
+            self.problems.append(Problem(declared.key, source, got, expected))
             self.failed_keys.add(declared.key)
 
     def _unknown(self, key: str, source: str, expected: str) -> None:

@@ -244,6 +244,12 @@ def test_the_value_of_an_unknown_setting_is_not_shown(problems_of: Problems) -> 
     assert "hunter2" not in str(found)
 
 
+def test_a_password_behind_the_users_name_is_not_shown(problems_of: Problems) -> None:
+    found = problems_of(b"", flags={"auth.user": "root:hunter2"})
+    assert "auth.user" in {each.key for each in found}
+    assert "hunter2" not in str(found)
+
+
 UNREADABLE = [
     (b"[cluster\nname = 1", "line 1"),
     (b'[cluster]\nname = "prod"\nname = "prod2"\n', "line 3"),
