@@ -230,7 +230,7 @@ def parser_for(chosen: Collection[str]) -> argparse.ArgumentParser:
         title="commands",
         description=_commands_by_task(),
         metavar="COMMAND",
-        help="one of these",
+        help="one of the commands above",
         required=True,
     )
     for name, text, module in COMMANDS:

@@ -165,7 +165,7 @@ def test_the_bare_command_prints_the_help_and_fails(typed: Typed) -> None:
         ("help", "--help"),
         ("version", "--version"),
         ("stauts", "status"),
-        ("member list", "members"),
+        ("membres", "members"),
         ("snapshot lsit", "list"),
         ("hold of", "off"),
     ],
@@ -184,6 +184,7 @@ def test_a_typo_gets_a_suggestion(words: str, meant: str, typed: Typed) -> None:
         ("snapshot restore b.db", "recover --from"),
         ("endpoint health", "etcd-asg-agent etcdctl"),
         ("backup", "snapshot take"),
+        ("member remove 1a2b", "replace INSTANCE"),
         ("failover", "switchover"),
         ("Pause", "hold on --why TEXT"),
         ("list", "clusters"),
@@ -205,6 +206,10 @@ def test_an_unknown_argument_gets_the_usage_of_its_command(typed: Typed) -> None
     assert done.code == 2
     assert "[--cluster NAME]" in done.err
     assert done.err.endswith("etcd-asg-agent status: error: unrecognized arguments: prod\n")
+
+
+def test_a_mistyped_option_gets_a_suggestion(typed: Typed) -> None:
+    assert typed("recover", "--form", "latest").err.endswith("arguments: --form latest. Did you mean '--from'?\n")
 
 
 def test_an_argument_cannot_forge_a_line_of_the_error(typed: Typed) -> None:

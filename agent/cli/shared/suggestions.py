@@ -25,6 +25,7 @@ OTHER_WORDS = {
     "pause": "`hold on --why TEXT` pauses changes to the cluster",
     "resume": "`hold off` releases a hold",
     **dict.fromkeys(("list", "ls"), "`clusters`, `members`, `snapshot list` and `volumes list` list things"),
+    "member": "`members` lists the members, and `replace INSTANCE` retires one. The agents add and remove them",
     **dict.fromkeys(("nodes", "instances"), "`members` lists the members with their instances"),
     **dict.fromkeys(("health", "cluster-health"), "`status --check` gives the health as its exit code"),
     **dict.fromkeys(
@@ -104,7 +105,9 @@ class SuggestingParser(argparse.ArgumentParser):
 
         # argparse would leave this error to the main parser, whose usage does not show the command's options.
         if unknown:
-            self.error(f"unrecognized arguments: {' '.join(unknown)}")
+            option = next((word.partition("=")[0] for word in unknown if word.startswith("--")), None)
+            suggestion = "" if option is None else did_you_mean(option, self._option_string_actions)
+            self.error(f"unrecognized arguments: {' '.join(unknown)}{suggestion and f'.{suggestion}'}")
 
         if passed_on is not None:
             parsed.passed_on = passed_on
