@@ -9,6 +9,7 @@ from tests.kit.releases import LAST_RELEASE, RELEASES
 CHECKED = ("agent/**/*.py", "docs/**/*.md", "docs/*.yaml", "docs/*.json", "*.md", "contributing/*.md")
 ON_UPGRADES = {"CHANGELOG.md", "docs/tasks/upgrade.md"}
 READERS_OF_STORED_DATA = {
+    "agent/decide/membership/initial_slot.py",
     "agent/model/bucket/client_record.py",
     "agent/model/bucket/stored_hold.py",
     "agent/tls/certificate_sets.py",

@@ -140,7 +140,6 @@ class Turns:
 
     def _ask(self, target: plan.Target, view: AgentView, *, leads: bool) -> str:
         """Ask the agent for the restart, unless the cluster cannot spare the member now. Return what is awaited."""
-
         # An obstacle needs an operator, so give up. The reasons below may pass by themselves, so wait for those.
         if view.restart.obstacle:
             raise _GiveUp(plan.would_stay_down(target.instance, view.restart.obstacle))

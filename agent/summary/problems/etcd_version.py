@@ -1,6 +1,6 @@
 """Finds the members whose etcd is of a newer line than this agent supports.
 
-The agents let no such line in, but an agent of a later release may have done so. The cluster serves, so it is not
+The agents let no such line in, but an agent of another release may have done so. The cluster serves, so it is not
 degraded.
 """
 

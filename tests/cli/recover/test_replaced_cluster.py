@@ -95,7 +95,7 @@ DOWN_OR_OLDER = pytest.mark.parametrize(
 def test_a_majority_of_agents_that_are_down_or_older_refuses_the_plan(state: AgentState, said: str) -> None:
     refusal = plan_recovery(asked(state, B, C), Source.of_point(POINT), (), None)
     assert isinstance(refusal, Refusal)
-    assert f"may not stop the old cluster: on {B}, {C}, {said}" in refusal.why
+    assert f"might not stop the old cluster: on {B}, {C}, {said}" in refusal.why
 
 
 @DOWN_OR_OLDER

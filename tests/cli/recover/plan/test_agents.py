@@ -44,7 +44,7 @@ def warnings(report: RecoveryReport) -> str:
 @pytest.mark.parametrize("source", [AT, Source.of_snapshot(cluster.manifest()), EMPTY])
 def test_a_corrupt_cluster_is_refused_if_most_agents_do_not_run(source: Source) -> None:
     why = refusal(with_agents(FOLLOWS, DOWN, DOWN, errors=ALARM), source)
-    assert why.startswith(f"nothing was changed, because the agents may not stop the old cluster: on {B}, {C}, ")
+    assert why.startswith(f"nothing was changed, because the agents might not stop the old cluster: on {B}, {C}, ")
 
 
 @pytest.mark.parametrize("others", [FOLLOWS, SILENT], ids=["they follow", "they cannot be asked"])
@@ -73,9 +73,9 @@ def test_another_cluster_id_counts_only_if_a_later_generation_has_lost_its_recor
 
 
 def test_a_generation_that_could_not_start_is_refused() -> None:
-    assert "may not start the next generation" in refusal(with_agents(DOWN, CANNOT_START, FOLLOWS))
-    assert "may not start the next" in refusal(with_agents(FOLLOWS, FOLLOWS, FOLLOWS, version="3.5.2"))
-    assert "may not start the next" in refusal(with_agents(SILENT, SILENT, SILENT, version="3.5.2"))
+    assert "might not start the next generation" in refusal(with_agents(DOWN, CANNOT_START, FOLLOWS))
+    assert "might not start the next" in refusal(with_agents(FOLLOWS, FOLLOWS, FOLLOWS, version="3.5.2"))
+    assert "might not start the next" in refusal(with_agents(SILENT, SILENT, SILENT, version="3.5.2"))
 
 
 def test_a_cluster_without_a_leader_is_never_refused_for_its_agents() -> None:
