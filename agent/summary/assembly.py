@@ -121,7 +121,7 @@ def _waiting_defragmentation(evidence: Evidence, leader: KnownMember | None) -> 
         return None
 
     # The window opens by the leader's clock, which may be wrong.
-    due_at = view.defragmentation.due_at - evidence.agents[view.instance].clock_ahead
+    due_at = evidence.on_own_clock(view, view.defragmentation.due_at)
     return replace(view.defragmentation, due_at=due_at)
 
 
@@ -150,7 +150,7 @@ def _health_in_doubt(evidence: Evidence, voters: Sequence[Row], since: datetime)
     there is evidence of that, UNKNOWN if too little could be asked, and otherwise NO_QUORUM.
     """
     # An agent has reached a quorum in a round that began after `since`. An earlier round proves nothing.
-    if any(view.quorum and view.at >= since + NEWER_BY for view in evidence.views):
+    if any(view.quorum and evidence.on_own_clock(view, view.at) >= since + NEWER_BY for view in evidence.views):
         return Health.DEGRADED
     # An expired certificate keeps an agent from asking its etcd. If that agent still finds that its etcd has a leader,
     # it says so in the state of its TLS.
@@ -193,7 +193,12 @@ def _row(evidence: Evidence, target: Target, leader: KnownMember | None, before:
 
     # What the agents' rounds have found: that the member is stalled, or that its data differs. If several agents report
     # a stall, the earliest time counts.
-    stalled = (at for view in evidence.recent_views for member_id, at in view.stalled_since if member_id == row.member)
+    stalled = (
+        evidence.on_own_clock(view, at)
+        for view in evidence.recent_views
+        for member_id, at in view.stalled_since
+        if member_id == row.member
+    )
     row = with_difference(replace(row, stalled_since=min(stalled, default=None)), evidence)
 
     # What the member has just answered.
@@ -254,12 +259,17 @@ def _with_status(row: Row, status: MemberStatus, leader: MemberStatus | Unknown)
 def _silent_since(member: str, evidence: Evidence, before: Summary | None) -> datetime:
     """Return the earliest time at which any agent found the member silent, without an answer since."""
     # Collect the starts of a silence from the agents' views, and from this instance's previous summary.
-    silences = [at for view in evidence.views for member_id, at in view.silent_since if member_id == member]
+    silences = [
+        evidence.on_own_clock(view, at)
+        for view in evidence.views
+        for member_id, at in view.silent_since
+        if member_id == member
+    ]
     earlier_rows = before.members if before else ()
     silences += [row.silent_since for row in earlier_rows if row.member == member and row.silent_since]
 
     # An agent may have missed an answer that another agent got. A silence from before that answer has ended.
-    answers = (*evidence.answered_at, *(answer for view in evidence.views for answer in view.answered_at))
+    answers = evidence.last_answers
     last_answer = max((at for member_id, at in answers if member_id == member and at <= evidence.now), default=None)
     unbroken = [at for at in silences if last_answer is None or at >= last_answer]
     return min([*unbroken, evidence.now])

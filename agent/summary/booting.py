@@ -44,8 +44,7 @@ def _after_start(machine: Machine, row: Row, evidence: Evidence) -> datetime | N
         return None
 
     # A member may fail minutes after its launch. Its answer in between shows that it has booted.
-    answers = (*evidence.answered_at, *(answer for view in evidence.views for answer in view.answered_at))
-    has_answered = any(member == row.member and at > machine.launched_at for member, at in answers)
+    has_answered = any(member == row.member and at > machine.launched_at for member, at in evidence.last_answers)
 
     # So does a kept volume's entry in the ledger, which the agent has written. A member's may be from before a stop.
     entries = evidence.facts.volumes.used if evidence.facts.volumes else ()

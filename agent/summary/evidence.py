@@ -141,7 +141,17 @@ class Evidence:
         return [view for view in self.views if self._is_recent(view)]
 
     def _is_recent(self, view: AgentView) -> bool:
-        return self.now - view.at <= RECENT
+        return self.now - self.on_own_clock(view, view.at) <= RECENT
+
+    def on_own_clock(self, view: AgentView, at: datetime) -> datetime:
+        """Convert a time from this view to this agent's clock. Only then can it be compared with any other time."""
+        return at - self.agents[view.instance].clock_ahead
+
+    @property
+    def last_answers(self) -> list[tuple[str, datetime]]:
+        """When members last answered this agent or another one, as pairs (member ID, time on this agent's clock)."""
+        shared = ((member, self.on_own_clock(view, at)) for view in self.views for member, at in view.answered_at)
+        return [*self.answered_at, *shared]
 
 
 def targets(roster: Roster, facts: Facts, also: str | None = None) -> list[Target]:

@@ -274,3 +274,10 @@ def test_a_bug_in_one_read_does_not_freeze_the_summary(scene: Scene) -> None:
     scene.loses(C)
     assert scene.summary(watched=False).health is Health.DEGRADED
     assert scene.exceptions == [bug] * 6
+
+
+def test_an_agent_whose_clock_is_behind_makes_no_silence_look_longer(scene: Scene) -> None:
+    scene.clocks[A] = timedelta(seconds=-20)
+    scene.loses(C)
+    scene.quiet_round(A, answers=ex.answers(A, B, silent=(C,)))
+    assert [row.silent_since for row in scene.summary(B).members] == [None, None, scene.now]

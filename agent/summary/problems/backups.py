@@ -83,7 +83,8 @@ def of_snapshots(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     # The snapshot of an idle cluster may be of any age. It is overdue only if writes have long been waiting for one.
     limit = max(SNAPSHOT_OLD_AFTER, 3 * evidence.policy.snapshot_interval)
     unsaved_for_long = any(
-        view.unsaved_since is not None and summary.at - view.unsaved_since > limit for view in evidence.views
+        view.unsaved_since is not None and summary.at - evidence.on_own_clock(view, view.unsaved_since) > limit
+        for view in evidence.views
     )
     is_old = snapshots.read_at - snapshots.newest.stored_at > limit
     if summary.backups.unsaved_revisions and unsaved_for_long and is_old:

@@ -25,8 +25,12 @@ def with_difference(row: Row, evidence: Evidence) -> Row:
     # data can spread to members that join, and so gain the majority. An agent that restarts then has forgotten its
     # findings, compares afresh, and blames the member that is right. So only the agent with the oldest finding counts.
     # An outdated view does not count: its agent may hang, and would never withdraw its finding.
-    by_agent = (view.differing for view in evidence.recent_views if view.differing)
-    oldest = min(by_agent, key=lambda findings: min(finding.since for finding in findings), default=())
+    by_agent = (
+        [replace(finding, since=evidence.on_own_clock(view, finding.since)) for finding in view.differing]
+        for view in evidence.recent_views
+        if view.differing
+    )
+    oldest = min(by_agent, key=lambda findings: min(finding.since for finding in findings), default=[])
     finding = next((finding for finding in oldest if finding.member == row.member), None)
     # The offset is the number of revisions by which the member is above the majority, or below it if negative.
     return row if finding is None else replace(row, differs_since=finding.since, differs_by=finding.offset)

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
+
+import pytest
+
 from agent.model.hold import Hold
 from agent.summary import steps
 from agent.summary.values import Health
@@ -59,13 +63,24 @@ def test_the_finding_of_an_agent_that_hangs_or_no_longer_compares_names_no_membe
     assert all(each.differs_since is None for each in scene.summary(B).members)
 
 
+@pytest.mark.parametrize("ahead", [-3600, 3600])
+def test_the_finding_of_an_agent_with_a_wrong_clock_counts_while_it_is_recent(scene, ahead):
+    scene.clocks[A] = timedelta(seconds=ahead)
+    differs(scene, C)
+    assert [row.differs_since for row in scene.summary(B).members] == [None, None, scene.now]
+    scene.passes(31)
+    assert all(row.differs_since is None for row in scene.summary(B).members)
+
+
 def test_its_agent_does_not_say_whether_the_snapshot_is_current():
     (gauge,) = (each for each in ROUND_GAUGES if each.name == "snapshot_behind_since_timestamp_seconds")
     example = differing(ex.a_healthy_three(C), C)
     assert gauge.value(example.observed, example.memory) is None
 
 
-def test_an_agent_with_a_shorter_memory_blames_no_sound_member(scene):
+@pytest.mark.parametrize("ahead", [0, -20, -3600])
+def test_an_agent_with_a_shorter_memory_blames_no_sound_member_whatever_its_clock_says(scene, ahead):
+    scene.clocks[A] = timedelta(seconds=ahead)
     differs(scene, C, seen_by=B)
     scene.passes(5)
     differs(scene, B, 905, seen_by=A)
