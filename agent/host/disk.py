@@ -47,7 +47,7 @@ from agent.host import expiring_copies, identity_file, kept_volume, quarantine
 from agent.host.scratch import SCRATCH, remove_unless_in_use
 from agent.interfaces import Clock
 from agent.model.faults import Refused, Unavailable
-from agent.model.host.disk import BROKEN_SUFFIX, Data, Disk, Identity, Stage
+from agent.model.host.disk import BROKEN_SUFFIX, DIFFERS_SUFFIX, Data, Disk, Identity, Stage
 from agent.model.host.quarantine import QuarantinedCopy
 from agent.model.ids import GenerationNumber, Nonce
 from agent.model.known import UnknownReason
@@ -61,6 +61,7 @@ RESTORED = re.compile(r"restored-([0-9A-Za-z]+)-([0-9a-f]+)")
 # captures the time, if WHY says that etcd kept exiting. The second captures the generation, unless that is 0.
 QUARANTINED_AS_BROKEN = re.compile(rf"(\d{{8}}T\d{{6}}Z)-.*-{BROKEN_SUFFIX}(\.\d+)?")
 QUARANTINED_GENERATION = re.compile(r"\d{8}T\d{6}Z-g(?!0+-)(\d{6,12})-.*")
+QUARANTINED_AS_DIFFERING = re.compile(rf"\d{{8}}T\d{{6}}Z-[a-z0-9-]+-{DIFFERS_SUFFIX}(\.\d+)?")
 
 SLUG = re.compile(r"[^a-z0-9.]+")
 """The characters of a reason that become a dash in a folder's name."""
@@ -149,6 +150,7 @@ class DataRoot:
             source_versions=tuple((digest, version) for digest, version in versions.items() if version),
             # The newest generation that has data in the quarantine. It is reported only for a kept volume.
             quarantined=None if self._id_file is None else _newest_generation(quarantine_names),
+            differing_copies=tuple(filter(QUARANTINED_AS_DIFFERING.fullmatch, quarantine_names)),
         )
 
     def _state_of_data(self, nonce: Nonce | None) -> Data:

@@ -25,7 +25,7 @@ def read(path: Path) -> Identity | None:
 
 
 def to_json(identity: Identity) -> str:
-    """Return the file's text. The last two fields are written only if they are set. `Identity` describes all."""
+    """Return the file's text. The last three fields are written only if they are set. `Identity` describes all."""
     return dump(
         cluster=identity.cluster,
         instance=identity.instance,
@@ -37,6 +37,7 @@ def to_json(identity: Identity) -> str:
         cluster_id=None if identity.cluster_id is None else str(identity.cluster_id),
         **({"maybe_copy_of": identity.maybe_copy_of} if identity.maybe_copy_of else {}),
         **({"volume": identity.volume} if identity.volume else {}),
+        **({"differs": True} if identity.differs else {}),
     )
 
 
@@ -54,4 +55,5 @@ def from_json(text: str) -> Identity:
         cluster_id=None if doc.is_null("cluster_id") else ClusterId(doc.hexadecimal("cluster_id")),
         maybe_copy_of=None if doc.lacks("maybe_copy_of") else InstanceId(doc.name("maybe_copy_of")),
         volume=None if doc.lacks("volume") else VolumeId(doc.name("volume")),
+        differs=doc.has("differs") and doc.flag("differs"),
     )

@@ -70,17 +70,19 @@ def with_others(clients: Clients, observed: Observation, memory: Memory, policy:
 
 
 def with_comparison(clients: Clients, observed: Observation, memory: Memory, policy: Policy) -> Observation:
-    """Add a comparison of the members' revisions, if one seems to differ or is known to. Otherwise ask nothing.
+    """Add a comparison of the members' revisions, if it can prove something new, or a member is known to differ.
 
     A write during a Status call can leave its answer with a revision that does not belong to its raft index. So the
-    members are asked a second time, and a contradiction counts only if the second answer proves it.
+    members are asked a second time, and a contradiction or an agreement counts only if the second answer proves it.
 
     Call this after `with_others`, and only if the member list is known.
     """
     assert isinstance(observed.membership, Membership)
     members = observed.membership.members
     first = observed.answers.of.values()
-    if not memory.cluster.differing and not at_a_glance(members, first).differing():
+    glance = at_a_glance(members, first)
+    is_new_agreement = glance.is_unanimous() and glance.voters != memory.cluster.agreement.members
+    if not memory.cluster.differing and not glance.differing() and not is_new_agreement:
         return observed
 
     # The local etcd is asked again by its URL, like the others. So its first status is not passed to `_answers`.

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import shlex
 import subprocess
+import time
 
 import pytest
 
@@ -95,6 +96,36 @@ def test_it_is_named_makes_no_backup_and_is_replaced_as_advised(make_production:
     recovery.wait_formed(lab, 2, 180)
     recovery.wait_recovered(lab, 2)
     assert keys_on(lab, lab.instances()[0]) == early | skipped | later | last
+
+
+@pytest.mark.every_line
+@pytest.mark.tier("release")
+def test_it_leaves_by_itself_if_its_agent_saw_it_agree(make_production: MakeProduction) -> None:
+    prod = make_production(OFTEN)
+    lab = prod.lab
+    sound, odd = the_leader(lab), a_follower(lab)
+    early, skipped = some("early", 20), some("skipped", 5)
+    older = database_at(odd.disk / "data", write(lab, sound, early))
+    database_at(odd.disk / "data", write(lab, sound, skipped))
+    time.sleep(10)  # some rounds without writes, in which its agent sees the voters agree; it does not show that
+
+    # The agent is frozen only so that it does not restart etcd before the database is changed.
+    lab.freeze(odd.id)
+    lab.kill_etcd(odd.id)
+    skip_writes_since(older, odd.disk / "data")
+    lab.thaw(odd.id)
+    assert keys_on(lab, odd) == early
+
+    (folder,) = wait_until(lambda: quarantined(odd), 120, "its data is kept")
+    prod.wait_healthy()
+    assert keys_on(lab, odd) == early | skipped
+    assert sorted(path.name for path in folder.iterdir()) == ["data", "identity.json"], "no note lets it expire"
+    named = f"quarantine/{folder.name}, and ends with the instance"
+    wait_until(lambda: named in json.dumps(summary_of(sound)["problems"]), 60, "status names the copy")
+    assert folder.name in prod.type("etcd-asg-agent status --check")
+
+    prod.type_on(odd.id, f"etcd-asg-agent quarantine delete {folder.name} --yes")
+    wait_until(lambda: folder.name not in json.dumps(summary_of(sound)["problems"]), 60, "the warning ends")
 
 
 EARLY, SKIPPED = some("early", 300), some("skipped", 5)

@@ -27,6 +27,7 @@ from agent.model.decision.actions import Launch
 from agent.model.faults import Refused, Unavailable
 from agent.model.host.disk import (
     BROKEN_SUFFIX,
+    DIFFERS_SUFFIX,
     Data,
     Disk,
     EtcdProcess,
@@ -651,6 +652,16 @@ def test_the_broken_suffix_of_the_rules_is_recognized(host: Host, root: Path) ->
     host.quarantine(f"generation-1-{BROKEN_SUFFIX}")
     (at,) = host.disk().broken_at
     assert abs(SystemClock().now() - at) < timedelta(minutes=1)
+
+
+def test_the_mark_of_data_that_differs_is_stored_and_its_folder_is_recognized(host: Host, root: Path) -> None:
+    with_data(root)
+    host.stamp(replace(FENCED, differs=True), prepare=False)
+    assert host.disk().identity == replace(FENCED, differs=True)
+    host.quarantine(f"generation-1-{DIFFERS_SUFFIX}")
+    (folder,) = (root / "quarantine").iterdir()
+    (root / "quarantine" / "20260101T140000Z-g000003-generation-3-fenced").mkdir()
+    assert host.disk().differing_copies == (folder.name,)
 
 
 def test_a_trial_that_cannot_run_does_not_shield_damaged_data(

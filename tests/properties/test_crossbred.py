@@ -32,7 +32,7 @@ from agent.model.memory import remember
 from agent.model.observation import BucketUnsound, Observation
 from tests.kit.examples import cluster as told
 from tests.kit.examples.cluster import LONG_AGO, NONCE, NOW, SILENT, A, B, C, D, E, Example
-from tests.kit.examples.differences import differing
+from tests.kit.examples.differences import about_to_leave, differing
 from tests.kit.examples.hung_instances import (
     one_hangs,
     one_hangs_in_its_hook,
@@ -73,6 +73,7 @@ PARENTS: tuple[Example, ...] = (
     *map(told.an_added_learner, (C, D)),
     *map(told.a_learner, (C, D)),
     an_unpublished_learner(),
+    about_to_leave(told.a_healthy_three(C)),
     *map(told.before_the_first_generation, (A, B)),
     *map(told.an_initial_member, (A, B)),
     *map(told.ready_to_claim, (A, B)),

@@ -31,6 +31,7 @@ from tests.kit.checkout import ROOT
 from tests.kit.examples import cluster as told
 from tests.kit.examples import hung_instances, kept_volumes
 from tests.kit.examples.cluster import IPS, LONG_AGO, MEMBERS, NOW, TIMEOUT, A, B, C, D, E, Example, peer
+from tests.kit.examples.differences import about_to_leave
 from tests.kit.examples.handover import handover
 from tests.kit.examples.log_archive import ending_with, header
 from tests.kit.examples.publication import an_unpublished_learner
@@ -89,6 +90,7 @@ ALLOWED: dict[str, tuple[do.Action, Example]] = {
     "promote": (do.PromoteMember(MEMBERS[D]), told.a_learner()),
     "remove the dead": (do.RemoveMember(MEMBERS[C]), told.with_member_down(HEALTHY, C, InstanceState.TERMINATED)),
     "remove itself": (do.RemoveMember(MEMBERS[A]), kept_volumes.terminating(A)),
+    "leave with wrong data": (do.RemoveMember(MEMBERS[C], differs=True), about_to_leave(told.a_healthy_three(C))),
     "restart": (do.StartEtcd(EXISTING), STOPPED),
     "restart without a record": (do.StartEtcd(EXISTING), STOPPED.seeing(head=None, other_clusters={}, reports=())),
     "new peer URL": (do.UpdatePeerUrl(MEMBERS[B], peer(E)), STOPPED),
@@ -177,6 +179,7 @@ PASSES_WITHOUT = {
     "promote": "fleet head",
     "remove the dead": "head lifecycle_target",
     "remove itself": "fleet head volumes",
+    "leave with wrong data": "fleet head hold",
     "restart": "head lifecycle_target membership",
     "restart without a record": "head lifecycle_target membership reports",
     "new peer URL": "fleet",
@@ -218,6 +221,7 @@ PASSES_WITHOUT = {
 LOST_WITHOUT = {
     # Deliberate: the last read counts.
     ("handover", "the cluster is not being handed over"),
+    ("handover", "no handover is open"),
     ("hold", "no hold stops this generation"),
     ("hold", "the cluster is not on hold"),
     ("fleet", "the instance has no hold tag"),
@@ -231,6 +235,7 @@ LOST_WITHOUT = {
     ("fleet", "no other voter is about to stop"),
     ("fleet", "no quorum depends on this member"),
     ("fleet", "the other voters commit without it"),
+    ("fleet", "those voters commit without it"),
     # Deliberate: a member restarts while the bucket does not answer.
     ("head", "no newer generation is known"),
     ("reports", "no newer generation is known"),

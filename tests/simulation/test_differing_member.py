@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from datetime import timedelta
 
 import pytest
 
@@ -25,6 +26,8 @@ from tests.simulation.scenes.scenarios import (
 )
 from tests.simulation.simulator.logs import acknowledged
 from tests.simulation.simulator.sim import Sim
+from tests.simulation.simulator.walks.features import Feature
+from tests.simulation.simulator.walks.seeds import Trial, play
 
 
 def first_in_turn(sim: Sim) -> InstanceId:
@@ -40,12 +43,19 @@ def crashes_into_a_difference(sim: Sim, name: InstanceId, offset: int) -> None:
     sim.machines[name].data.revision_offset = offset
 
 
+def differs_and_stays(sim: Sim, name: InstanceId, offset: int) -> None:
+    """Its agent restarts, and so has never seen it agree with the others."""
+    sim.machines[name].data.revision_offset = offset
+    sim.kill_agent(name, after=0)
+
+
 def test_an_idle_followers_word_undoes_no_snapshot(begin: Begin) -> None:
     sim = backed_up(begin, 0, has_status=True)
     sim.raft.idle = True
     sim.run_until(lambda: snapshots(sim)[-1].revision == sim.current().committed.revision, within=600)
     odd = first_in_turn(sim)
     crashes_into_a_difference(sim, odd, -3)
+    sim.kill_agent(odd)  # or it would leave
     sim.run(90)
     assert snapshots(sim) == sim.snapshot_names()
     assert not wrong_snapshots(sim)
@@ -58,9 +68,7 @@ def test_an_idle_followers_word_undoes_no_snapshot(begin: Begin) -> None:
 def test_the_others_make_the_backups_until_it_has_joined_again(begin: Begin, chosen, offset: int) -> None:
     sim = archived(begin, 0, has_status=True)
     odd = chosen(sim)
-    sim.machines[odd].data.revision_offset = offset
-    if odd == the_shipper(sim):
-        sim.kill_agent(odd)  # a running one ships until its next comparison
+    differs_and_stays(sim, odd, offset)
     sim.run(60)
     taken, shipped = snapshots(sim), len(sim.archive.of(1))
     sim.run_until(lambda: snapshots(sim)[-1] > taken[-1], within=330)
@@ -112,7 +120,7 @@ def one_differs(sim: Sim) -> tuple[InstanceId, InstanceId, InstanceId]:
     sim.raft.idle = True
     leader = the_leader(sim)
     odd, sound = sorted(set(sim.live()) - {leader}, key=members(sim).get)
-    sim.machines[odd].data.revision_offset = -3
+    differs_and_stays(sim, odd, -3)
     sim.run_until(lambda: all(each.memory.cluster.differing for each in sim.agents.values()), within=30)
     return leader, sound, odd
 
@@ -136,6 +144,7 @@ def test_it_stays_alone_while_both_sound_voters_are_replaced(kept: Kept, end: st
         sim.run_until(lambda name=name: is_gone(sim, name) and sim.whole(), within=600)
         assert with_wrong_data(sim) == [odd]
         assert the_leader(sim) != odd
+        sim.run(5)  # a finding ends with its last witness, and the new voter becomes one only in the next comparison
     assert snapshots(sim) == sim.snapshot_names()
 
 
@@ -192,3 +201,90 @@ def test_its_kept_volume_is_no_source_after_scaling_to_zero(kept: Kept, leads: b
     for _ in old:
         sim.launch()
     recovers(sim)
+
+
+def until_all_have_agreed(sim: Sim) -> None:
+    """Pause the writes for a few rounds, which is shorter than a follower's usual interval between two looks."""
+    sim.raft.idle = True
+    sim.run(10)
+    sim.raft.idle = False
+
+
+@pytest.mark.parametrize("keeps_volumes", [False, True])
+@pytest.mark.parametrize("leads", [False, True])
+def test_it_leaves_and_rejoins_once_and_its_data_is_kept(kept: Kept, leads: bool, keeps_volumes: bool) -> None:
+    sim = kept(0, keeps=keeps_volumes)
+    until_all_have_agreed(sim)
+    odd = next(each for each in sim.live() if (each == the_leader(sim)) == leads)
+    machine, old = sim.machines[odd], sim.machines[odd].data
+    old.revision_offset = 3
+    sim.run_until(lambda: not machine.running, within=60)
+    sim.kill_agent(odd)  # the mark on the disk is enough from here on
+    sim.run_until(lambda: bool(machine.quarantine) and sim.whole(), within=120)
+    assert not with_wrong_data(sim)
+    assert machine.quarantine == [old]
+    assert not machine.noted
+    assert sim.acknowledged() <= sim.kept()
+
+    until_all_have_agreed(sim)
+    machine.data.revision_offset = 3
+    sim.run(120)
+    assert with_wrong_data(sim) == [odd]
+
+
+def test_it_leaves_after_a_crash_but_only_once_the_hold_has_ended(begin: Begin) -> None:
+    sim = backed_up(begin, 0)
+    until_all_have_agreed(sim)
+    odd = the_leader(sim)
+    sim.hold()
+    crashes_into_a_difference(sim, odd, 3)
+    sim.run(120)
+    assert with_wrong_data(sim) == [odd]
+    sim.release()
+    sim.run_until(lambda: not with_wrong_data(sim) and sim.whole(), within=180)
+
+
+@pytest.mark.parametrize("unseen", ["never", "agents restart", "its agent is frozen"])
+def test_the_right_member_stays_although_a_voter_has_got_the_wrong_leaders_database(begin: Begin, unseen: str) -> None:
+    sim = backed_up(begin, 0)
+    until_all_have_agreed(sim)
+    leader = the_leader(sim)
+    right, behind = sorted(set(sim.live()) - {leader})
+    if unseen == "its agent is frozen":
+        sim.agents[right].wakes_at = sim.now + timedelta(seconds=90)
+    sim.isolate(behind)
+    sim.run(40)
+    sim.machines[leader].data.revision_offset = 3
+    sim.purge_log(leader)
+    sim.heal(behind)
+    sim.run_until(lambda: len(with_wrong_data(sim)) == 2, within=20)
+    for name in sim.live() if unseen == "agents restart" else ():
+        sim.kill_agent(name)
+    sim.run(240)
+    assert sim.agents[right].memory.cluster.differing.keys() == {members(sim)[right]}
+    assert not sim.machines[right].quarantine
+
+
+@pytest.mark.parametrize("odd_is_highest", [False, True])
+def test_a_recovery_prefers_the_equal_log_of_another_member(begin: Begin, odd_is_highest: bool) -> None:
+    sim = backed_up(begin, 0, 5)
+    sim.run(20)
+    sim.raft.idle = True
+    odd, sound = sorted(set(sim.live()) - {the_leader(sim)}, reverse=odd_is_highest)[:2]
+    differs_and_stays(sim, odd, 3)
+    sim.run(20)
+    for name in sorted(set(sim.live()) - {odd, sound}):
+        sim.terminate(name)
+    for name in (odd, sound):
+        sim.kill_agent(name)  # only the mark on the disk is left
+    for _ in range(3):
+        sim.launch()
+    sim.run_until(lambda: len(sim.records) == 2, within=300)
+    assert sim.newest().seed.source == f"survivor {sound}"
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_no_walk_with_wrong_data_removes_another_member(seed: int) -> None:
+    ended = play(Trial(seed, frozenset({Feature.DIFFERS, Feature.HOOKS})))
+    assert ended.broke is None, "\n".join((ended.broke, *ended.story[-60:]))
+    assert "a member differs" in ended.met

@@ -25,7 +25,7 @@ from agent.model.aws.fleet import Transition
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.decision.actions import CompleteHook, Decision, Quarantine, StampIdentity, StopEtcd, StopReason
 from agent.model.etcd.cluster import MemberStatus
-from agent.model.host.disk import BROKEN_SUFFIX, Stage
+from agent.model.host.disk import BROKEN_SUFFIX, DIFFERS_SUFFIX, Stage
 from agent.model.known import Unknown
 from agent.model.memory.local_etcd import CRASH_LOOP_EXITS
 
@@ -126,10 +126,17 @@ def quarantine_fenced_data(s: Situation) -> Decision | None:
     if has_failed and (ending := _let_termination_go_on(s, "its data cannot be moved to the quarantine")):
         return ending
 
+    why = f"fenced: member {s.identity.member_id or 'unknown'} of generation {s.identity.generation}"
+
+    # Data that differs may have what its clients were told, and no snapshot has that, even one of the same raft log.
+    # So it must never expire. No release deletes a folder without the note that `may_expire` asks for.
+    if s.identity.differs and s.holds_data:
+        folder = f"generation-{s.identity.generation}-{DIFFERS_SUFFIX}"
+        return do(Quarantine(folder), f"{why}, which had other data than the majority")
+
     # The folder's name marks the data of a crashing etcd as broken. `crash_loop` and `failed_join` count such folders,
     # so that a failing instance does not join again and again. The folder may expire later only if its data is not
     # broken, and was written on this very kept volume (`is_kept`). `agent.decide.volumes.copy_expiry` decides when.
-    why = f"fenced: member {s.identity.member_id or 'unknown'} of generation {s.identity.generation}"
     crashing = s.memory.etcd.quick_exits >= CRASH_LOOP_EXITS
     is_kept = s.disk.volume is not None and s.identity.volume == s.disk.volume
     folder = f"generation-{s.identity.generation}-{BROKEN_SUFFIX if crashing else 'fenced'}"

@@ -330,9 +330,13 @@ class RemoveMember(ActionTraits):
 
     member: MemberId
     is_dead: bool = field(default=False, compare=False)  # it is proven not to run, so the quorum cannot need its vote
+    differs: bool = False  # it is the local member, which serves other data than the majority; this has its own check
 
     def relies_on_voters(self) -> bool:
         return not self.is_dead
+
+    def needs_fresh_groups(self) -> bool:
+        return self.differs
 
     def removed_member(self) -> MemberId:
         return self.member

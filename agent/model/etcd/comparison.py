@@ -100,6 +100,11 @@ class Comparison:
             reading.member for reading in self.readings if sum(map(reading.equals, self._of_voters)) >= self._quorum
         }
 
+    def is_unanimous(self) -> bool:
+        """Return whether every voter has answered, and all readings have one revision at the very same index."""
+        all_voters_answered = len(self._of_voters) == len(self.voters)
+        return all_voters_answered and all(reading.equals(self.readings[0]) for reading in self.readings)
+
     def highest_revision(self, index: int) -> int | None:
         """Return a revision that a majority of the voters does not exceed at this index. None: too few answered.
 

@@ -2,7 +2,8 @@
 
 Its agent puts them into its view and its report, so that `recover` and `status` can tell whether a restore would work.
 
-Of the rules, only `defragment` depends on it: a low disk does not wait for the maintenance window.
+Two rules depend on it: a low disk is defragmented outside the maintenance window, and a member that differs leaves
+only if it can join again.
 Agents of other versions read it, so a new field needs a default.
 """
 

@@ -27,6 +27,8 @@ SIGTERM = 15
 
 BROKEN_SUFFIX = "broken"
 """The suffix of a quarantine folder with data on which etcd kept exiting (`agent.decide.failures.crash_loop`)."""
+DIFFERS_SUFFIX = "differs"
+"""The suffix of a quarantine folder with the data of a member that differed from the majority."""
 
 
 class Data(StrEnum):
@@ -84,6 +86,9 @@ class Identity:
     looks like a moved disk once the other instance has terminated.
     """
     volume: VolumeId | None = None  # the kept volume that this file was written on, once its ledger says so
+    differs: bool = False
+    """Whether this member was found to have other data than the majority. The mark outlasts the agent's memory. It
+    keeps the data in the quarantine for good, and makes a recovery prefer an equal log. It proves no removal."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,6 +118,7 @@ class Disk:
 
     The agent reports it, so that no empty cluster forms while the quarantine has the only copy of the data.
     """
+    differing_copies: tuple[str, ...] = ()  # the folders in quarantine/ with the data of a member that differed
 
 
 # ---- the etcd process ------------------------------------------------------------------------------------------------

@@ -17,7 +17,7 @@ from agent.model.host.disk import Data, Disk, EtcdStopped
 from agent.model.ids import InstanceId, MemberId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.memory.attempts import Attempt
-from agent.model.memory.differences import Differences, differences_after
+from agent.model.memory.differences import Agreement, Differences, differences_after
 from agent.model.memory.learners import Tracks, tracks_after
 from agent.model.observation import Observation
 
@@ -73,6 +73,7 @@ class ClusterMemory:
     then waits before it joins again, so that another instance can become the learner."""
     tracks: Tracks = field(default_factory=dict)  # the learners' failures, to promote only one that serves steadily
     differing: Differences = field(default_factory=dict)  # the members whose data differs from the majority's
+    agreement: Agreement = field(default_factory=Agreement)  # the voters that were seen to have the same data
 
     # The instances' ports
     listening_at: Mapping[InstanceId, datetime] = field(default_factory=dict)
@@ -132,6 +133,7 @@ class ClusterMemory:
         # A member that the last list had, and this one lacks, was removed. This instance's own is known by its address.
         dropped = self._dropped_from(membership)
         lost_slot = any(member.is_learner and observed.me.peer_url in member.peer_urls for member in dropped)
+        agreement = self.agreement.after(membership, observed)
         return replace(
             self,
             membership=membership,
@@ -148,7 +150,8 @@ class ClusterMemory:
             },
             lost_learner_slot=(self.lost_learner_slot or lost_slot) and not membership.at(observed.me.peer_url),
             tracks=tracks_after(self.tracks, membership, observed.answers, observed.now, _crashed_member(observed)),
-            differing=differences_after(self.differing, membership, observed),
+            differing=differences_after(self.differing, agreement, membership, observed),
+            agreement=agreement,
         )
 
     def _dropped_from(self, membership: Membership) -> list[Member]:

@@ -229,6 +229,7 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> vi
         may_serve=_generation_it_may_serve(observed),
         installation=known_or(observed.installation, None),
         differing=_differing(observed, memory),
+        differing_copies=observed.disk.differing_copies if isinstance(observed.disk, Disk) else (),
         defragmentation=_waiting_defragmentation(observed, memory, policy),
     )
 

@@ -4,6 +4,7 @@ The agents compare the members' revisions, and share their findings in their vie
 into the member's row while the summary is built. `of_differences` later turns those rows into problems.
 The advice removes the member, and does not terminate its instance. That keeps the wrong data in quarantine for
 inspection. A termination would also not help with a kept volume, which would bring that data back.
+The member's own agent takes the same step if it has the proof. Either way, `of_differing_copies` then names that data.
 """
 
 from __future__ import annotations
@@ -45,6 +46,22 @@ def of_differences(summary: Summary) -> Iterator[Problem]:
         if row.differs_by is not None:
             what = f"{row.instance} {difference_in_words(row.differs_by)}"
             yield Kind.MEMBER_DIFFERS.problem(what, since=row.differs_since).advising(*_replace(row, summary))
+
+
+def of_differing_copies(evidence: Evidence) -> Iterator[Problem]:
+    """Yield a warning for each quarantine with the data of a member that differed. It may be the only trace of that."""
+    for view in evidence.views:
+        if not view.differing_copies:
+            continue
+
+        folders = " and ".join(f"quarantine/{name}" for name in view.differing_copies)
+        ends_with = "the instance" if view.volume is None else view.volume
+        what = f"a member on {view.instance} had other data"
+        problem = Kind.DIFFERING_COPY.problem(what, f"it is in {folders}, and ends with {ends_with}", degrades=False)
+
+        check = "check what its clients have read and written, and copy that folder if you may need it"
+        delete = f"then delete it on {view.instance} with `etcd-asg-agent quarantine delete`"
+        yield problem.advising(repair(f"{check}; {delete}", view.instance))
 
 
 def _replace(row: Row, summary: Summary) -> Advice:

@@ -4,15 +4,19 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.decide.recovery.source import best_survivor
+from agent.decide.recovery.source import best_survivor, best_survivors
 from agent.model.bucket.catalogue import best_snapshot, newest_snapshot, source_snapshot_of
-from agent.model.bucket.generation import ReportedData
+from agent.model.bucket.generation import Report, ReportedData
+from agent.model.decision.actions import FileReport
 from agent.model.ids import GenerationNumber
 from tests.kit.examples.cluster import (
+    MEMBERS,
     POSITION,
     A,
     B,
     C,
+    a_healthy_three,
+    a_lost_three,
     a_snapshot,
     data_report,
     manifest,
@@ -21,6 +25,7 @@ from tests.kit.examples.cluster import (
     seed,
     snapshot_name,
 )
+from tests.kit.examples.differences import differing, marked
 
 NEWER = snapshot_name(900, generation=2, minutes_ago=1)
 
@@ -62,3 +67,29 @@ def test_a_log_that_lacks_committed_entries_is_not_chosen() -> None:
 def test_the_history_that_an_operator_has_rejected_is_not_restored() -> None:
     undone = a_snapshot(snapshot_name(1000, minutes_ago=60), bad=True, undone=True)
     assert best_snapshot(next_record(manifest(undone.name)), (a_snapshot(snapshot_name(600)), undone)) is None
+
+
+def order(*reports: Report) -> list[str]:
+    """Return the instances in the order of their turns, after each report has passed through the bucket."""
+    return [report.instance for report in best_survivors(Report.from_json(each.to_json()) for each in reports)]
+
+
+def test_of_equal_logs_that_of_a_member_that_differs_comes_last_whichever_agent_names_it() -> None:
+    assert order(data_report(B), data_report(C)) == [C, B]
+    assert order(data_report(B), data_report(C, differing=(MEMBERS[C],))) == [B, C]
+    assert order(data_report(B, differing=(MEMBERS[C],)), data_report(C)) == [B, C]
+
+
+def test_the_longer_log_of_a_member_that_differs_still_wins() -> None:
+    longer = replace(POSITION, last_index=POSITION.last_index + 1)
+    assert order(data_report(B), data_report(C, differing=(MEMBERS[C],), position=longer)) == [C]
+
+
+def test_beside_an_agent_that_knows_no_such_preference_all_keep_its_order() -> None:
+    assert order(data_report(B, differing=None), data_report(C, differing=(MEMBERS[C],))) == [C, B]
+
+
+def test_a_report_names_the_agents_findings_and_its_marked_member() -> None:
+    findings = differing(a_healthy_three(), B).memory.cluster.differing
+    example = marked(a_lost_three(A)).remembering(differing=findings)
+    assert example.action_as(FileReport).report.differing == (MEMBERS[A], MEMBERS[B])

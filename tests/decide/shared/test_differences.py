@@ -14,7 +14,7 @@ from agent.model.decision.reasons import Blocker
 from agent.model.ids import InstanceId
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import MEMBERS, NOW, A, B, C, D, Example, a_healthy_three, voter
-from tests.kit.examples.differences import at_revision, differing
+from tests.kit.examples.differences import at_revision, differing, marked
 from tests.kit.examples.kept_volumes import after
 from tests.kit.examples.kept_volumes import terminating as moving
 
@@ -62,7 +62,7 @@ class TestTheLeadership:
         assert differing(a_healthy_three(agent), A).action == MoveLeader(MEMBERS[B], leader)
 
     def test_a_voter_at_its_hook_is_the_second_choice(self) -> None:
-        example = differing(a_healthy_three(), A)
+        example = marked(differing(a_healthy_three(), A))
         assert at_the_hook(example, B).action == MoveLeader(MEMBERS[C])
         assert at_the_hook(example, B, C).action == MoveLeader(MEMBERS[B])
         assert at_the_hook(example, B, C, state="Terminating:Proceed").rule == "rest"
@@ -115,7 +115,7 @@ class TestJoining:
 class TestLeaving:
     def test_at_capacity_zero_it_leaves_before_the_others_stop_with_their_volumes(self) -> None:
         at_zero = moving(B, A, C, desired=0)
-        assert differing(at_zero, B).action == RemoveMember(MEMBERS[B])
+        assert marked(differing(at_zero, B)).action == RemoveMember(MEMBERS[B])
         assert differing(at_zero, C).action == WAIT
 
     def test_they_wait_only_while_it_works_and_there_is_time(self) -> None:
@@ -125,7 +125,8 @@ class TestLeaving:
 
     @pytest.mark.parametrize("name", [B, C])
     def test_a_difference_keeps_neither_follower(self, name: InstanceId) -> None:
-        assert at_the_hook(differing(a_healthy_three(name), B), name).action == RemoveMember(MEMBERS[name])
+        example = differing(a_healthy_three(name), B)
+        assert at_the_hook(marked(example) if name == B else example, name).action == RemoveMember(MEMBERS[name])
 
     @ex.for_each(
         leads=at_the_hook(B_DIFFERS, A),

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from datetime import timedelta
 
 from agent.model.etcd.comparison import compare
 from agent.model.ids import InstanceId
 from tests.kit.examples.cluster import Example, status
+from tests.kit.examples.successors import FIT
 
 
 def at_revision(example: Example, name: InstanceId, revision: int) -> Example:
@@ -25,3 +27,24 @@ def compared(example: Example) -> Example:
 
 def differing(example: Example, name: InstanceId, revision: int = 895) -> Example:
     return compared(at_revision(example, name, revision))
+
+
+def later(example: Example, seconds: float) -> Example:
+    return example.seeing(now=example.observed.now + timedelta(seconds=seconds))
+
+
+def marked(example: Example, **disk: object) -> Example:
+    """Return the example with the mark in its identity file."""
+    before = example.observed.disk
+    return example.seeing(disk=replace(before, identity=replace(before.identity, differs=True), **disk))
+
+
+def contradicted(example: Example, seconds: float = 30) -> Example:
+    """Return the example once the local member has differed for so long, and its data is marked."""
+    found = differing(example.seeing(installation=FIT, hold=None), example.observed.me.instance)
+    return marked(compared(later(compared(later(found, seconds / 2)), seconds / 2)))
+
+
+def about_to_leave(example: Example) -> Example:
+    """The same, after the agent has seen all voters agree."""
+    return contradicted(compared(example))

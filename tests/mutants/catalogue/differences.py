@@ -5,6 +5,7 @@ from tests.mutants.mutant import Mutant, always, never, replaces, returns, sets,
 COMPARISON = "tests/model/etcd/test_comparison.py"
 BACKUPS = "tests/decide/upkeep/test_snapshots_beside_a_difference.py"
 SPREADING = "tests/decide/shared/test_differences.py"
+LEAVING = "tests/decide/failures/test_differing_member.py"
 FINDINGS = "tests/model/memory/test_differences.py"
 
 MUTANTS = (
@@ -85,6 +86,7 @@ MUTANTS = (
         "After the crash that made it differ, it ships until its agent's next look at the others.",
         "test_the_others_make_the_backups_until_it_has_joined_again",
         never("_with_member_check", "is_new"),
+        never("_with_member_check", "lacks_agreement"),
     ),
     Mutant(
         "the-lead-goes-to-a-member-that-differs",
@@ -137,5 +139,84 @@ MUTANTS = (
         "Status advises to remove the only member with the right data.",
         FINDINGS,
         replaces("differences_after", "replace(...)", "observed.comparison"),
+    ),
+    Mutant(
+        "a-member-leaves-on-the-word-of-any-majority",
+        "Once wrong data has the majority, the last member with the right data leaves.",
+        "test_the_right_member_stays_although_a_voter_has_got_the_wrong_leaders_database",
+        replaces("_is_contradicted", "finding.agreed_earlier", "finding.witnesses"),
+        replaces("check_remove_differing", "finding.agreed_earlier", "finding.witnesses"),
+    ),
+    Mutant(
+        "the-check-takes-any-majority-for-witnesses",
+        "A mistake in the rule is enough to remove the last member with the right data.",
+        LEAVING,
+        replaces("check_remove_differing", "finding.agreed_earlier", "finding.witnesses"),
+    ),
+    Mutant(
+        "a-voter-that-fell-behind-stays-a-witness",
+        "It got a wrong leader's database, and the two make the right member leave.",
+        LEAVING,
+        returns("differences._keeps_up", "True"),
+    ),
+    Mutant(
+        "an-agreement-survives-a-frozen-agent",
+        "Wrong data spreads unseen, and the right member leaves.",
+        LEAVING,
+        never("Agreement.after", "LONGEST_UNWATCHED"),
+    ),
+    Mutant(
+        "no-contradiction-is-an-agreement",
+        "Load hides a wrong majority, and in the next quiet moment the right member leaves.",
+        LEAVING,
+        returns("Comparison.is_unanimous", "_fit(self.readings)"),
+    ),
+    Mutant(
+        "a-member-leaves-beside-a-wrong-leader",
+        "Its successor copies wrong data, which gains another vote.",
+        LEAVING,
+        replaces("_is_contradicted", "comparison.contradicting(...) - s.differing", "{fitness.leader.id}"),
+    ),
+    Mutant(
+        "a-member-leaves-beside-a-terminating-witness",
+        "Of the two voters that remain one ends, and the quorum is lost.",
+        LEAVING,
+        always("_is_contradicted", "Grade.FIT"),
+    ),
+    Mutant(
+        "a-member-leaves-again-and-again",
+        "Each time adds a copy that no agent deletes, until the disk is full.",
+        LEAVING,
+        never("_can_join_again", "differing_copies"),
+    ),
+    Mutant(
+        "a-member-leaves-at-the-first-finding",
+        "It leaves before the other agents know of the difference, or an operator can set a hold.",
+        LEAVING,
+        replaces("remove_own_differing_member", "STANDS_FOR", "timedelta(0)"),
+    ),
+    Mutant(
+        "a-restarted-agent-drops-the-mark",
+        "The data that differs may then expire, or become a recovery's source.",
+        LEAVING,
+        always("mark_differing_data", "agreement"),
+    ),
+    Mutant(
+        "data-that-differs-expires",
+        "A kept volume deletes the only data that has what its clients were told.",
+        LEAVING,
+        never("quarantine_fenced_data", "differs"),
+    ),
+    Mutant(
+        "a-recovery-rescues-the-member-that-differs",
+        "Its wrong data becomes the cluster's, although another log is as long.",
+        "tests/decide/recovery/test_source.py",
+        replaces("best_survivors", "report.member_id in differing", "False"),
+    ),
+    Mutant(
+        "a-slow-clock-makes-a-finding-the-oldest",
+        "status advises to remove the member with the right data.",
+        "tests/summary/problems/test_differences.py",
+        replaces("with_difference", "evidence.on_own_clock(...)", "finding.since"),
     ),
 )

@@ -114,6 +114,7 @@ class DataDir:
     version: tuple[int, int] = (0, 0)  # the cluster version that it knows; (0, 0): none yet
     purged_before: int = 0  # its files lack the entries before this index
     revision_offset: int = 0  # a bug of etcd has made it apply so many writes twice; negative: skip them
+    quarantined_as: str = ""  # the end of its folder's name
 
     @property
     def oldest(self) -> int:

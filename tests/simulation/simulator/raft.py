@@ -197,6 +197,9 @@ class Raft:
                     each.data.revision_offset = data.revision_offset  # a new member copies the leader's database
                 if data.committed is not None and each.data.position[1] + 1 < data.purged_before:
                     each.data.purged_before = data.committed.index + 1  # it receives raft's snapshot instead
+                    each.data.revision_offset = data.revision_offset
+                if each.data.revision_offset:
+                    self.sim.promises.made_wrong.add(each.data.member)
                 each.data.appended, each.data.committed = data.appended, data.committed
                 if self.sim.random.random() >= SLOW:
                     each.data.applied = data.committed

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import timedelta
 
 import pytest
@@ -91,3 +92,17 @@ def test_a_finding_is_shared_through_an_election(scene):
     electing = differing(ex.a_healthy_three(), C).seeing(now=scene.now, local=ex.status(A, leader=None))
     scene.plays(electing.after_round())
     assert [each.instance for each in scene.summary(B).members if each.differs_by] == [C]
+
+
+@pytest.mark.parametrize(("volume", "ends_with"), [(None, "the instance"), ("vol-c", "vol-c")])
+def test_the_quarantined_data_is_named_until_it_is_deleted(scene, volume, ends_with):
+    folder = "20260101T110000Z-g000001-generation-1-differs"
+    disk = replace(ex.a_healthy_three(C).observed.disk, volume=volume)
+    scene.quiet_round(C, disk=replace(disk, differing_copies=(folder,)))
+    summary = scene.summary(B)
+    assert summary.verdict == (
+        f"Healthy, but a member on i-c had other data: it is in quarantine/{folder}, and ends with {ends_with}."
+    )
+    assert "differing-copy" in scene.exported()
+    scene.quiet_round(C, disk=disk)
+    assert not scene.summary(B).problems

@@ -25,6 +25,7 @@ from agent.model.etcd.v2_data import V2Data
 from agent.model.faults import CallError, Refused, Unavailable, Unusable
 from agent.model.host.disk import (
     BROKEN_SUFFIX,
+    DIFFERS_SUFFIX,
     Disk,
     EtcdProcess,
     EtcdRunning,
@@ -61,7 +62,11 @@ class SimHost(Fake):
         data = holding(machine.data, machine.prepared)
         seeds, restored = frozenset(machine.seeds), frozenset(machine.restored)
         broken_at, noted = tuple(machine.broken_at), len(machine.noted)
-        return Disk(machine.identity, data, seeds, restored, broken_at, machine.on_root, machine.volume, noted)
+        disk = Disk(machine.identity, data, seeds, restored, broken_at, machine.on_root, machine.volume, noted)
+        differing = [
+            each.quarantined_as for each in machine.quarantine if each and DIFFERS_SUFFIX in each.quarantined_as
+        ]
+        return replace(disk, differing_copies=tuple(differing)) if differing else disk
 
     def etcd_version(self) -> str:
         return self.machine.etcd
@@ -104,6 +109,8 @@ class SimHost(Fake):
                 raise Broken(f"{self.agent.name} moves data away under a running etcd")
             self.sim.promises.may_be_set_aside(self.machine, "moves away")
             self.machine.quarantine.append(self.machine.data)
+            if self.machine.data is not None:
+                self.machine.data.quarantined_as = why
             if may_expire:
                 self._note(why)
             if why.endswith(BROKEN_SUFFIX):

@@ -20,6 +20,7 @@
 9. No action ends a working quorum (`working_quorum`).
 10. No wait for a fact that is never read (`unread_facts`).
 11. No defragmentation begins outside the maintenance window, unless its member is short of room (`maintenance_window`).
+12. A voter that serves, and whose instance stays, is removed only by its own agent, and only if it has wrong data.
 """
 
 from __future__ import annotations
@@ -59,6 +60,8 @@ class Promises:
         self.excluded_ids: set[tuple[GenerationNumber, InstanceId]] = set()  # an operator's exclusions count as true
         self.no_other_faults = True  # False in walks: a voter may fail during a root volume replacement
         self.said_vanished: set[str] = set()  # the backups that any status has named
+        self.made_wrong: set[MemberId] = set()  # the members that have had wrong data, also as a copy
+        self.left_differing: set[MemberId] = set()  # those of them that their agents have removed
 
     # ---- (1) and (5): after every round
 
@@ -79,10 +82,14 @@ class Promises:
         self.written_once.update(kept)
 
     def only_the_wrong_differ(self, agent: Agent) -> None:
-        for member in agent.memory.cluster.differing:
-            disks = (data for each in self.sim.machines.values() for data in (each.data, *each.quarantine) if data)
-            if any(each.member == member and not each.revision_offset for each in disks):
-                raise Broken(f"{agent.name} says that member {member} differs, and it has the cluster's data")
+        """Check the findings. Once several members have had wrong data, they may outvote one with the right data."""
+        if not agent.memory.cluster.differing:
+            return
+        disks = (data for each in self.sim.machines.values() for data in (each.data, *each.quarantine) if data)
+        self.made_wrong.update(each.member for each in disks if each.revision_offset)
+        blamed = agent.memory.cluster.differing.keys() - self.made_wrong
+        if blamed and len(self.made_wrong) < 2:
+            raise Broken(f"{agent.name} says that member {min(blamed)} differs, and it has the cluster's data")
 
     def at_effect(self, agent: Agent, service: str) -> None:
         """Check that a round has only one effect.
@@ -327,6 +334,9 @@ class Promises:
             return  # a terminating member removes itself
         if any(each.data and each.data.unfit and each.id == entry.name and each is by for each in with_data):
             return  # etcd cannot run on its data
+        if by in with_data and entry.name == by.id and entry.id in self.made_wrong:
+            self.left_differing.add(entry.id)
+            return
         serving = [each for each in with_data if each.speaks and each.reaches(by) and not each.locked_out]
         if entry.is_learner:  # a learner that moved without updating its peer URL gets no entries
             serving = [each for each in serving if set(each.listens_at) & set(entry.peer_urls)]

@@ -3,6 +3,7 @@
 - Every entry of the copy, and so every acknowledged write, is in the history of the cluster that this disk serves.
 - A sound snapshot of that cluster has them too.
 - The volume is kept, and has another copy.
+- The copy is not of a member that has left because it differed.
 """
 
 from __future__ import annotations
@@ -22,6 +23,8 @@ def at_deletion(sim: Sim, machine: Machine, copy: DataDir) -> None:
         raise Broken(f"{deletes} that is the last one, or not on a kept volume")
     if machine.data is None or machine.data.lineage is copy.lineage or copy.damaged:
         raise Broken(f"{deletes} that is damaged, or that no later cluster has replaced")
+    if copy.member in sim.promises.left_differing:
+        raise Broken(f"{deletes} of a member that has left because it differed")
     living, entries = machine.data.lineage, set(history(copy.appended))
     if lacking := entries - set(history(living.committed)):
         acknowledged = sum(each.acknowledged for each in lacking)

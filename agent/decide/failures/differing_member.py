@@ -1,0 +1,134 @@
+"""Makes the local member leave if its data differs from the majority's, so that it joins again with their data.
+
+A majority is not always right, because wrong data spreads to each member that copies a wrong leader. So the member
+leaves only if its agent saw it agree with the very voters that now contradict it, and saw those keep up in between.
+None of them has then copied another, so either this member has changed, or a quorum has changed in the same way.
+docs/how-it-works/design.md, section 7.1, has the proof and its limits.
+
+There are two steps: mark the identity file, and remove the member. etcd then exits, and the fencing and joining rules
+do the rest, as for any removed member. The mark keeps the old data in the quarantine until an operator deletes it.
+Wherever the member stays, `status` names it, and the operator decides.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+
+from agent.decide.lifecycle.requested_restart import why_it_would_stay_down
+from agent.decide.shared.fitness import Fitness
+from agent.decide.shared.voters import own_cluster
+from agent.decide.situation import Situation, do
+from agent.model.aws.standing import Grade
+from agent.model.decision.actions import Decision, RemoveMember, StampIdentity
+from agent.model.etcd.cluster import Member, MemberStatus
+from agent.model.etcd.comparison import Comparison, difference_in_words
+from agent.model.host.disk import Stage
+from agent.model.host.space import Space
+from agent.model.known import NOT_ASKED, Unknown
+from agent.model.memory.differences import Difference
+
+STANDS_FOR = timedelta(seconds=30)
+"""How long a finding must have stood. Meanwhile the other agents find it too, and move the leadership away."""
+
+
+def mark_differing_data(s: Situation) -> Decision | None:
+    """Note in the identity file that this member differs, or that it agrees with the other voters again."""
+    identity = s.identity
+    if identity is None or identity.stage is not Stage.MEMBER or not s.holds_data:
+        return None
+    # After a failed write the later rules get one round, or a full disk would keep this instance from terminating.
+    if s.memory.attempts.just_failed(StampIdentity):
+        return None
+
+    differs = s.memory.cluster.local_differs(s.observed)
+    if differs and not identity.differs:
+        return do(StampIdentity(replace(identity, differs=True)), "this member has other data than the majority")
+
+    # A restarted agent has no findings either. So the mark goes only once the member was seen to agree.
+    if identity.differs and not differs and identity.member_id in s.memory.cluster.agreement.members:
+        return do(StampIdentity(replace(identity, differs=False)), "this member agrees with the other voters again")
+
+    return None
+
+
+def remove_own_differing_member(s: Situation) -> Decision | None:
+    """Remove this member when a quorum of voters that it once agreed with contradicts it, and it can join again."""
+    # The mark must be on the disk first. Otherwise a restart of the agent could let the old data expire.
+    membership = own_cluster(s.observed)
+    if membership is None or s.identity is None or not s.identity.differs:
+        return None
+
+    own = s.own_entry(membership)
+    finding = None if own is None else s.memory.cluster.differing.get(own.id)
+    if own is None or finding is None or s.observed.now - finding.since < STANDS_FOR:
+        return None
+
+    fitness = Fitness.seen_in(s)
+    if not _is_contradicted(s, own, finding, fitness) or _is_cluster_changing(s, fitness):
+        return None
+    if not _can_join_again(s, fitness):
+        return None
+
+    why = f"{own} {difference_in_words(finding.offset)}, and agreed with it earlier; it rejoins as a new member"
+    return do(RemoveMember(own.id, differs=True), why)
+
+
+def _is_contradicted(s: Situation, own: Member, finding: Difference, fitness: Fitness) -> bool:
+    """Return whether the leader, and a quorum of fit voters that once agreed with it, contradict the member now."""
+    # A finding outlasts its cause under load, as after the leader has sent its database. So it is proven again.
+    comparison = s.observed.comparison
+    if isinstance(comparison, Unknown):
+        return False
+
+    # The witnesses are also the quorum that remains, so each must be fit: it works, and is not about to stop.
+    witnesses = [
+        voter.id
+        for voter in fitness.membership.voters
+        if voter.id in finding.agreed_earlier and fitness.standing(voter).grade is Grade.FIT
+    ]
+
+    # Compare as if only the witnesses had answered. They must still be a majority of all voters.
+    voters = frozenset(voter.id for voter in fitness.membership.voters)
+    readings = tuple(reading for reading in comparison.readings if reading.member in (own.id, *witnesses))
+    if own.id not in Comparison(voters, readings).differing():
+        return False
+
+    # The new member copies the leader's database. So the leader must be neither this member, nor any other wrong one.
+    assert fitness.leader is not None, "a fit voter follows the leader"
+    local = s.observed.local
+    follows_it = isinstance(local, MemberStatus) and (local.member_id, local.leader) == (own.id, fitness.leader.id)
+    return follows_it and fitness.leader.id in comparison.contradicting(own.id) - s.differing
+
+
+def _is_cluster_changing(s: Situation, fitness: Fitness) -> bool:
+    """Return whether an operator or the group is changing the members, or may have set a hold."""
+    # The loop reads the hold and the handover once this rule has chosen the removal, and then asks the rules again.
+    # If that read fails, the bucket could not admit the new member either.
+    is_hold_unreadable = isinstance(s.observed.hold, Unknown) and s.observed.hold != NOT_ASKED
+    is_in_handover = s.handover is not None and s.handover.is_open
+
+    # The group may terminate a witness next, and the quorum would then need this member's vote.
+    fleet = s.recent_fleet
+    is_scaling_in = fleet is not None and fleet.uncounted is None and fleet.surplus > 0
+
+    is_downgrading = any(status.downgrade_to for status in fitness.statuses.values())  # a join would cancel that
+    return is_hold_unreadable or is_in_handover or is_scaling_in or is_downgrading or s.terminating
+
+
+def _can_join_again(s: Situation, fitness: Fitness) -> bool:
+    """Return whether this instance can keep the old data, and run a new member beside it."""
+    # No agent deletes such a copy. If a second member differs here, the cause has remained, and would fill the disk.
+    if s.disk.differing_copies:
+        return False
+
+    installation = s.observed.installation
+    if isinstance(installation, Unknown) or installation.free_bytes is None:
+        return False
+    if installation.stops_any_start or why_it_would_stay_down(s.observed):
+        return False
+
+    # The move to the quarantine frees nothing, and the new member gets a database as large as the leader's.
+    db_bytes = max(status.db_size_bytes for status in fitness.statuses.values())
+    after_the_join = replace(installation, free_bytes=installation.free_bytes - db_bytes)
+    return not Space.of(after_the_join, installation.quota_bytes).disk_is_low(db_bytes)

@@ -1,0 +1,61 @@
+"""Checks the removal of the local member while it serves, because its data differs from the majority's.
+
+This is the only removal of a working voter whose instance stays. If it hit the last member with the right data, only
+wrong data would serve. So the check reads this round's revisions itself, and counts only the voters that this agent
+saw agree with the member before they contradicted it. docs/how-it-works/design.md, section 7.1, has the proof.
+"""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from itertools import permutations
+
+from agent.model.etcd.cluster import Membership
+from agent.model.etcd.comparison import Comparison, Reading
+from agent.model.ids import MemberId
+from agent.model.memory import Memory
+from agent.model.observation import Observation
+from agent.safety.handover import has_open_handover
+from agent.safety.shared import seen
+from agent.safety.shared.members import leader_differs, others_commit
+from agent.safety.truth import failing, given
+
+
+def check_remove_differing(member: MemberId, observed: Observation, memory: Memory) -> tuple[str, ...]:
+    """Return the objections to the removal of this member for its data."""
+    membership = observed.membership
+    comparison = observed.comparison
+    finding = memory.cluster.differing.get(member)
+    if not isinstance(membership, Membership) or not isinstance(comparison, Comparison) or finding is None:
+        return ("no comparison of this round shows that the member differs",)
+
+    # The witnesses are the voters that once had this member's data, and cannot have it now.
+    voters = {entry.id for entry in membership.members if not entry.is_learner}
+    readings = {reading.member: reading for reading in comparison.readings}
+    own = readings.get(member)
+    contradicting = {other for other in readings if own is not None and _contradict(own, readings[other])}
+    witnesses = contradicting & voters & finding.agreed_earlier
+    witnesses_agree = not any(_contradict(readings[one], readings[other]) for one, other in permutations(witnesses, 2))
+
+    # Only the member's own agent knows that its data is marked, and so is kept.
+    is_marked = seen.identity(observed, lambda identity: identity.member_id == member and identity.differs)
+    runs_here = given(observed.local, lambda local: local.member_id == member)
+    follows_another = given(observed.local, lambda local: local.leader in contradicting)
+
+    return failing(
+        the_member_runs_here_and_its_data_is_marked=runs_here & is_marked,
+        the_difference_has_lasted=observed.now - finding.since >= timedelta(seconds=30),
+        a_quorum_that_once_agreed_with_the_member_contradicts_it=2 * len(witnesses) > len(voters),
+        those_voters_agree_with_each_other=witnesses_agree,
+        those_voters_commit_without_it=others_commit(observed, lambda voter: voter not in witnesses),
+        the_leader_has_their_data=follows_another & (not leader_differs(observed, memory)),
+        no_handover_is_open=not has_open_handover(observed, memory) and not membership.has_unmanaged,
+        the_quarantine_has_no_such_data_yet=given(observed.disk, lambda disk: not disk.differing_copies),
+    )
+
+
+def _contradict(one: Reading, other: Reading) -> bool:
+    """Return whether one revision is further ahead of the other than the raft entries between them can explain."""
+    lower, higher = sorted((one, other), key=lambda reading: reading.revision)
+    entries_between = max(0, higher.most_index - lower.least_index)  # each raises the revision by at most one
+    return higher.revision - lower.revision > entries_between
