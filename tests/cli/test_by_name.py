@@ -117,14 +117,14 @@ def test_recover_without_a_route_takes_silence_for_a_living_cluster(named: Named
     named.desk.generation(named.instance)
     named.desk.snapshot(10)
     named.publish({"snapshots.bump_revision": 77})
-    assert named.run("recover", "--from", "latest", "--yes") == 1
+    assert named.run("recover", "--from", "latest", "--no-keep-locks", "--yes") == 1
     out, err = capsys.readouterr()
     assert "MAY BE ALIVE" in out
     assert session(named) in out
     assert err.index(subject(named)) < err.index("--replace-living-cluster")
     assert named.run("recover", "--from", "latest", "--keep-locks", "--yes", "--replace-living-cluster") == 1
     assert "unless it is stopped first" in capsys.readouterr().err
-    assert named.run("recover", "--from", "latest", "--yes", "--replace-living-cluster") == 0
+    assert named.run("recover", "--from", "latest", "--no-keep-locks", "--yes", "--replace-living-cluster") == 0
     assert named.desk.side.bucket.head(None).seed.bump_revision == 77
 
 

@@ -70,9 +70,12 @@ def test_the_next_generation_from_the_newest_snapshot(desk: Desk, capsys: pytest
     instances = desk.instances(3)
     desk.generation(*instances)
     name = desk.snapshot(10)
-    assert desk.run("recover", "--from", "latest", "--yes") == 1
+    words = ("recover", "--from", "latest", "--yes")
+    assert desk.run(*words, "--replace-living-cluster") == 1
+    assert "pass --no-keep-locks" in capsys.readouterr().err, "without a log archive, the present locks are unknown"
+    assert desk.run(*words, "--no-keep-locks") == 1
     assert "--replace-living-cluster" in capsys.readouterr().err
-    assert desk.run("recover", "--from", "latest", "--yes", "--replace-living-cluster", "--json") == 0
+    assert desk.run(*words, "--no-keep-locks", "--replace-living-cluster", "--json") == 0
     found = printed(capsys)
     assert found["life"] == "untold"
     assert found["wrote"] == ["generations/000002.json"]

@@ -66,7 +66,7 @@ def back_in_time(scene: Scene) -> None:
         each.primary().allow_replication(allowed=False)
     scene.wait_for_writes()
     scene.begin()
-    scene.site.type(f"etcd-asg-agent recover --at {point:%FT%TZ} --keep-locks --yes --replace-living-cluster")
+    scene.site.type(f"etcd-asg-agent recover --at {point:%FT%TZ} --yes --replace-living-cluster")
     scene.site.wait_whole()
     scene.wait_for_etcd()
     scene.wait_for_writes()

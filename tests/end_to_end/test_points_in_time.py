@@ -276,7 +276,7 @@ def test_without_the_log_archive_the_stopped_leader_gives_the_locks(
         taken = take_snapshot(lab, the_leader(lab))
         write(lab, "state/", "a mistake")
         last = lock(lab, "the last holder")
-        assert "kept its quorum" not in recover(lab, "--from", taken, "--keep-locks", on=roles(lab).one)["said"]
+        assert "kept its quorum" not in recover(lab, "--from", taken, on=roles(lab).one)["said"]
         wait_recovered(lab, 2)
         assert (read(lab, "state/"), the_lock(lab)) == ({"state/": "wanted"}, last)
 

@@ -15,7 +15,7 @@ The safeguards:
 - Replacing a cluster that may be alive requires typing its name, or `--replace-living-cluster`.
 - If a quorum answers, its writes are stopped first (`write_stop`). `--from` does without that stop if the log archive
   does not work and no keys are kept. `--as-of` and `--from-copy` stop no cluster at this site.
-- Locks can stay as they are while all other data goes back (`locks/`).
+- By default, locks stay as they are while all other data goes back (`locks/`).
 - Nothing is deleted, except that `--as-of` deletes snapshots that must be forged.
 """
 
@@ -80,9 +80,9 @@ sources for --from:
   TIME, REVISION   as --at; where the log archive does not reach a time, the
                    newest snapshot before it
 
---at and every source but `survivor` REPLACE a cluster that still runs. Older
-data has older locks, so Patroni's former primary would promote itself: with
---yes, add --keep-locks.
+--at and every source but `survivor` REPLACE a cluster that still runs. With
+older locks, Patroni's former primary would promote itself. So if the source is
+this cluster's own past, the locks stay as they are now, also with --yes.
 
 See docs/tasks/recovery.md for a lost quorum, docs/tasks/restore.md for what
 each source can lose, and docs/tasks/second-site.md for --from-copy."""
@@ -206,6 +206,7 @@ def request_of(args: argparse.Namespace, who: str, prompt: Callable[[str], str] 
         at=args.at,
         exclude=exclude,
         keep=keep_of(args),
+        no_keep_locks=args.no_keep_locks,
         why=args.why,
         dry_run=args.dry_run,
         as_json=args.json,

@@ -152,7 +152,9 @@ class _Run:
 
         # A plan that only saves its source replaces nothing, so no lock goes back.
         if opened is not None and opened.compares_locks and not plan.stop_first:
-            reader = LockReader(self.here.databases, self.here.cleanup, request.keep, request.operator.yes)
+            reader = LockReader(
+                self.here.databases, self.here.cleanup, request.keep, request.operator.yes, request.no_keep_locks
+            )
             locks = reader.read(draft.report, opened.source, opened.database)
 
         # The last warnings say what the operator must still do: end the holds, and deal with the excluded instances.
@@ -178,13 +180,13 @@ class _Run:
     def show_and_offer_locks(self, draft: _Draft) -> _Draft:
         """Show the plan, and return the draft with the keys that are to be kept.
 
-        With `--yes` or `--dry-run`, or without a prompt, only the flags choose those keys. At a prompt, the plan may
-        propose to keep the locks too (`by_default`), and the operator is asked about them.
+        Beside the keys that the flags name, the plan may propose to keep the locks (`by_default`). It is the same
+        with `--yes`, with `--dry-run` and at a prompt. Only at a prompt is the operator asked about the proposal.
         """
         request = self.request
         by_flags = draft.locks
         prompt = None if request.operator.yes or request.dry_run else request.operator.prompt
-        locks = by_flags if prompt is None else by_flags.by_default()
+        locks = by_flags if request.no_keep_locks else by_flags.by_default()
         show(request, plan_lines(draft.keeping(locks).plan))
         if prompt is not None:
             locks = locks.chosen(by_flags, prompt, partial(show, request))
@@ -280,6 +282,8 @@ class _Run:
         # cluster takes no more writes.
         if plan.stops is None and locks.keep:
             locks = locks.stored(source, self.site.read_report().last_chunk)
+            if not locks.keep:  # the merge has failed, and the recovery of a lost cluster goes on without it
+                show(self.request, (f"  ! {line}" for line in locks.warnings()))
         return replace(draft, plan=replace(plan, source=source), locks=locks)
 
     def only_save(self, draft: _Draft) -> int:

@@ -29,6 +29,7 @@ class Request:
     at: Point | None = None
     exclude: tuple[InstanceId, ...] = ()
     keep: Keep = field(default_factory=Keep)
+    no_keep_locks: bool = False  # the locks go back with the other keys, although the plan would propose to keep them
     why: str = ""
     dry_run: bool = False
     as_json: bool = False

@@ -56,7 +56,7 @@ def test_a_plan_without_a_stop_says_why_and_gets_none_later(capsys: Capture) -> 
 @pytest.mark.parametrize(("cause", "stops"), [(UnknownReason.OURS, True), (UnknownReason.MALFORMED, False)])
 def test_a_failed_replay_rules_the_stop_out_unless_this_machine_is_at_fault(cause: UnknownReason, stops: bool) -> None:
     files = FakeLockDatabases(fails="bucket", fails_as=cause)
-    assert files.from_snapshot(living(), CERTAIN) == 0
+    assert files.from_snapshot(living(), CERTAIN, no_keep_locks=True) == 0
     assert ("hold" in files.world.steps) is stops
 
 
@@ -86,10 +86,10 @@ def test_a_confirmed_stop_that_fails_writes_no_record_and_names_a_way(mishap: Ca
     with pytest.raises((CallError, KeyboardInterrupt)):
         restore(world, mishap)
     assert (world.written, world.held, world.alarmed) == ([], None, False)
-    assert any("`--set snapshots.archive_interval=0s`" in line for line in world.said)
+    assert any("`--set snapshots.archive_interval=0s` and `--no-keep-locks`" in line for line in world.said)
 
     as_advised = replace(living(), policy=replace(living().policy, archive_interval=timedelta(0)))
-    assert FakeLockDatabases(world).from_snapshot(as_advised, CERTAIN) == 0
+    assert FakeLockDatabases(world).from_snapshot(as_advised, CERTAIN, no_keep_locks=True) == 0
     assert world.is_replaced
 
 

@@ -82,12 +82,16 @@ class FakeLockDatabases:
     def at(self, *looks: RecoveryReport, keep: Keep | None = None, **more: Any) -> int:
         return recover_living(self.world, *looks, databases=lambda: self, keep=keep or Keep(), **more)
 
-    def from_snapshot(self, report: RecoveryReport, operator: Operator, keep: Keep | None = None, of=OLDER) -> int:
+    def from_snapshot(
+        self, report: RecoveryReport, operator: Operator, keep: Keep | None = None, of=OLDER, **more: Any
+    ) -> int:
         aws = self.world.aws
         if of.manifest_key not in aws.sim.objects:
             aws.put(manifest(of))
         request = {"source": str(of), "stopper": self.world.stopper, "databases": lambda: self, "keep": keep or Keep()}
-        return Desk([replace(report, listed=(*report.listed, a_snapshot(of)))], aws).recover(operator, **request)
+        return Desk([replace(report, listed=(*report.listed, a_snapshot(of)))], aws).recover(
+            operator, **request, **more
+        )
 
     @property
     def record(self) -> GenerationRecord:

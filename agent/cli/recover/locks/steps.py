@@ -8,11 +8,17 @@ A `Keep` says which keys are kept, and is false if there are none.
 The steps, in their order:
 
 1. `LockReader.read` compares the source with the cluster's present state, for the plan.
-2. At a prompt, `Locks.by_default` proposes to keep the locks, and `Locks.chosen` asks. Without a prompt, only
-   `--keep-locks` and `--keep` keep keys. `Locks.in_plan` adds the result to the plan.
+2. `Locks.by_default` proposes to keep the locks, unless `--no-keep-locks` is given. At a prompt, `Locks.chosen` asks.
+   `--yes` accepts the proposal, and `--dry-run` shows it. `Locks.in_plan` adds the result to the plan.
 3. `Locks.stored` reads the present again, merges the kept keys into the source, and uploads that as an ordinary
    snapshot. If the plan stops a live cluster's writes (`write_stop`), this happens during that *stop*.
 4. `Locks.in_record` makes that snapshot the source in the new record.
+
+If keys cannot be kept, the first row that applies decides:
+
+    `--keep-locks` or `--keep` names them                     refused
+    `--yes`, this cluster's past, and it seems to serve       refused, because no operator would read a warning
+    otherwise, as for a lost cluster or another's backup      a warning, and the locks go back
 """
 
 from __future__ import annotations
@@ -45,6 +51,7 @@ if TYPE_CHECKING:
     from agent.cli.recover.locks.databases import Databases, Merged
 
 BY_HAND = "stop the clients that hold locks first, such as Patroni, and start the present holders first afterwards"
+WITHOUT_KEEPING = f"To let the locks go back, pass --no-keep-locks and no other --keep flag. Then {BY_HAND}"
 NOTHING_LATER = "no key is kept, because the bucket has no later state than the source"
 QUESTION = "Keep the locks as they are now? That is the safe way. [Y/n] "
 QUESTION_IN_DOUBT = "Keep the locks as they are last known? They are newer than the source's, but may be stale. [Y/n] "
@@ -52,11 +59,14 @@ MAY_RETURN = "a lock that is released after the last check may return, until its
 
 
 def add_keep_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument(
+    locks = parser.add_mutually_exclusive_group()
+    locks.add_argument(
         "--keep-locks",
         action="store_true",
-        help="keep leased keys, Patroni's keys and Kubernetes' Leases as they are now; the default at a prompt",
+        help="keep leased keys, Patroni's keys and Kubernetes' Leases as they are now, or refuse; "
+        "without it, they are kept if the source is this cluster's past",
     )
+    locks.add_argument("--no-keep-locks", action="store_true", help="let the locks go back with all other keys")
     parser.add_argument(
         "--keep",
         action="append",
@@ -127,6 +137,7 @@ class Locks:
     is_in_doubt: bool = False  # the cluster may have later locks than those that were read
     source: str = ""  # the option that names the source, such as "--at 812", for advice
     obstacle: str = ""  # why a merge would fail, so that no key can be kept; "": no reason is known
+    is_dispensable: bool = False  # only `--yes` keeps the locks, and the cluster is down: a failed merge only warns
     merger: Merger | None = None  # set together with `compared`
 
     # The result of step 3.
@@ -137,7 +148,7 @@ class Locks:
         # A stop refuses only puts. If the cluster keeps its quorum, a client can still release a lock after the merge.
         takes_deletes = plan.stops is not None and deletes_go_on(report, plan.stops)
         returning = (MAY_RETURN,) if self.keep and takes_deletes else ()
-        warnings = (*plan.warnings, *returning, *self._warnings())
+        warnings = (*plan.warnings, *returning, *self.warnings())
         as_json = None if self.compared is None else wording.locks_as_json(self.compared, self.keep)
         outcome = (*plan.outcome, *self._consequences())
         return replace(plan, outcome=outcome, warnings=warnings, locks=as_json)
@@ -163,7 +174,8 @@ class Locks:
             yield from wording.kept_lines(self.compared, self.keep)
         yield from wording.event_lines(self.compared, self.keep)
 
-    def _warnings(self) -> Iterator[str]:
+    def warnings(self) -> Iterator[str]:
+        """Yield which locks go back, and what is unknown."""
         if self.compared is not None:
             yield from wording.lock_warnings(self.compared, self.keep, self._advice(self.compared), self.source)
         yield from self.notes
@@ -176,11 +188,11 @@ class Locks:
             f"--keep-locks keeps {wording.scope(compared)} as they are {'last known' if self.is_in_doubt else 'now'}"
         )
         if self.is_own_past:
-            return f"{keeps}. That is safer, and the default at a prompt"
+            return f"{keeps}. That is safer, and the default"
         return f"if the source is an earlier state of this cluster, {keeps}"
 
     def by_default(self) -> Locks:
-        """Return this value with the locks kept, if a prompt should propose that. Otherwise return it unchanged.
+        """Return this value with the locks kept, if the plan should propose that. Otherwise return it unchanged.
 
         Nothing is proposed for a source that may be another cluster's: this cluster's locks do not belong there.
         """
@@ -198,19 +210,25 @@ class Locks:
             return self
         if prompt(f"\n{QUESTION_IN_DOUBT if self.is_in_doubt else QUESTION}").lower() not in ("n", "no"):
             return self
-        write(f"  ! {line}" for line in by_flags._warnings())
+        write(f"  ! {line}" for line in by_flags.warnings())
         return by_flags
 
     def stored(self, source: Source, last: End | None) -> Locks:
-        """Upload the merged snapshot, and return this value with `merged`. Raise CallError.
+        """Upload the merged snapshot, and return this value with `merged`.
 
-        `last` says where the present is, as for `Merger`. If no keys are kept, nothing is uploaded.
+        `last` says where the present is, as for `Merger`. If no keys are kept, nothing is uploaded. If the merge fails,
+        raise Refused. But with `is_dispensable`, return a value that keeps nothing, and has that failure as `obstacle`.
         """
         if not self.keep:
             return self
         assert self.merger is not None
         assert source.stored is not None  # `procedure` stores the source first
-        return replace(self, merged=self.merger.store(self.keep, source.stored, last))
+        try:
+            return replace(self, merged=self.merger.store(self.keep, source.stored, last))
+        except CallError as trouble:
+            if self.is_dispensable:
+                return replace(self, keep=Keep(), obstacle=str(trouble))
+            raise _cannot_keep(self.keep, trouble) from trouble
 
     def is_outdated(self, last: End) -> bool:
         """Return whether a key that `stored` has kept is deleted as of `last`. Raise CallError.
@@ -251,13 +269,14 @@ class LockReader:
     databases: Callable[[], Databases]  # a function, so that no scratch folder is made unless something is compared
     cleanup: ExitStack
     keep: Keep  # what the flags ask for
-    yes: bool = False  # `--yes`: no prompt will offer to keep the locks
+    yes: bool = False  # `--yes`: no operator reads the plan's warnings before it is carried out
+    no_keep_locks: bool = False  # `--no-keep-locks`
 
     def read(self, report: RecoveryReport, source: Source, database: Path | None) -> Locks:
         """Compare the source with the present. The result keeps what the flags ask for, and no more.
 
         `database` is the source's database, if it is on this machine already. If the comparison fails, the result
-        only has a warning. But if the flags ask to keep keys, that failure raises Refused.
+        only has a warning, or Refused is raised: see the table in the module's docstring.
         """
         # Kept keys would be outdated if a cluster that this machine cannot stop went on writing.
         if self.keep and (unstopped := why_not_from_here(report)):
@@ -269,11 +288,18 @@ class LockReader:
         try:
             return self._compared(report, source, database)
         except CallError as trouble:
-            if self.keep:
-                without = f"To go on without --keep-locks and --keep, {BY_HAND}"
-                raise Refused(f"no key can be kept as it is now: {trouble}. {without}") from trouble
+            if self._must_keep(report, source):
+                raise _cannot_keep(self.keep, trouble) from trouble
             unknown = f"WHICH LOCKS GO BACK IS UNKNOWN ({trouble}): {wording.DANGER}. To be safe, {BY_HAND}"
             return Locks(notes=(unknown,))
+
+    def _keeps_unasked(self, source: Source) -> bool:
+        """Return whether `--yes` will accept the proposal to keep the locks, if the comparison finds any."""
+        return self.yes and not self.no_keep_locks and present_state.is_own_past(source)
+
+    def _must_keep(self, report: RecoveryReport, source: Source) -> bool:
+        """Return whether a failure to keep keys refuses the recovery."""
+        return bool(self.keep) or (self._keeps_unasked(source) and present_state.seems_to_serve(report))
 
     def _compared(self, report: RecoveryReport, source: Source, database: Path | None) -> Locks:
         """Return the result of the comparison. Raise CallError with the reason why there is none, for `read`."""
@@ -284,10 +310,14 @@ class LockReader:
             raise Refused("the file does not fit into TMPDIR")
 
         # With `--yes` and nothing to keep, the list of locks is only a warning. That must not delay a recovery.
-        only_warns = self.yes and not self.keep
+        only_warns = self.yes and not self.keep and not self._keeps_unasked(source)
         if only_warns and (why := present_state.why_not_compared(report, source)) is not None:
-            ways = "--dry-run without --yes shows it, and --keep-locks keeps them"
-            raise Refused(f"--yes does not wait for the list, as {why}. {ways}")
+            raise Refused(f"--yes does not wait for the list, as {why}. --dry-run without --yes shows it")
+
+        # The newest snapshot would pass for the present, although the locks may have changed hands many times since.
+        must_keep = self._must_keep(report, source)
+        if must_keep and not self.keep and (why := present_state.why_out_of_reach(report)) is not None:
+            raise Refused(why)
 
         files = self.databases()
         with ExitStack() as reading:
@@ -304,6 +334,8 @@ class LockReader:
                 database = self.cleanup.enter_context(files.of_snapshot(source.stored))
             compared = files.compare(database, present_file, self.keep)
             obstacle = "" if only_warns else self._obstacle(files, database, present_file, compared)
+        if obstacle and must_keep:
+            raise Refused(obstacle)
 
         doubts = tuple(present_state.doubts(report, revision))
         return Locks(
@@ -311,27 +343,32 @@ class LockReader:
             compared=compared,
             notes=doubts,
             failed_replay=failed_replay,
-            is_own_past=present_state.generation_of_source(source) is not None,
+            is_own_past=present_state.is_own_past(source),
             is_in_doubt=bool(doubts),
             source=source.option,
             obstacle=obstacle,
+            is_dispensable=self.yes and not must_keep,
             merger=Merger(files, database, report),
         )
 
     def _obstacle(self, files: Databases, source: Path, present: Path, compared: Comparison) -> str:
-        """Return why a merge would fail, or "". If the flags ask for a merge, raise CallError instead.
+        """Return why a merge would fail, or "".
 
         This finds the failure while the cluster still runs, and not after its stop.
         """
         try:
-            # Without the flags, try the merge that a prompt would propose.
+            # Without the flags, try the merge that the plan would propose.
             if self.keep or compared.locks():
                 files.check_merge(source, present, compared, self.keep or Keep(locks=True))
         except CallError as trouble:
-            if self.keep:
-                raise
             return str(trouble)
         return ""
+
+
+def _cannot_keep(keep: Keep, trouble: CallError) -> Refused:
+    """Return the refusal for keys that must be kept, and cannot be. `keep` is false if only `--yes` has chosen them."""
+    what = "no key can be kept as it is now" if keep else "the locks cannot be kept"
+    return Refused(f"{what}: {trouble}. {WITHOUT_KEEPING}")
 
 
 def _generation(report: RecoveryReport) -> GenerationNumber:

@@ -34,6 +34,24 @@ def why_not_compared(facts: RecoveryReport, source: Source) -> str | None:
     return "the database is large" if max(present_bytes(facts), source.size_bytes) > LARGE_BYTES else None
 
 
+def seems_to_serve(facts: RecoveryReport) -> bool:
+    """Return whether clients may be using the cluster's locks, as opposed to waiting for the end of an outage."""
+    liveness = liveness_of(facts)[0]
+    # Outside the fleet, a healthy cluster can be wholly silent: no member can be asked, and no agent has a reason to
+    # write a report. On an instance, such silence is an outage.
+    is_outside = bool(facts.unreachable) or facts.elsewhere is not None
+    may_be_hidden = is_outside and liveness is Liveness.UNKNOWN and not facts.answers and not facts.fresh
+    return liveness is Liveness.SERVES or may_be_hidden
+
+
+def why_out_of_reach(facts: RecoveryReport) -> str | None:
+    """Return why this machine can read no later state than the newest snapshot, or None if it can."""
+    has_archive = facts.last_chunk is not None and bool(facts.policy.archive_interval)
+    if living_cluster(facts) is not None or has_archive:
+        return None
+    return "no quorum answers this machine, and the log archive is off or unreadable"
+
+
 def present_bytes(facts: RecoveryReport) -> int:
     """Return the size of the largest database among the members that answer, or 0 if none does."""
     return max((status.db_size_bytes for status in facts.answers.values()), default=0)
@@ -63,6 +81,11 @@ def generation_of_source(source: Source) -> GenerationNumber | None:
         return source.imported.generation
     # `place` is the source's generation and revision. `IMPORTED_GENERATION` in it is no real generation.
     return None if source.place is None or source.place.generation == IMPORTED_GENERATION else source.place.generation
+
+
+def is_own_past(source: Source) -> bool:
+    """Return whether the source is known to be an earlier state of this cluster, so that its locks belong there."""
+    return generation_of_source(source) is not None
 
 
 def goes_back(facts: RecoveryReport, source: Source, present_revision: int) -> bool:
@@ -97,8 +120,7 @@ def doubts(facts: RecoveryReport, present_revision: int) -> Iterator[str]:
         yield f"locks are known only up to revision {present_revision}, and {later}: newer holders are UNKNOWN"
 
     # Without a quorum and a log archive, the present is only as new as the newest snapshot.
-    has_archive = facts.last_chunk is not None and bool(facts.policy.archive_interval)
-    if facts.head is None or living_cluster(facts) is not None or has_archive:
+    if facts.head is None or why_out_of_reach(facts) is None:
         return
 
     # Without a snapshot of the generation's own, the seed stands in. The seed is not stale if the generation has never

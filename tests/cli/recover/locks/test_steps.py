@@ -18,7 +18,7 @@ from agent.model.bucket.generation import Cause, SourceSnapshot
 from agent.model.bucket.stored_hold import STOP_REASON
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import GenerationNumber
-from tests.kit.examples.cluster import A, a_snapshot, membership, snapshot_name, status, voter
+from tests.kit.examples.cluster import TIMEOUT, A, a_snapshot, membership, snapshot_name, status, voter
 from tests.kit.examples.locks import LOST, SWITCHOVER, compared, key
 from tests.kit.examples.points import OF_THE_POINT, living, seeing_too, with_archive
 from tests.kit.recover.desk import CERTAIN, OLDER, SURE
@@ -49,10 +49,113 @@ def test_at_a_prompt_the_locks_are_kept_as_they_are_at_the_last_entry(capsys: Ca
     assert (LEADER in out, "LOCKS GO BACK" in out) == (True, False)
 
 
-@pytest.mark.parametrize("operator", [lambda: CERTAIN, lambda: answering("No", "prod")], ids=["--yes", "declined"])
-def test_otherwise_they_go_back_with_a_warning(operator: Callable[[], Operator], capsys: Capture) -> None:
+LARGE = replace(living(), answers={A: replace(status(A), db_size_bytes=10**9)})
+
+
+@pytest.mark.parametrize("report", [living(), LARGE, LOST], ids=["living", "large", "lost"])
+def test_yes_keeps_the_locks_as_a_prompt_would(report: RecoveryReport) -> None:
     files = FakeLockDatabases()
-    assert files.at(operator=operator()) == 0
+    assert files.at(report, operator=CERTAIN) == 0
+    assert [keep for keep, _ in files.merged] == [LOCKS]
+    assert files.record.seed.manifest == MERGED.name.manifest_key
+
+
+def test_yes_keeps_the_locks_beside_a_named_prefix() -> None:
+    files = FakeLockDatabases()
+    assert files.at(operator=CERTAIN, keep=Keep(prefixes=(b"/app/",))) == 0
+    assert [keep for keep, _ in files.merged] == [Keep(locks=True, prefixes=(b"/app/",))]
+
+
+def test_a_dry_run_shows_the_plan_of_the_prompt(capsys: Capture) -> None:
+    assert FakeLockDatabases().at(operator=answering(), dry_run=True) == 0
+    plan, _, _ = capsys.readouterr().out.rpartition("\nNothing was done")
+    assert "KEPT with their leases" in plan
+    assert FakeLockDatabases().at(operator=answering("", "prod")) == 0
+    assert capsys.readouterr().out.startswith(plan)
+
+
+@pytest.mark.parametrize("dry_run", [False, True])
+@pytest.mark.parametrize("fails", ["room", "bucket, member"])
+def test_yes_refuses_a_living_cluster_whose_locks_cannot_be_kept(fails: str, dry_run: bool) -> None:
+    files = FakeLockDatabases(fails=fails)
+    with pytest.raises(Refused, match=r"the locks cannot be kept: no .*pass --no-keep-locks"):
+        files.at(operator=CERTAIN, dry_run=dry_run)
+    assert files.world.steps == []
+    assert files.at(operator=CERTAIN, no_keep_locks=True) == 0
+
+
+def test_yes_needs_no_room_for_a_merge_without_locks() -> None:
+    files = FakeLockDatabases(found=compared({}, {}), fails="room")
+    assert (files.at(operator=CERTAIN), files.merged) == (0, [])
+
+
+def fail(_: World) -> None:
+    raise Refused("no room")
+
+
+def test_a_merge_that_fails_during_the_stop_names_the_flag() -> None:
+    with pytest.raises(Refused, match=r"no room.*pass --no-keep-locks"):
+        FakeLockDatabases(while_merging=fail).at(operator=CERTAIN)
+
+
+@pytest.mark.parametrize(
+    ("fault", "warning"),
+    [
+        ({"fails": "bucket"}, "WHICH LOCKS GO BACK IS UNKNOWN (no bucket)"),
+        ({"fails": "room"}, "they cannot be kept (no room)"),
+        ({"while_merging": fail}, "they cannot be kept (no room)"),
+    ],
+    ids=["the comparison", "the trial", "the merge"],
+)
+def test_yes_recovers_a_lost_cluster_whatever_fails(fault: dict[str, Any], warning: str, capsys: Capture) -> None:
+    files = FakeLockDatabases(**fault)
+    assert files.at(LOST, operator=SURE) == 0
+    assert files.record.seed.manifest == OF_THE_POINT.name.manifest_key
+    assert "kept" not in files.record.cause.evidence
+    assert warning in capsys.readouterr().out
+
+
+def test_keys_that_the_flags_name_are_not_given_up_even_in_a_lost_cluster() -> None:
+    files = FakeLockDatabases(while_merging=fail)
+    with pytest.raises(Refused, match="no room"):
+        files.at(LOST, operator=SURE, keep=LOCKS)
+    assert files.world.written == []
+
+
+@pytest.mark.parametrize("fails", ["", "room", "bucket, member"])
+def test_yes_neither_keeps_nor_refuses_for_another_clusters_backup(fails: str) -> None:
+    files = FakeLockDatabases(fails=fails)
+    assert files.from_snapshot(living(), CERTAIN, of=snapshot_name(generation=0)) == 0
+    assert files.merged == []
+
+
+UNSEEN = replace(seeing_too(living(), membership=TIMEOUT), answers={}, unreachable="there is no route")
+"""A healthy cluster, as it looks from a machine without a route."""
+
+
+def test_without_a_route_yes_keeps_the_locks_of_the_log_archive(capsys: Capture) -> None:
+    files = FakeLockDatabases()
+    assert files.from_snapshot(UNSEEN, CERTAIN) == 0
+    assert [keep for keep, _ in files.merged] == [LOCKS]
+    assert "newer holders are UNKNOWN" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("report", "fails"), [(UNSEEN, "bucket"), (with_archive(UNSEEN, None), "")], ids=["no replay", "no archive"]
+)
+def test_without_a_route_silence_does_not_pass_for_a_lost_cluster(report: RecoveryReport, fails: str) -> None:
+    with pytest.raises(Refused, match="pass --no-keep-locks"):
+        FakeLockDatabases(fails=fails).from_snapshot(report, CERTAIN)
+
+
+@pytest.mark.parametrize(
+    ("operator", "flag"),
+    [(lambda: CERTAIN, True), (lambda: answering("prod"), True), (lambda: answering("No", "prod"), False)],
+    ids=["the flag with --yes", "the flag at a prompt", "declined"],
+)
+def test_otherwise_they_go_back_with_a_warning(operator: Callable[[], Operator], flag: bool, capsys: Capture) -> None:
+    files = FakeLockDatabases()
+    assert files.at(operator=operator(), no_keep_locks=flag) == 0
     assert (files.merged, files.record.seed.manifest) == ([], OF_THE_POINT.name.manifest_key)
     warnings = "\n".join(each for each in capsys.readouterr().out.splitlines() if each.startswith("  !"))
     assert [each for each in ("LOCKS GO BACK, in 2 of", LEADER, "--keep-locks keeps") if each not in warnings] == []
@@ -66,7 +169,7 @@ def test_without_locks_a_prompt_adds_no_merge_and_no_warning(capsys: Capture) ->
 
 def test_a_lock_that_does_not_differ_yet_gets_a_warning(capsys: Capture) -> None:
     held = FakeLockDatabases().found.now
-    assert FakeLockDatabases(found=compared(held, held)).at(operator=CERTAIN) == 0
+    assert FakeLockDatabases(found=compared(held, held)).at(operator=CERTAIN, no_keep_locks=True) == 0
     assert "a lock that changes from now on goes back" in capsys.readouterr().out
 
 
@@ -147,23 +250,20 @@ def test_a_merged_snapshot_is_this_clusters_past() -> None:
     assert len(files.merged) == 1
 
 
-LARGE = replace(living(), answers={A: replace(status(A), db_size_bytes=10**9)})
-
-
 @pytest.mark.parametrize(("report", "why"), [(LOST, "no quorum answers"), (LARGE, "the database is large")])
 def test_yes_does_not_wait_for_a_list_in_an_outage_or_for_minutes(
     report: RecoveryReport, why: str, capsys: Capture
 ) -> None:
     files = FakeLockDatabases()
-    assert (files.at(report), files.read) == (0, [])
+    assert (files.at(report, no_keep_locks=True), files.read) == (0, [])
     assert f"GO BACK IS UNKNOWN (--yes does not wait for the list, as {why}" in capsys.readouterr().out
-    assert FakeLockDatabases().at(report, keep=LOCKS) == FakeLockDatabases().at() == 0
+    assert FakeLockDatabases().at(no_keep_locks=True) == 0
     assert "LOCKS GO BACK, in 2 of" in capsys.readouterr().out
 
 
 def test_a_named_prefix_leaves_a_warning_of_the_other_locks_and_of_a_typing_error(capsys: Capture) -> None:
     files, keep = FakeLockDatabases(), Keep(prefixes=(b"/service/db/leader", b"/servcie/"))
-    assert files.at(keep=keep, as_json=True) == 0
+    assert files.at(keep=keep, no_keep_locks=True, as_json=True) == 0
     plan = json.loads(capsys.readouterr().out)["plan"]
     assert files.merged[0][0] == keep
     assert "  /service/db/sync gets its old value" in plan["warnings"]
@@ -191,10 +291,6 @@ def test_what_cannot_be_read_is_unknown_and_is_not_kept(capsys: Capture) -> None
     assert "WHICH LOCKS GO BACK IS UNKNOWN (no bucket. Fix that" in capsys.readouterr().out
 
 
-def fail(_: World) -> None:
-    raise Refused("no room")
-
-
 def interrupt(_: World) -> None:
     raise KeyboardInterrupt
 
@@ -211,7 +307,7 @@ def test_a_merge_that_fails_or_is_outdated_brings_the_cluster_back(event: Any, e
 
 def test_from_a_snapshot_a_living_cluster_is_merged_only_to_keep_keys(capsys: Capture) -> None:
     files = FakeLockDatabases()
-    assert files.from_snapshot(living(), CERTAIN) == 0
+    assert files.from_snapshot(living(), CERTAIN, no_keep_locks=True) == 0
     assert ("merge" in files.world.steps, LEADER in capsys.readouterr().out) == (False, True)
     files = FakeLockDatabases(present_revision=890)
     assert files.from_snapshot(living(), answering("y", "prod")) == 0
@@ -273,6 +369,12 @@ def test_another_clusters_locks_are_not_replaced_by_default(capsys: Capture) -> 
 def test_the_flags_need_older_data(words: tuple[str, ...]) -> None:
     with pytest.raises(Refused, match="need older data"):
         keep_of(cli.parser_for(["recover"]).parse_args(["recover", "--keep-locks", *words]))
+
+
+def test_the_two_flags_exclude_each_other(capsys: Capture) -> None:
+    with pytest.raises(SystemExit):
+        cli.parser_for(["recover"]).parse_args(["recover", "--at", "5", "--keep-locks", "--no-keep-locks"])
+    assert "not allowed with" in capsys.readouterr().err
 
 
 def test_an_empty_prefix_is_a_usage_error(capsys: Capture) -> None:
