@@ -67,6 +67,7 @@ from agent.decide.recovery.next_generation import fetch_snapshot
 from agent.decide.recovery.outage import with_last_known_facts
 from agent.decide.recovery.source import best_survivor
 from agent.decide.recovery.source_choice import snapshot_to_restore
+from agent.decide.recovery.start_conditions import unmet
 from agent.decide.shared.fitness import REMOVE, why_needed
 from agent.decide.shared.hold import reason_to_pause
 from agent.decide.situation import Situation, do, wait
@@ -82,7 +83,6 @@ from agent.model.decision import actions
 from agent.model.decision.advice import Step, repair, terminate_hung
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.etcd.cluster import Membership
-from agent.model.etcd.versions import is_newer_minor
 from agent.model.hold import in_force
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason, known_or
@@ -415,16 +415,16 @@ def _secure_source(s: Situation, deadlock: _Deadlock) -> actions.Decision | None
     if isinstance(snapshot, actions.Decision):
         return snapshot
 
-    # There is a snapshot. It counts once it is downloaded and verified, and the local etcd can read it.
+    # There is a snapshot. It counts once it is downloaded and verified, and the local etcd can start on it.
     if isinstance(installed, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"{deadlock}; the local etcd version is {installed}")
     if snapshot.sha256 not in s.disk.seeds:  # `seeds` has the digests of the verified snapshots on this disk
         return fetch_snapshot(s, snapshot)
-    if is_newer_minor(needed := version_in_file(s, snapshot), installed):
+    if (condition := next(unmet(version_in_file(s, snapshot), installed), None)) is not None:
         # The advice is to bring the hung instances back. "That is impossible" refers to that first step.
-        install = repair(f"install etcd {needed} or later here", s.me.instance, only_if="that is impossible")
+        install = repair(condition.fix, s.me.instance, only_if="that is impossible")
         alert = actions.AlertOperator.advising(Reason.HUNG_INSTANCES, _bring_back(deadlock.hung), install)
-        return do(alert, f"{deadlock}; etcd {installed} cannot read the snapshot")
+        return do(alert, f"{deadlock}; the snapshot cannot be restored here: {condition.fact}")
 
     return None
 

@@ -18,14 +18,20 @@ from agent.decide.situation import Situation
 from agent.model.aws.fleet import Instance
 from agent.model.bucket.generation import Report, fresh_reports
 from agent.model.bucket.snapshot import Manifest
-from agent.model.etcd.versions import is_newer_minor, is_step_to_untested, version_needed
+from agent.model.etcd.versions import is_newer_minor, is_step_to_untested, minor_of, version_needed
 from agent.model.known import Unknown
+
+
+def version_of(stated: str, in_file: str | None) -> str:
+    """Return the version of a source's data, from its manifest's (`stated`) and, if that was read, its file's."""
+    # The manifest of a file that was imported as a stream names no version.
+    return (in_file or "") if minor_of(stated) is None else version_needed(stated, in_file)
 
 
 def version_in_file(s: Situation, manifest: Manifest) -> str:
     """Return the version needed to read the snapshot. The file says that if it was fetched, and else the manifest."""
     # `source_versions` maps the digest of each snapshot that this agent has fetched to the cluster's version in it.
-    return version_needed(manifest.etcd_version, dict(s.disk.source_versions).get(manifest.sha256))
+    return version_of(manifest.etcd_version, dict(s.disk.source_versions).get(manifest.sha256))
 
 
 def reporting(s: Situation) -> Sequence[Report]:

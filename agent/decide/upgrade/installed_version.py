@@ -41,7 +41,16 @@ from agent.model.decision.actions import AlertOperator, Decision
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.etcd.cluster import Membership, MemberStatus
 from agent.model.etcd.v2_data import REFUSED_FROM, V2Data
-from agent.model.etcd.versions import UNDETERMINED, Minor, dotted, is_newer_minor, minor_of, next_minor
+from agent.model.etcd.versions import (
+    ONE_LINE_AT_A_TIME,
+    UNDETERMINED,
+    Minor,
+    dotted,
+    is_newer_minor,
+    lines_between,
+    minor_of,
+    next_minor,
+)
 from agent.model.host.disk import Disk, Stage
 from agent.model.known import Unknown, UnknownReason
 from agent.model.observation import Observation
@@ -121,13 +130,17 @@ def _restart_problems(s: Situation) -> Iterator[Problem]:
 def _cannot_run_on_data(
     observed: Observation, installed_minor: Minor, cluster_minor: Minor, policy: Policy
 ) -> Iterator[Problem]:
-    """Yield what would make the installed etcd fail on this data, or damage it."""
+    """Yield what would make the installed etcd fail on this data, or damage it.
+
+    This also judges an initial member's restored data. So `start_conditions.unmet` must foresee each case that a
+    snapshot can cause, or `recover` would replace a cluster with one that never starts.
+    """
     version = str(observed.etcd_version)
     # Refuse an older etcd only if the data itself names a newer version. If the data names none, `cluster_minor` is
     # what the other members run, which does not show that this data is too new.
     if installed_minor < cluster_minor and _data_version(observed) is not None:
         yield _too_old(version, cluster_minor, suffix="; this data stays as it is")
-    yield from _too_new(version, installed_minor, cluster_minor)
+    yield from _too_new(version, cluster_minor)
 
     # The loop reads `v2_data` and `v2_requests` only for a version that fails on them. If the read of `v2_data` has
     # failed, etcd is started. Should it then exit on v2 data, `alert_on_crashes` names that cause.
@@ -185,7 +198,7 @@ def _join_problems(s: Situation) -> Iterator[Problem]:
 
     voters = _others(s, learners_too=False)
     # During a downgrade, "one line newer" is measured from the downgrade's target.
-    yield from _too_new(version, installed_minor, _effective_version(cluster_minor, voters))
+    yield from _too_new(version, _effective_version(cluster_minor, voters))
     yield from checks.refused_flags(installed_minor, s.policy)
     if installed_minor < cluster_minor:
         yield from _older_member_problems(version, installed_minor, cluster_minor, voters)
@@ -267,10 +280,10 @@ def _too_old(version: str, cluster_minor: Minor, suffix: str = "") -> Problem:
     return Problem(Reason.DOWNGRADE, fact, fix)
 
 
-def _too_new(version: str, installed_minor: Minor, cluster_minor: Minor) -> Iterator[Problem]:
-    if installed_minor > next_minor(cluster_minor):
+def _too_new(version: str, cluster_minor: Minor) -> Iterator[Problem]:
+    if skipped := lines_between(dotted(cluster_minor), version):
         fact = f"etcd {version} is installed, and the cluster's version is {dotted(cluster_minor)}"
-        fix = f"install etcd {dotted(next_minor(cluster_minor))} first: etcd is upgraded one minor version at a time"
+        fix = f"install etcd {dotted(skipped[0])} first: {ONE_LINE_AT_A_TIME}"
         yield Problem(Reason.UPGRADE_PATH, fact, fix)
 
 

@@ -97,7 +97,7 @@ def backup_inspection(path: Path) -> BackupInspection:
     database = read(path)
     users = tuple(logins.users) if logins.enabled else None
     inspection = BackupInspection(used_bytes(path), database.revision, users, accounts=logins)
-    return replace(inspection, corrupt=has_corrupt_alarm(path), cluster_version=database.cluster_version or "")
+    return replace(inspection, corrupt=has_corrupt_alarm(path), format_version=database.format_version or "")
 
 
 def has_corrupt_alarm(path: Path) -> bool:

@@ -419,7 +419,7 @@ class BackupInspection:
     kms_key: str = ""  # the ARN of the key that the instance role needs for it; "": none
     accounts: Accounts = field(default_factory=Accounts)  # meaningless if `users` is unknown
     corrupt: bool = False  # it has a CORRUPT alarm
-    cluster_version: str = ""  # "": unknown
+    format_version: str = ""  # the version of etcd whose data it has; "": unknown
 
 
 # ---- restore tests ---------------------------------------------------------------------------------------------------

@@ -32,6 +32,8 @@ LINES = (Line((3, 5, 32)), Line((3, 6, 11)), Line((3, 7, 0)))
 UPGRADE_THE_AGENT = "upgrade the agent first, to a release that supports this etcd"
 """What to do about an *untested* etcd: one of a line that is newer than all of `LINES`."""
 
+ONE_LINE_AT_A_TIME = "etcd is upgraded one minor version at a time"
+
 WHAT_IS_UNTESTED = "restarts, replacements and recoveries are untested"
 """What it means that a cluster runs such an etcd."""
 
@@ -95,6 +97,20 @@ def dotted(numbers: Number | Minor) -> str:
 
 def next_minor(minor: Minor) -> Minor:
     return minor[0], minor[1] + 1
+
+
+def lines_between(data: str, installed: str) -> tuple[Minor, ...]:
+    """Return the lines that an upgrade of this data to the installed etcd would skip, oldest first.
+
+    No agent starts etcd if there is one. The result is empty if either text is not a version.
+    """
+    old = minor_of(data)
+    new = minor_of(installed)
+    if old is None or new is None or new <= next_minor(old):
+        return ()
+    # The last line of an older major version is unknown, so only the next one is named.
+    end = new[1] if new[0] == old[0] else old[1] + 2
+    return tuple((old[0], minor) for minor in range(old[1] + 1, end))
 
 
 def minimum_of(minor: Minor) -> Number:

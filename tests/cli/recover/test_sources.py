@@ -6,7 +6,9 @@ import bz2
 import gzip
 import lzma
 import os
+import re
 import shutil
+import subprocess
 import tarfile
 import zipfile
 import zlib
@@ -22,8 +24,10 @@ import pytest
 import zstandard
 
 from agent.cli.recover.opened import OpenedSource
+from agent.cli.recover.plan import conversion
 from agent.cli.recover.source_option import kind_of
 from agent.cli.recover.sources import Sources
+from agent.decide.recovery.start_conditions import unmet
 from agent.etcd.channels import TlsFiles
 from agent.etcd.client import EtcdClient
 from agent.etcd.files import bolt, wal
@@ -31,6 +35,7 @@ from agent.etcd.files.btree import Tree
 from agent.host import identity_file
 from agent.host.scratch_database import ReplayEtcd
 from agent.model.bucket.snapshot import ImportKind
+from agent.model.etcd.versions import dotted
 from agent.model.faults import Refused
 from agent.model.host.disk import Identity, Stage
 from agent.model.ids import GenerationNumber, Nonce, PeerUrl
@@ -38,6 +43,7 @@ from tests.kit.aws.moto_server import REAL, client
 from tests.kit.etcd import versions
 from tests.kit.etcd.calls import add_when_settled, by_leadership, enable_auth, succeeds
 from tests.kit.etcd.cluster import ServerTls, running, wait_until
+from tests.kit.etcd.data_of_3_4 import generator as of_3_4
 from tests.kit.etcd.files import (
     await_cluster_version,
     corrupt_log,
@@ -178,6 +184,27 @@ def test_v2_data_is_noticed(desk: Desk, tmp_path: Path, in_a_snapshot: bool) -> 
             wait_until(lambda: not wal.read(server.data).v2_of_clients, "no disk snapshot")
         end(server)
     assert desk.open(server.data).source.manifest.imported.drops_v2_data
+
+
+def test_a_snapshot_that_is_converted_as_advised_suits_the_next_but_one_version(desk: Desk, tmp_path: Path) -> None:
+    (file := tmp_path / "old.db").write_bytes(lzma.decompress(of_3_4.SNAPSHOT.read_bytes()))
+    (condition,) = unmet(desk.open(file).inspect().format_version, "3.6.18")
+    between = versions.of_line(dotted(*condition.skipped_lines))
+
+    def typed(advice: str) -> list[str]:
+        program, *words = advice.replace("FILE", str(file)).replace("DIR", str(tmp_path / "converted")).split()
+        return [str(between.etcd.with_name(program)), *(re.sub(r":123\d\d$", ":0", word) for word in words)]
+
+    subprocess.run(typed(conversion.RESTORE), check=True, capture_output=True)
+    result = tmp_path / conversion.RESULT.replace("DIR", "converted")
+    with subprocess.Popen(typed(conversion.RUN), stderr=subprocess.DEVNULL) as etcd:
+        try:
+            wait_until(lambda: bolt.format_version(result) == "3.5.0", "etcd does not convert the data")
+        finally:
+            etcd.terminate()
+
+    assert list(unmet(desk.open(result).inspect().format_version, "3.6.18")) == []
+    assert desk.keys_after_recovery(result) == {key.encode() for key in of_3_4.KEYS[: of_3_4.IN_SNAPSHOT]}
 
 
 def _renamed(data: Path) -> Path:

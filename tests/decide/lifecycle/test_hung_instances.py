@@ -282,6 +282,10 @@ class TestGuards:
         assert "terminate-instances" not in example.action_as(AlertOperator).hint
         assert is_prevented(example, LetGroupReplace((A, B, C), GRACE, INTERVAL))
 
+    def test_a_snapshot_that_is_two_versions_old_is_no_source(self) -> None:
+        example = VERIFIED.seeing(manifest=cluster.manifest(etcd_version="3.3.27"))
+        assert "install etcd 3.4 first" in example.action_as(AlertOperator).hint
+
     @cluster.for_each(
         the_settings=TWO.seeing(aws_settings=TIMEOUT),
         the_refreshes=TWO.seeing(aws_settings=settings(refreshes=TIMEOUT)),

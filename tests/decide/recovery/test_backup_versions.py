@@ -6,6 +6,8 @@ from dataclasses import replace
 
 import pytest
 
+from agent.model.bucket.generation import Report
+from agent.model.bucket.snapshot import Manifest
 from agent.model.decision.actions import AlertOperator
 from agent.model.decision.reasons import Reason
 from agent.model.decision.tasks import FetchSource, TakeSnapshot
@@ -18,6 +20,7 @@ from tests.kit.examples.cluster import (
     C,
     D,
     E,
+    Example,
     a_lost_three,
     a_snapshot,
     all_terminated,
@@ -30,6 +33,7 @@ from tests.kit.examples.cluster import (
 )
 from tests.kit.examples.decisions import next_of, task_of
 from tests.kit.examples.next_generation import fetched
+from tests.kit.examples.successors import FIT
 
 LABELLED = manifest(etcd_version="3.6.18")
 """The instances have etcd 3.5."""
@@ -102,3 +106,29 @@ def test_a_recovery_moves_to_an_untested_line_only_if_it_must(
     reports = fresh(empty_report(D, etcd_version=of_d), empty_report(E, etcd_version=of_e))
     example = all_terminated().seeing(manifest=source, reports=reports, etcd_version=of_d, disk=fetched(source))
     assert set(next_of(example).founders) == founders
+
+
+def recovering(of_d: Report, of_e: Report, source: Manifest) -> Example:
+    """Return D's round after it has fetched the source, whose file has the data of etcd 3.5."""
+    disk = replace(fetched(source), source_versions=((source.sha256, "3.5.0"),))
+    return all_terminated().seeing(
+        manifest=source, reports=fresh(of_d, of_e), etcd_version=of_d.etcd_version, disk=disk
+    )
+
+
+@pytest.mark.parametrize("source", [manifest(), LABELLED], ids=["by the manifest", "by the file"])
+def test_an_etcd_that_is_two_versions_newer_than_the_source_is_no_initial_member(source: Manifest) -> None:
+    too_new = empty_report(D, etcd_version="3.7.5")
+    assert set(next_of(recovering(too_new, empty_report(E, etcd_version="3.6.18"), source)).founders) == {E}
+
+    alert = recovering(too_new, empty_report(E, etcd_version="3.7.5"), source).action_as(AlertOperator)
+    assert alert.reason is Reason.UPGRADE_PATH
+    assert "install etcd 3.6 first" in alert.hint
+
+
+@pytest.mark.parametrize("stops_any_start", [True, False])
+def test_an_instance_with_a_known_fault_is_an_initial_member_only_if_all_have_one(stops_any_start: bool) -> None:
+    mounted = replace(FIT, problem="scratch is on another mount", stops_any_start=stops_any_start)
+    faulty = {name: replace(empty_report(name), installation=mounted) for name in (D, E)}
+    assert set(next_of(recovering(faulty[D], empty_report(E), manifest())).founders) == {E}
+    assert set(next_of(recovering(faulty[D], faulty[E], manifest())).founders) == {D, E}

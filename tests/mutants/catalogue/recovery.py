@@ -204,7 +204,7 @@ MUTANTS = (
         "an-initial-member-cannot-start",
         "An instance that cannot start etcd becomes an initial member, so the next generation has no quorum.",
         "tests/decide/formation/test_initial_members.py",
-        replaces("next_generation._create", "able_to_start(...)", "new_enough"),
+        replaces("next_generation._create", "able_to_start(...)", "fit"),
     ),
     Mutant(
         "claims-of-the-moved-stay",

@@ -37,14 +37,20 @@ MUTANTS = (
         "a-version-is-skipped",
         "etcd 3.7 starts on data of 3.5, which is an untested upgrade.",
         "test_a_member_is_upgraded_in_place_and_one_that_skips_a_version_is_not_started",
-        never("installed_version._too_new", "next_minor"),
+        replaces("installed_version._too_new", "lines_between(...)", "()"),
     ),
     Mutant(
         "any-version-is-an-initial-member",
         "Initial members that cannot read the source snapshot keep the others from a quorum.",
         "test_the_manifest_decides_if_an_instance_has_its_version",
-        never("next_generation._create", "is_newer_minor"),
+        returns("next_generation._first_unmet", "None"),
         sets("check_successor", "initial_members_can_read_the_source", "True"),
+    ),
+    Mutant(
+        "a-source-skips-a-version",
+        "`recover` stops a healthy cluster for a snapshot on which no agent starts etcd.",
+        "tests/decide/recovery/test_start_conditions.py",
+        replaces("start_conditions.unmet", "lines_between(...)", "()"),
     ),
     Mutant(
         "a-shorter-log-stands-in-for-a-newer-rescue",

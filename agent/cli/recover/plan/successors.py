@@ -2,9 +2,11 @@
 
 A record cannot be taken back. So before `recover` replaces a cluster that may be alive, it checks the successors' etcd,
 disk space, quota and login, and that the operator's AWS credentials last. An *obstacle* is a known failure, in words.
+The conditions that the agents check themselves come from their `start_conditions`, and are not repeated here.
 
 - Obstacles refuse a plan that ends a cluster that may be alive, unless a majority of the successors has none.
 - In any other plan they are warnings, because a cluster that needs a repair is better than none.
+- A source that is too old for their etcd refuses every plan: the operator can convert it only before a record names it.
 - What cannot be known is only ever a warning.
 - An etcd that is newer than the supported lines must not come in with a first cluster, or in place of a living one.
 
@@ -21,9 +23,12 @@ from datetime import timedelta
 
 from agent.cli.recover.plan import agents, source_checks
 from agent.cli.recover.plan.choice import RecoveryPlan, Refusal
+from agent.cli.recover.plan.conversion import how_to_convert
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.plan.source import Source
 from agent.cli.recover.plan.source_checks import Access
+from agent.decide.recovery.backup_versions import version_of
+from agent.decide.recovery.start_conditions import Unmet, known_fault, unmet
 from agent.model.aws.credentials import Expiring
 from agent.model.aws.kms import is_same_key
 from agent.model.bucket.snapshot import BackupInspection
@@ -31,7 +36,6 @@ from agent.model.etcd.cluster import quorum_of
 from agent.model.etcd.installation import Installation
 from agent.model.etcd.versions import (
     UPGRADE_THE_AGENT,
-    is_newer_minor,
     is_step_to_untested,
     is_untested,
     minor_of,
@@ -76,6 +80,9 @@ def check_successors(
     """
     # A plan that only saves its source has no initial members yet. Any instance that is up may become one.
     members = sorted(plan.initial_members or (instance.id for instance in facts.fleet.up))
+    if why := _why_too_old(members, plan, facts, source, backup):
+        return Refusal(why)
+
     shared_obstacles = _shared_obstacles(members, plan, facts, backup)
     own_obstacles = {name: list(_member_obstacles(name, plan, facts, source, backup, access)) for name in members}
     obstacles = (*shared_obstacles, *_by_instances(own_obstacles))
@@ -163,16 +170,16 @@ def _member_obstacles(
         for hold in in_force(*tags, has_generation=True):
             yield f"the agent is {hold}"
 
-    # An empty cluster is restored from a snapshot only to raise its revisions. Otherwise it needs no restore tool, but
-    # the old data must still move to the quarantine, and etcd must start.
-    if source.is_empty and not plan.bump_revision:
-        if installation is not None and installation.stops_any_start:
-            yield installation.problem
+    # An empty cluster is restored from a snapshot only to raise its revisions.
+    restores = not source.is_empty or plan.bump_revision > 0
+    if fault := known_fault(installation, restores=restores):
+        yield fault
+    if not restores:
         return
 
-    yield from _too_old(name, facts, source, backup)
+    yield from (f"{condition.fact}: {condition.fix}" for condition in _unmet(name, plan, facts, source, backup))
     if installation is not None:
-        yield from _installation_obstacles(installation, plan, source, backup)
+        yield from _lack_of_space(installation, source, backup)
     # If the agent cannot read its own password or certificate, say that. Otherwise check its user against the backup.
     if installation is not None and installation.users.problem and isinstance(backup.users, tuple):
         yield from source_checks.unreadable_login(backup, installation.users)
@@ -180,44 +187,44 @@ def _member_obstacles(
         yield from source_checks.login_failures(backup, _access_of(installation, access))
 
 
-def _too_old(name: InstanceId, facts: RecoveryReport, source: Source, backup: BackupInspection) -> Iterator[str]:
-    """Yield an obstacle if this member's etcd is too old for the source."""
-    versions = facts.etcd_versions
-    needed = _needed_version(source, backup)
+def _unmet(
+    name: InstanceId, plan: RecoveryPlan, facts: RecoveryReport, source: Source, backup: BackupInspection
+) -> Iterator[Unmet]:
+    """Yield why this successor's own agent would refuse to start on the source."""
     # Only if no instance's version is known does that of the newest snapshot stand in. An unknown version, "", passes
     # here, and `_doubts` warns of it.
-    version = versions.get(name, "") if versions else facts.last_known_version
-    if not is_newer_minor(needed, version):
-        return
+    versions = facts.etcd_versions
+    installed = versions.get(name, "") if versions else facts.last_known_version
+    installation = facts.installations.get(name)
+    can_bump = None if installation is None else installation.bumps_revisions
+    return unmet(_needed_version(source, backup), installed, needs_bump=plan.bump_revision > 0, can_bump=can_bump)
 
-    # A manifest that was written during an upgrade may name a newer version than the data needs. So for an
-    # agent's snapshot in the bucket, advise to pass its data file instead, whose own version then counts.
-    way = ""
-    if source.manifest is not None and source.manifest == source.stored and not source.imported:
-        way = (
-            " (if it was taken in a half upgraded cluster, "
-            f"`--from` with the s3:// URL of {source.manifest.name.data_key} goes by the version in the data)"
-        )
-    yield f"etcd {version} is installed, and this snapshot needs {needed} or later{way}"
+
+def _why_too_old(
+    members: Sequence[InstanceId], plan: RecoveryPlan, facts: RecoveryReport, source: Source, backup: BackupInspection
+) -> str | None:
+    """Return why the source must be converted before a quorum of the successors can start on it, or None."""
+    too_old = {
+        name: condition
+        for name in members
+        for condition in _unmet(name, plan, facts, source, backup)
+        if condition.skipped_lines
+    }
+    if not too_old or len(members) - len(too_old) >= quorum_of(len(members)):
+        return None
+    lines = _by_instances({name: [condition.fact] for name, condition in too_old.items()})
+    skipped_lines = max((condition.skipped_lines for condition in too_old.values()), key=len)
+    advice = how_to_convert(skipped_lines, serves=plan.serves)
+    return f"the source is too old, so no cluster would start: {'; '.join(lines)}. {advice}"
 
 
 def _needed_version(source: Source, backup: BackupInspection) -> str:
-    """Return the etcd version that can read the source, or "" if it is unknown.
-
-    The manifest of a streamed file names no version, so the cluster version from the inspection stands in.
-    """
-    return source.etcd_version if minor_of(source.etcd_version) else backup.cluster_version
+    """Return the version of the source's data, as the agents will find it, or "" if it is unknown."""
+    return version_of(source.etcd_version, backup.format_version)
 
 
-def _installation_obstacles(
-    installation: Installation, plan: RecoveryPlan, source: Source, backup: BackupInspection
-) -> Iterator[str]:
-    """Yield why this instance's programs or disk cannot restore the source. An unknown value, None, is no obstacle."""
-    if installation.problem:
-        yield installation.problem
-    if plan.bump_revision and installation.bumps_revisions is False:
-        yield "the restore tool cannot raise revisions: install the etcdutl of that instance's etcd"
-
+def _lack_of_space(installation: Installation, source: Source, backup: BackupInspection) -> Iterator[str]:
+    """Yield an obstacle if this instance's disk has no room for the restore. Unknown space, None, is no obstacle."""
     # The fetched snapshot and the database that is restored from it are on the disk at the same time.
     needed = 2 * max(backup.size_bytes or 0, source.size_bytes) + LOG_BYTES
     if installation.free_bytes is not None and installation.free_bytes < needed:
@@ -280,7 +287,7 @@ def _doubts(facts: RecoveryReport, members: Sequence[InstanceId], needed: str, a
     """Warn of what could not be checked. `needed` is the etcd version that the source needs, or ""."""
     known = {name: facts.installations[name] for name in members if name in facts.installations}
     if needed and (unread := ", ".join(name for name in members if name not in facts.etcd_versions)):
-        yield f"the etcd version of {unread} is unknown: it must be {needed} or later, or the cluster cannot start"
+        yield f"the etcd version of {unread} is unknown: it must be {needed} or the next minor version"
     if untold := ", ".join(name for name in members if name not in known):
         yield (
             f"the restore tool, disk space, quota and login of {untold} are unchecked: their agents cannot be asked, "

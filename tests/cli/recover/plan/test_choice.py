@@ -357,7 +357,9 @@ def test_a_missing_volume_can_be_excluded_and_is_named_before_a_replacement() ->
 
 def test_an_unread_etcd_version_is_named_if_the_cluster_may_be_alive() -> None:
     case = seeing(within=fleet(instance(A), instance(B), instance(C)))
-    assert f"the etcd version of {A}, {B}, {C} is unknown: it must be 3.5.30 or later" in text_of(checked(case, LATEST))
+    assert f"the etcd version of {A}, {B}, {C} is unknown: it must be 3.5.30 or the next minor version" in text_of(
+        checked(case, LATEST)
+    )
 
 
 def test_only_a_named_source_gets_past_an_invalid_document() -> None:

@@ -121,7 +121,7 @@ def test_a_living_cluster_whose_last_writes_cannot_be_archived_is_refused() -> N
 def test_a_point_that_needs_a_newer_etcd_than_an_instances_is_refused() -> None:
     newer = Source.of_point(replace(POINT, etcd_version="3.6.0"))
     for report in (living(), LOST, replace(LOST, filed=())):
-        assert "needs etcd 3.6.0, and an instance has 3.5.30" in said(report, newer)
+        assert "etcd 3.5.30 is installed, and the source needs 3.6.0" in said(report, newer)
 
 
 def running(version: str, *instances: InstanceId) -> RecoveryReport:
@@ -137,13 +137,12 @@ def test_a_snapshot_that_no_quorum_can_read_replaces_no_living_cluster(stored: M
         listing = replace(report, listed=(*report.listed, cluster.a_snapshot(stored.name)))
         return said(listing, Source.of_snapshot(replace(stored, etcd_version="3.6.0")))
 
-    warning = f"{C}, etcd 3.5.30 is installed, and this snapshot needs 3.6.0 or later"
+    warning = f"{C}, etcd 3.5.30 is installed, and the source needs 3.6.0 or later"
     for report in (living(), running("3.6.0", A), replace(living(), answers={})):
         assert saying(report).startswith("refusing to replace the cluster")
         assert warning in saying(report)
-        assert f"the s3:// URL of {stored.name.data_key}" in saying(report)
     assert f"\non {warning}" in saying(running("3.6.0", A, B))
-    assert "this snapshot needs" not in saying(running("3.6.0", A, B, C))
+    assert "the source needs" not in saying(running("3.6.0", A, B, C))
     assert saying(LOST).startswith("COMES BACK")
     assert "needs 3.6.0 or later" in saying(LOST)
 

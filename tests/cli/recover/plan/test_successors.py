@@ -27,7 +27,7 @@ from tests.kit.examples.recovery import recovery_report_of
 from tests.kit.examples.successors import FIT, STATE, new_site
 
 ROOT = Accounts(True, {"root": Account(b"1", frozenset({"root"}))})
-DATA = BackupInspection(1 << 30, users=("root",), accounts=ROOT, cluster_version="3.5.0")
+DATA = BackupInspection(1 << 30, users=("root",), accounts=ROOT, format_version="3.5.0")
 MOVED = Source.of_snapshot(STATE, is_stored=False)
 FULL = replace(FIT, free_bytes=2 << 30)
 
@@ -56,6 +56,55 @@ def test_a_known_obstacle_refuses_each_source_until_the_old_site_is_fenced(lacks
         assert text in checked(serving(*told), source, DATA).why
     assert text in checked(new_site(*told), MOVED, DATA).why
     assert text in text_of(checked(new_site(*told, move=Move("s3://new/prod", 9)), MOVED, DATA))
+
+
+NEWEST = replace(FIT, etcd_version="3.7.5")
+"""Two minor versions newer than the sources."""
+
+
+def lost_with(*told):
+    reports = (replace(empty_report(name), installation=each) for name, each in zip((D, E), told, strict=True))
+    return recovery_report_of(all_terminated().seeing(reports=fresh(*reports)))
+
+
+@pytest.mark.parametrize(
+    "source",
+    [LATEST, Source.of_point(POINT), Source.of_unread_file("s3://b/k"), replace(LATEST, etcd_version="3.6.18")],
+    ids=["a snapshot", "a point", "a streamed file", "a manifest with its writer's version"],
+)
+def test_a_source_that_is_two_versions_old_is_refused_with_the_way_to_convert_it(source):
+    for report, serves in ((serving(NEWEST, NEWEST, NEWEST), True), (lost_with(NEWEST, NEWEST), False)):
+        why = checked(report, source, DATA).why
+        assert "etcd 3.7.5 is installed, and the source has the data of etcd 3.5" in why
+        assert "convert the data with etcd 3.6:" in why
+        assert ("install etcd 3.6" in why) is not serves, "a living cluster's members could not restart"
+
+
+def test_a_source_that_is_two_versions_old_stops_no_old_site():
+    assert "convert the data" in checked(new_site(NEWEST, NEWEST, NEWEST), MOVED, DATA).why
+
+
+def test_the_conversion_skips_no_version():
+    why = checked(serving(NEWEST, NEWEST, NEWEST), replace(LATEST, etcd_version="3.4")).why
+    assert "convert the data with etcd 3.5:" in why
+    assert "Repeat the second command with etcd 3.6." in why
+
+
+def test_a_minority_whose_etcd_is_too_new_is_only_named():
+    outcome = checked(serving(NEWEST, FIT, FIT), LATEST)
+    assert f"on {A}, etcd 3.7.5 is installed" in text_of(outcome)
+
+
+def test_a_source_of_the_previous_version_is_restored():
+    assert checked(new_site(*[replace(FIT, etcd_version="3.6.18")] * 3), MOVED).warnings == ()
+
+
+def test_the_file_counts_if_its_manifest_names_the_writers_newer_version():
+    labelled = replace(LATEST, etcd_version="3.6.18")
+    assert "the source needs 3.6.18" in checked(serving(FIT, FIT, FIT), labelled).why
+    assert "the source needs" not in text_of(
+        checked(serving(FIT, FIT, FIT), labelled, BackupInspection(format_version="3.5.0"))
+    )
 
 
 def test_members_that_are_fit_give_no_warning():
@@ -128,6 +177,7 @@ def test_only_credentials_that_are_known_to_end_in_minutes_refuse():
 
 
 UNTESTED = replace(FIT, etcd_version="3.8.0")
+OF_THE_LAST_LINE = replace(LATEST, etcd_version="3.7.5")
 
 
 @pytest.mark.parametrize("source", [MOVED, EMPTY])
@@ -146,10 +196,8 @@ def test_a_cluster_that_ran_an_untested_etcd_is_restored_with_a_warning():
 
     running = serving(UNTESTED, UNTESTED, UNTESTED)
     answers = {name: replace(status, version="3.8.0") for name, status in running.answers.items()}
-    assert "this recovery is untested" in text_of(checked(replace(running, answers=answers), LATEST))
+    assert "this recovery is untested" in text_of(checked(replace(running, answers=answers), OF_THE_LAST_LINE))
 
 
 def test_a_lost_cluster_is_recovered_even_with_an_untested_etcd():
-    reports = fresh(*(replace(empty_report(name), installation=UNTESTED) for name in (D, E)))
-    lost = recovery_report_of(all_terminated().seeing(reports=reports))
-    assert "this recovery is untested" in text_of(checked(lost, LATEST))
+    assert "this recovery is untested" in text_of(checked(lost_with(UNTESTED, UNTESTED), OF_THE_LAST_LINE))

@@ -166,7 +166,10 @@ def test_the_outlook_promises_no_recovery_that_ends_in_an_alert() -> None:
     assert describe_outlook(stuck)[0].startswith(f"the agents wait: {VOLUMES[A]} on {A}")
     old = fresh(*(empty_report(each, etcd_version="3.5.30") for each in (D, E)))
     newer = recovery_report_of(all_terminated().seeing(reports=old, manifest=manifest(etcd_version="3.6.0")))
-    assert "may need etcd 3.6.0 or later" in describe_outlook(newer)[1]
+    assert "the source needs 3.6.0 or later" in describe_outlook(newer)[1]
+    new = fresh(*(empty_report(each, etcd_version="3.7.5") for each in (D, E)))
+    older = recovery_report_of(all_terminated().seeing(reports=new, manifest=manifest(etcd_version="3.5.30")))
+    assert "install etcd 3.6 first" in describe_outlook(older)[1]
 
 
 def test_no_plan_is_made_while_the_ledger_is_invalid() -> None:

@@ -1,0 +1,95 @@
+"""The conditions under which an initial member starts on a source. The agents and `recover` share them.
+
+A record cannot be taken back. So whatever keeps an initial member from starting must be known before a record names
+that member. These all call `unmet`: the initial member before its restore, the agent that chooses the initial members
+or gives up hung instances, and `recover` for its plan and its forecast. A new condition on the source belongs there.
+
+    an initial member needs                             checked by          `recover` learns of it from
+    an etcd that is not older than the source           `unmet`             the agent's installation, or its report
+    an etcd that is at most one minor version newer     `unmet`             the same
+    a restore tool that can raise revisions, if asked   `unmet`             the same
+    an etcd, its unit, and a data root that allows      `known_fault`       the same
+      the renames; for a restore, the tool too
+    disk space for the restore                          trying it           the same (`plan.successors`)
+    an etcd that does not corrupt data, free ports,     the rules above     the report's `cannot_start`, or the agent's
+      accepted flags, certificates, a working disk        `restart-in-place`  alert (`replaced_cluster`)
+    a source that is stored, readable and intact        the download        its own download
+    no hold                                             `decide`            the bucket and the tags
+
+The restored member starts by the rule `restart-in-place`, so `installed_version` checks the restored data once more.
+tests/decide/recovery/test_start_conditions.py fails if that rule refuses what `unmet` accepts, or if an alert is added
+without saying how `recover` learns of it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+
+from agent.model.aws.fleet import Instance
+from agent.model.bucket.generation import Report
+from agent.model.decision.reasons import Reason
+from agent.model.etcd.installation import Installation
+from agent.model.etcd.versions import ONE_LINE_AT_A_TIME, Minor, dotted, is_newer_minor, lines_between
+from agent.model.known import Unknown
+
+
+@dataclass(frozen=True, slots=True)
+class Unmet:
+    """Why an agent would refuse to start an initial member."""
+
+    reason: Reason  # of that agent's alert
+    fact: str  # what is wrong
+    fix: str  # what the operator can do on that instance
+    skipped_lines: tuple[Minor, ...] = ()
+    """The minor versions that must run on the source first, oldest first. Empty unless the source is too old."""
+
+
+def unmet(
+    source_version: str, installed: str, *, needs_bump: bool = False, can_bump: bool | Unknown | None = None
+) -> Iterator[Unmet]:
+    """Yield why an instance with this etcd must not start on the source. What is unknown fails no condition.
+
+    `source_version` is the version of the source's data (`backup_versions.version_of`), and `installed` that of the
+    instance's etcd. `needs_bump` says that the record raises the revisions, and `can_bump` whether the tool can.
+    """
+    # All initial members must make the bump alike, or their data would differ.
+    if needs_bump and can_bump is False:
+        fix = "install the etcdutl of that instance's etcd, which must be 3.5.10 or later"
+        yield Unmet(Reason.RESTORE_TOOL, "the restore tool cannot raise revisions", fix)
+
+    # etcd cannot read the data of a newer minor version.
+    if is_newer_minor(source_version, installed):
+        fact = f"etcd {installed} is installed, and the source needs {source_version} or later"
+        yield Unmet(Reason.NEWER_SNAPSHOT, fact, f"install etcd {source_version} or later")
+
+    # A restore is an upgrade of the source's data, and etcd supports no upgrade that skips a minor version.
+    if skipped := lines_between(source_version, installed):
+        major, minor = skipped[0]
+        fact = f"etcd {installed} is installed, and the source has the data of etcd {dotted((major, minor - 1))}"
+        fix = f"install etcd {dotted(skipped[0])} first: {ONE_LINE_AT_A_TIME}"
+        yield Unmet(Reason.UPGRADE_PATH, fact, fix, skipped)
+
+
+def known_fault(installation: Installation | None, *, restores: bool) -> str:
+    """Return the fault on which this instance's start is expected to fail, or "".
+
+    Without `restores`, the generation begins empty. It then needs no restore tool, but the old data must still move to
+    the quarantine, and etcd must start.
+    """
+    if installation is None or not (restores or installation.stops_any_start):
+        return ""
+    return installation.problem
+
+
+def without_known_faults(candidates: Mapping[Instance, Report], *, restores: bool) -> dict[Instance, Report]:
+    """Return the candidates for initial members that have no known fault. If each has one, return all.
+
+    An agent tries its start despite such a fault, and may succeed: an instance without old data needs no quarantine.
+    """
+    sound = {
+        instance: report
+        for instance, report in candidates.items()
+        if not known_fault(report.installation, restores=restores)
+    }
+    return sound or dict(candidates)
