@@ -86,6 +86,7 @@ def test_the_followers_of_a_corrupt_cluster_keep_running(capsys: pytest.CaptureF
     ]
     out = capsys.readouterr().out
     assert "to undo this, run `etcd-asg-agent recover --at 900`" in out
+    assert "once `status` says Healthy, or if the new cluster cannot start" in out
     assert "kept its quorum" not in out
 
 

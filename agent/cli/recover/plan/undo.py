@@ -105,7 +105,7 @@ OF_AN_EXCLUSION = Undo(
 
 def by_archive(option: str) -> str:
     """Return the advice to undo a recovery with this `--at` option."""
-    return f"to undo this, run `{RECOVER} {option}` once `status` says Healthy"
+    return f"to undo this, run `{RECOVER} {option}` once `status` says Healthy, or if the new cluster cannot start"
 
 
 def of_a_replacement(facts: RecoveryReport, source: SnapshotName | None, exclude: Collection[InstanceId]) -> Undo:

@@ -122,7 +122,7 @@ class OperatorFaults(Walk):
                 for each in self.sim.unmanaged:
                     self.sim.terminate(each.id)
                 self._later(60, partial(self._recover, rest[1]))
-            way_back = re.search(r"recover (--at \S+)` once `status` says Healthy;", ended.text)
+            way_back = re.search(r"recover (--at \S+)` once `status` says Healthy", ended.text)
             if way_back and self.random.random() < 0.3:
                 self._later(60, partial(self._recover, way_back[1]))
 
