@@ -7,6 +7,8 @@ A series *continues* a snapshot if it has the same history, and begins no later 
 (`Series.continues`). The snapshot can then be replayed with that series. Whatever is in doubt is kept:
 
 - Chunks of a newer generation than the caller's are never touched. The caller's generation keeps its newest chunk.
+- A generation keeps all its chunks while the first is younger than `keep_hourly` hours. They can be replayed on the
+  generation's start, even if it has no snapshot, or if its first one proves to be damaged.
 - If a generation has kept snapshots, but no series continues any of them, all its chunks stay.
 - All its chunks also stay if no readable series continues a kept snapshot, but chunks that S3 has archived may do so.
 - Several series can have a snapshot's last entry: if one starts where another ends, or after a rollback. The chunks
@@ -27,7 +29,7 @@ from itertools import groupby
 from agent.archive.search import archive_end, chunk_with, series_ends, valid_manifests
 from agent.interfaces import ChunkStore
 from agent.model.aws.archived_objects import Archived
-from agent.model.bucket.log_archive import ChunkHeader
+from agent.model.bucket.log_archive import ChunkHeader, ListedChunk
 from agent.model.bucket.retention import starts_of_replays
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest, SnapshotName
 from agent.model.ids import GenerationNumber
@@ -69,14 +71,24 @@ def expired_chunks(
     for stored_generation in (stored for stored in store.generations() if stored <= generation):
         names = [name for name in bases if name.generation == stored_generation]
         if not names:
-            chunks = store.listed(stored_generation, None)  # without a kept snapshot, all have expired
+            chunks = list(store.listed(stored_generation, None))  # without a kept snapshot, all have expired
         elif (oldest_needed := _oldest_needed(store, stored_generation, names, manifest)) == 1:
             continue  # the numbers begin at 1, so every chunk stays
         else:
-            chunks = store.listed(stored_generation, oldest_needed - 1)
+            chunks = list(store.listed(stored_generation, oldest_needed - 1))
+
+        if _has_recent_start(chunks, policy):
+            continue
+
         numbers = sorted(chunk.number for chunk in chunks if chunk.age_seconds >= min_age.total_seconds())
         if numbers:
             yield Expired(stored_generation, numbers)
+
+
+def _has_recent_start(chunks: Sequence[ListedChunk], policy: Policy) -> bool:
+    """Return whether the generation's first chunk is among these, and younger than the hourly snapshots may be."""
+    kept_for = timedelta(hours=policy.keep_hourly)
+    return any(chunk.number == 1 and chunk.age_seconds < kept_for.total_seconds() for chunk in chunks)
 
 
 def _oldest_needed(

@@ -1,7 +1,8 @@
 """Replays the log archive on a snapshot: to the archive's end for a recovery, or to a point in time for a command.
 
 `Replayer` chooses the snapshot. It needs one that a series of chunks *continues*: the series has the same history, and
-begins no later than the snapshot's last entry. If the newest such snapshot is unusable, it tries older ones.
+begins no later than the snapshot's last entry. If the newest such snapshot is unusable, it tries older ones. The
+last one that it tries is the generation's start (`catalogue.start_of`), which counts as a snapshot here.
 
 `_Stages` then applies the entries. Each *stage* starts a temporary etcd on the database, and sends it some entries.
 
@@ -21,7 +22,7 @@ Throughout, `base` is the snapshot that a replay starts from, and `wanted` is th
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
 from datetime import datetime
@@ -40,9 +41,10 @@ from agent.archive.search import (
 )
 from agent.interfaces import ChunkStore, Database
 from agent.model.aws.archived_objects import restore_commands
-from agent.model.bucket.catalogue import is_archive_undone, leads_to, newest_first
+from agent.model.bucket.catalogue import is_archive_undone, leads_to, newest_first, start_of
+from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.log_archive import CLEARLY_AFTER, ArchiveEnd, AtRevision, AtTime, ChunkHeader, Point, UnreadEnd
-from agent.model.bucket.snapshot import IMPORTED_GENERATION, ListedSnapshot, Manifest, Replayed, SnapshotName
+from agent.model.bucket.snapshot import ListedSnapshot, Manifest, Replayed, SnapshotName
 from agent.model.etcd.members import LogEnd
 from agent.model.faults import NEEDS_REPAIR, Refused, Unusable
 from agent.model.host.disk import DAMAGE
@@ -88,7 +90,8 @@ class Replay(Generic[D]):
     def facts(self) -> Replayed:
         """The description of this replay for a manifest."""
         at = self.base.name.taken_at if self.header is None else self.header.at
-        return Replayed(self.base.name, self.wanted.number, at, clipped(self.stopped), self.database.doubt)
+        facts = Replayed(self.base.name, self.wanted.number, at, clipped(self.stopped), self.database.doubt)
+        return replace(facts, is_on_start=self.base.start is not None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,6 +102,8 @@ class Replayer(Generic[D]):
     listed: Sequence[ListedSnapshot]  # the snapshots to choose from, valid or not
     manifest: Callable[[SnapshotName], Manifest | None]  # reads a snapshot's manifest; None: it has none
     load: Callable[[Manifest], D]  # downloads and verifies a snapshot, and refuses one that needs a newer etcd
+    # Reads these generations' records, which give their starts. `load` must then be able to make a start, too.
+    records: Callable[[Collection[GenerationNumber]], Iterable[GenerationRecord]] = lambda _: ()
 
     # ---- to the archive's end ----------------------------------------------------------------------------------------
 
@@ -214,8 +219,7 @@ class Replayer(Generic[D]):
 
         The result may fall short of the point. Its `stopped` then says why.
         """
-        # An imported snapshot has a generation number of its own, which has no log archive.
-        generations = {only} if only else {snapshot.name.generation for snapshot in self.listed} - {IMPORTED_GENERATION}
+        generations = [only] if only else self.store.generations()
         for end in filter(None, map(self._readable_end, sorted(generations, reverse=True))):
             replay = self._to_time(end, point) if isinstance(point, AtTime) else self._to_revision(end, point)
             if replay is not None:
@@ -328,7 +332,7 @@ class Replayer(Generic[D]):
     def _snapshots(
         self, generation: GenerationNumber, fits: Callable[[SnapshotName], bool] = lambda _: True
     ) -> Iterator[tuple[ListedSnapshot, Manifest | None]]:
-        """Yield the generation's valid snapshots whose names fit, newest first, each with its manifest.
+        """Yield the generation's valid snapshots whose names fit, newest first, each with its manifest. Then its start.
 
         The manifest is None if S3 has archived it. A snapshot whose manifest is missing or invalid is left out.
         """
@@ -336,6 +340,22 @@ class Replayer(Generic[D]):
             # `manifests` has one item, or none if the snapshot is left out.
             manifests = (None,) if listed.manifest_archived else valid_manifests(self.manifest, [listed.name])
             yield from ((listed, base) for base in manifests)
+
+        # The start comes with its source's entry in the listing, which says whether S3 has archived that.
+        for start in self.starts([generation]):
+            assert start.start is not None
+            sources = (snapshot for snapshot in self.listed if snapshot.name == start.start.source)
+            if fits(start.name):
+                yield next(sources, ListedSnapshot(start.name, 0, 0, committed=True)), start
+
+    def starts(self, generations: Collection[GenerationNumber]) -> Iterator[Manifest]:
+        """Yield the starts of these generations, as far as they can be made and their archives still reach back."""
+        for record in self.records(generations):
+            start = start_of(record, self.listed)
+            # Each header of a series names its first entry, even after that has expired. Without this test, a recovery
+            # would download the source in vain, or wait for S3 to restore it.
+            if start is not None and self.store.header(record.generation, 1) is not None:
+                yield start
 
     def _replay_on(
         self, base: Manifest, wanted: ChunkHeader, point: Point | None, problems: list[str]
@@ -345,6 +365,10 @@ class Replayer(Generic[D]):
         If the snapshot is proven unusable, or has another history than the archive, add the reason to `problems` and
         return None. Raise Unusable instead if that other history shows that a rollback has undone the archive.
         """
+        # A generation's record names no etcd version, and an empty database has none.
+        if base.start is not None:
+            base = replace(base, etcd_version=wanted.series.etcd_version)
+
         try:
             database = self.load(base)
         except Unusable as proof:

@@ -193,7 +193,7 @@ def reach_finder(
     def find(base: Manifest) -> ChunkHeader | None:
         nonlocal ends
         # A rescue or a replay may have the raft indexes of a temporary etcd, so no series can continue it.
-        if not base.is_of_a_running_member:
+        if not base.is_of_a_running_member and base.start is None:
             return None
 
         # `tee` keeps the headers for later calls. So each series is searched once, and only if a snapshot needs it.

@@ -17,14 +17,16 @@ from the archive's last entry on, and compares that entry:
 If that entry is empty, those before it are compared too (`divergence`).
 
 A new series can be replayed only on a snapshot that has its first entry, so the rule `take-snapshot` then takes one.
-A generation's first series needs no snapshot of its own. It begins when the generation's first snapshot begins, on the
-agent that takes it. So the archive is up to date at the moment when that snapshot is stored.
+A generation's first series needs no snapshot of its own. It begins at once with the generation's first entry, and can
+be replayed on the generation's start. If there is no such start, as in an adopted cluster, the series begins when the
+first snapshot begins, on the agent that takes it. The archive is then up to date as soon as that snapshot is stored.
 
 Throughout, `job` is the `Assignment` from the last round. `now` is the monotonic time at which the step began, and `at`
 is the wall time for a chunk's header. These fields of `job` need a word:
 
-- `snapshot` is a stored snapshot of the generation, and `begun` is the last one that this agent began, stored or not.
-- `start` is where a series can begin: at `snapshot` if that was taken from a running member, and else at `begun`.
+- `snapshot` is a stored snapshot of the generation, or the generation's start while it has none.
+- `begun` is the last snapshot that this agent began, stored or not.
+- `start` is where a series can begin: at `snapshot` unless that is a rescue or a replay, and else at `begun`.
 - `is_current` says that the member answered a linearizable read in the last round, and so had every write.
   `current_at` is the time of the last such read.
 - `turn` is the member's place among the voters, from 0. A standby with a later turn waits longer.
@@ -55,6 +57,7 @@ from agent.model.bucket.log_archive import (
     can_be_archived,
     check_every,
 )
+from agent.model.bucket.snapshot import CLEARLY_LATER, Manifest
 from agent.model.etcd.cluster import MemberStatus
 from agent.model.etcd.members import LogEnd
 from agent.model.etcd.versions import minor_of, version_needed
@@ -119,6 +122,7 @@ class _Progress:
     is_own: bool = False  # this process wrote the newest chunk, and has not listed the archive since
     was_listed: bool = False  # a listing after a denial has shown a chunk
     is_past_3_4: bool = False  # the cluster's version is above 3.4, so it need not be read again
+    was_3_4: bool = False  # a member of this generation was seen to run etcd 3.4
 
     # The check for deleted chunks.
     continuation: Continuation | None = None  # its last result
@@ -173,6 +177,7 @@ class Shipper:
         try:
             if not self._is_supported(job):
                 self._supported_since = self._clock.wall()
+                self._progress.was_3_4 = True
                 self._state = Shipping(ShippingState.UNSUPPORTED)
                 return LONGEST_RETRY
             pause = self._ship(job, began) if self._progress.ships else self._stand_by(job, began)
@@ -478,7 +483,7 @@ class Shipper:
 
         # Expect at least the newest chunk that is known. If none is, expect chunk 1 if the generation has a snapshot
         # that this agent did not begin: the agent that took it has probably begun the first series.
-        has_anothers_snapshot = job.snapshot is not None and job.begun is None
+        has_anothers_snapshot = job.has_stored_snapshot and job.begun is None
         expected_number = progress.number or (1 if has_anothers_snapshot else 0)
 
         # Fewer chunks than expected may mean that the newest were deleted. Another agent may be about to write the
@@ -574,22 +579,31 @@ class Shipper:
     def _first_chunk(self, job: Assignment, status: MemberStatus, at: datetime) -> Chunk | None:
         """Return the chunk that begins an archive without a readable end, or None if it cannot begin yet.
 
-        The archive begins at a recent snapshot if possible, so that it needs no snapshot of its own.
+        The archive begins at a recent snapshot or at the generation's start if possible, so that it needs no snapshot
+        of its own.
         """
         # Chunks exist, but the newest few cannot be read, so the raft log cannot be compared with them. A rollback
         # cannot be ruled out, so the new series is marked as following one, and continues no earlier snapshot.
         if self._progress.number:
             return self._new_series(job, "its newest chunks are damaged", rolled_back=True)
 
-        # Wait for the generation's first snapshot: none is stored, and this agent has begun none.
-        if job.snapshot is None and job.begun is None:
+        # The generation has no snapshot yet, so begin with its first entry.
+        start = job.start
+        version = self._version_needed(status.version)
+        if job.snapshot is not None and job.snapshot.start is not None:
+            first = self._first_entry(job.snapshot, status)
+            if not isinstance(first, NotInLog):
+                return None if first is None else self._first_series(job, first, version, at)
+            start = job.begun
+
+        # Wait for the generation's first snapshot: none is stored, and this agent has begun none. Another agent may
+        # still have the first entry, and a series that began here would take that agent's place.
+        if not job.has_stored_snapshot and job.begun is None:
             return None
 
         # Begin at the last applied entry instead of the snapshot's if no snapshot can be continued. Do so too if the
         # snapshot is older than `_supported_since`: the entries after it may come from etcd 3.4, and hold passwords.
         # A snapshot's name has whole seconds, so the microseconds are dropped for the comparison.
-        start = job.start
-        version = self._version_needed(status.version)
         if start is None or start.at < self._supported_since.replace(microsecond=0):
             return self._new_series(job, "it is the generation's first")
 
@@ -599,11 +613,26 @@ class Shipper:
         committed = self._log.read(start.index, _applied(status), 0) if fits else NotInLog()
         if isinstance(committed, NotInLog):
             return self._new_series(job, "it is the generation's first")
-        if committed is None:
-            return None
+        return None if committed is None else self._first_series(job, committed, version, at)
 
-        series = Series(first_chunk=1, first_index=committed.end.index, cluster_id=job.cluster_id, etcd_version=version)
-        return self._chunk(job, series, committed, revision=0, at=at)  # a header's revision is only a lower bound
+    def _first_entry(self, start: Manifest, status: MemberStatus) -> CommittedEntries | NotInLog | None:
+        """Return the entry after the generation's start. NotInLog: this agent cannot ship from there. None: not yet."""
+        # The members did not begin as the record says. Those of the earliest stored formats began at a lower index,
+        # and would never reach this entry.
+        if start.cluster_id != status.cluster_id or status.applied_index < start.raft_index:
+            return NotInLog()
+
+        # The entries of etcd 3.4 hold passwords, and a generation that is older than this process may have run it. The
+        # margin is for a new generation: its agents may have restarted, and its record has another instance's time.
+        if self._progress.was_3_4 or start.name.taken_at + CLEARLY_LATER < self._supported_since:
+            return NotInLog()
+
+        return self._log.read(start.first_needed_index, _applied(status), 0)  # only that entry
+
+    def _first_series(self, job: Assignment, entry: CommittedEntries, version: str, at: datetime) -> Chunk:
+        """Return chunk 1, which has only this entry."""
+        series = Series(first_chunk=1, first_index=entry.end.index, cluster_id=job.cluster_id, etcd_version=version)
+        return self._chunk(job, series, entry, revision=0, at=at)  # a header's revision is only a lower bound
 
     def _after_gap(self, job: Assignment, last: ChunkHeader, status: MemberStatus, now: datetime) -> Chunk | None:
         """Stand by and return None while another agent may have the entries that the local raft log lacks.

@@ -28,11 +28,12 @@ from time import perf_counter
 
 from agent.etcd.files import bolt
 from agent.etcd.files.damage import Damage
+from agent.etcd.files.data_directory import database_in
 from agent.etcd.files.records import entry_header
 from agent.etcd.files.refused_transactions import LAST_AFFECTED, RefusedTransactions
 from agent.etcd.files.replay_log import KEPT_ENTRIES, MESSAGE_BYTES, SECTION_BYTES, ReplayLog, require_version
 from agent.host.etcd_binary import installed_etcd
-from agent.host.etcd_restore import NewMember, restore, restore_in_place, restore_tool
+from agent.host.etcd_restore import NewMember, restore, restore_in_place, restore_source, restore_tool
 from agent.host.scratch import translate_copy_errors
 from agent.host.scratch_etcd import Follower, follower, timeout_for
 from agent.model.etcd.versions import is_newer_minor, version_needed
@@ -127,6 +128,20 @@ class ScratchDatabase:
             etcd_version=manifest_version if stored is None else version_needed(installed, stored),
             compact_revision=contents.compact_revision,
         )
+
+    def as_restored(self, bump_revision: int, raft_index: int) -> ScratchDatabase:
+        """Turn this source snapshot into the database that a generation's initial members began with, in place."""
+        with (
+            translate_copy_errors("the source to replay on"),
+            tempfile.TemporaryDirectory(dir=self.path.parent) as name,
+        ):
+            data = Path(name) / "data"
+            member = NewMember(*MEMBERS[0], token=secrets.token_hex(8), initial_cluster=MEMBERS)
+            restore_source(
+                self.etcd.binary, self.path, data, member, bump_revision=bump_revision, raft_index=raft_index
+            )
+            database_in(data).replace(self.path)
+        return ScratchDatabase.open(self.etcd, self.path, self.etcd_version)
 
     def ends_with(self, entry: bytes) -> bool:
         """Return whether this archived entry, which the caller took from `index`, is the one that the database applied.

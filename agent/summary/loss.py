@@ -93,9 +93,11 @@ def loss(
         age = _without_quorum(evidence, snapshots)
         return Loss(_seconds(age), archive, saved_until=None if age is None else evidence.now - age)
 
-    # 4. The log archive adds nothing: there is no snapshot to replay it on, no agent reports on it, or it is unused.
+    # 4. The log archive adds nothing: there is nothing to replay it on, no agent reports on it, or it is unused.
+    # Without a snapshot, `since_snapshot` counts from the generation's start.
     since_snapshot = _since_snapshot(evidence, statuses, snapshots)
-    if snapshots.newest is None:
+    has_base = snapshots.newest is not None or _is_replayable_from_start(views, archive)
+    if not has_base or since_snapshot is None:
         waiting = None if archive is None else _waiting(archive, NO_SNAPSHOT)
         return Loss(_seconds(since_snapshot), waiting, is_protected=False)
     if archive is None:
@@ -105,7 +107,6 @@ def loss(
         return Loss(_seconds(since_snapshot), archive, is_protected=True)
 
     # 5. The log archive should work, but its chunks cannot be replayed. Only the snapshot counts.
-    assert since_snapshot is not None, "there is a snapshot"
     _, shipper = informed[0]  # there is one, because `archive` is not None; all informed agents know the same chunk
     if gap := _why_not_replayable(views, shipper):
         return _with_backlog(since_snapshot, _waiting(archive, gap), evidence, before)
@@ -119,6 +120,13 @@ def loss(
     archive = replace(archive, unsaved_since=_unsaved_since(informed, evidence.now, before))
     since_chunk = _since_chunk(informed, archive, evidence)
     return _with_backlog(min(since_snapshot, since_chunk), archive, evidence, before)
+
+
+def _is_replayable_from_start(views: Sequence[AgentView], archive: LogArchive | None) -> bool:
+    """Return whether a recovery would replay the log archive, although the generation has no snapshot."""
+    # Every agent must say so. One of release 0.7.0 does not, and its recovery would ignore these chunks.
+    is_in_use = archive is not None and archive.state not in UNUSED
+    return is_in_use and all(view.shipper is not None and view.shipper.continues_snapshot for view in views)
 
 
 def _why_not_replayable(views: Sequence[AgentView], newest: Shipper) -> str:

@@ -365,7 +365,8 @@ def _backups(summary: values.Summary) -> Iterator[tuple[str, Text]]:
         kept = f"; {snapshots.kept} older kept" if snapshots.kept else ""
         text = f"none of this generation{kept}{_age(snapshots.read_at, summary.at)}"
         todo = "Wait before you store data that you cannot lose: the first backup is under way."
-        yield "snapshots", Text(text, Tone.WARNING, todo=todo)
+        # The log archive may have the writes without a snapshot.
+        yield "snapshots", Text(text) if summary.backups.protected else Text(text, Tone.WARNING, todo=todo)
     else:
         newest = (
             f"newest {duration(summary.at - snapshots.newest.stored_at)} ago, {size(snapshots.newest.stored_bytes)}"

@@ -11,15 +11,17 @@ undone, or else *in place*, which saves the space for that copy.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from agent.archive.expiry import expired_chunks
 from agent.archive.replay import Replay, Replayer
+from agent.archive.search import valid_manifests
 from agent.bucket.snapshot_store import SnapshotStore
 from agent.etcd.files import bolt, space_alarms
+from agent.etcd.files.empty_database import empty_snapshot
 from agent.host.defragmentation import defragment_copy
 from agent.host.disk import DataRoot
 from agent.host.scratch import translate_copy_errors, working_folder
@@ -48,6 +50,7 @@ class ArchiveTasks:
     chunks: ChunkStore
     manifest: Callable[[SnapshotName], Manifest | None]  # reads a snapshot's manifest; None: it has none
     records: Callable[[], Sequence[GenerationRecord | Unknown]]  # for commands, which find the generation of a time
+    records_of: Callable[[Collection[GenerationNumber]], Sequence[GenerationRecord]]  # reads only these records
     etcd: ReplayEtcd  # how to run the temporary etcd
     scratch: Path  # the working folders are made below it
 
@@ -61,18 +64,39 @@ class ArchiveTasks:
         listed = self.store.listed()
         extra_copies = 0 if self.etcd.in_place else 1  # the room for a stage's copy of the database
         with working_folder(self.scratch, "replay") as folder:
+            path = folder / "snapshot.db"
+
+            def fetch(snapshot: Manifest) -> None:
+                if root is not None and root.take_source(snapshot.sha256, path):
+                    require_room(folder, extra_copies * snapshot.size_bytes)
+                else:
+                    require_room(folder, (1 + extra_copies) * snapshot.size_bytes)
+                    self.store.fetch(snapshot, path, on_bytes)
 
             def load(base: Manifest) -> ScratchDatabase:
-                """Put the base snapshot into the folder, and open it. The replayer may try several bases."""
-                path = folder / "snapshot.db"
-                if root is not None and root.take_source(base.sha256, path):
-                    require_room(folder, extra_copies * base.size_bytes)
-                else:
-                    require_room(folder, (1 + extra_copies) * base.size_bytes)
-                    self.store.fetch(base, path, on_bytes)
-                return ScratchDatabase.open(self.etcd, path, base.etcd_version)
+                """Put the base into the folder, and open it. The replayer may try several bases."""
+                if base.start is None:
+                    fetch(base)
+                    return ScratchDatabase.open(self.etcd, path, base.etcd_version)
 
-            yield Replayer(self.chunks, listed, self.manifest, load)
+                # A generation's start is made as its initial members made it.
+                if base.start.source is None:
+                    with translate_copy_errors("the database to replay on"):
+                        path.write_bytes(empty_snapshot()[0])
+                    return ScratchDatabase.open(self.etcd, path, base.etcd_version)
+
+                fetch(self._source(base.start.source, base.sha256))
+                source = ScratchDatabase.open(self.etcd, path, base.etcd_version)
+                return source.as_restored(base.start.bump_revision, base.raft_index)
+
+            yield Replayer(self.chunks, listed, self.manifest, load, self.records_of)
+
+    def _source(self, name: SnapshotName, sha256: str) -> Manifest:
+        """Return the manifest of a generation's source. Raise Unusable unless it has the digest from the record."""
+        source = next(valid_manifests(self.manifest, [name]), None)
+        if source is None or source.sha256 != sha256:
+            raise Unusable(f"{name} is no longer the snapshot that the generation began from")
+        return source
 
     def replay_to_end(
         self, end: ChunkHeader | UnreadEnd, on_bytes: OnBytes, root: DataRoot | None = None
@@ -91,7 +115,7 @@ class ArchiveTasks:
             # `header` is that of the last replayed chunk. It is None if the replay has stopped before it got beyond
             # the stored snapshots. `Unusable` lets the recovery go on with another source.
             if replay.header is None:
-                raise Unusable(f"a replay on {replay.base.name} adds nothing: {replay.stopped}")
+                raise Unusable(f"a replay on {replay.base.in_words} adds nothing: {replay.stopped}")
 
             # A result that stopped early, or that may differ from the cluster's data, is still the best that there is.
             # The manifest states both.

@@ -268,7 +268,14 @@ class Wiring:
     def _archive_tasks(
         self, bucket: S3Bucket, store: SnapshotStore, chunks: S3ChunkStore, scratch: Path
     ) -> ArchiveTasks:
-        parts = (store, chunks, bucket.manifest, bucket.generations, local_etcd.replay_etcd(self.settings))
+        parts = (
+            store,
+            chunks,
+            bucket.manifest,
+            bucket.generations,
+            bucket.records,
+            local_etcd.replay_etcd(self.settings),
+        )
         return ArchiveTasks(self.policy, self.me.instance, self.clock, *parts, scratch)
 
     # ---- the cluster -------------------------------------------------------------------------------------------------

@@ -93,6 +93,9 @@ class Archive:
         header = ChunkHeader(ONE, number, SERIES, first, end, 0, revision, at, InstanceId("i-a"))
         self.stored.append(Chunk(header, entries))
 
+    def generations(self) -> list[int]:
+        return [ONE]
+
     def listed(self, _: int, up_to: int | None = None, page_size: int = 0) -> Iterator[ListedChunk]:
         return (ListedChunk(each.header.number, 0) for each in reversed(self.stored[:up_to]))
 

@@ -156,4 +156,5 @@ def test_give_back_the_list_and_expiry_see_behind_every_gap(store: VersionedStor
     is_hidden = any(store.harmed.get(each) is ARCHIVED for each in store.numbers(ends[-1].series.first_chunk - 1))
     starts = [end and walked_chunk(store, end, number) for end, number in zip(continuing, numbers, strict=True)]
     needed = 1 if is_hidden and starts[0] is None else next(filter(None, starts), 1)
-    assert expired(store, *bases) == sorted(store.numbers(needed - 1))
+    # These chunks are young, so all stay as long as the first one is there.
+    assert expired(store, *bases) == ([] if 1 in store.numbers() else sorted(store.numbers(needed - 1)))

@@ -39,7 +39,8 @@ def test_an_idle_cluster_replaces_a_snapshot_that_status_misses(make_lab: MakeLa
     bucket, prefix = root(lab)
 
     def is_protected() -> bool:
-        return all(summary_of(each).get("backups", {}).get("protected") for each in lab.instances())
+        backups = (summary_of(each).get("backups", {}) for each in lab.instances())
+        return all(each.get("protected") and each["snapshots"]["newest"] for each in backups)
 
     wait_until(is_protected, 60, "every agent to know the snapshot")
     deleted = [{"Key": prefix + each} for each in keys(lab, "snapshots/")]

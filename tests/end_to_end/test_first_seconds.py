@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from functools import partial
 from typing import Any
 
 import pytest
@@ -13,13 +14,12 @@ from tests.kit.lab.archive_faults import DEFAULT_POLLING, lose_all_disks, wait_f
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import alert_of, summary_of, wait_until
 from tests.kit.lab.log_archive import SETTINGS, SLOW_DOWN, kill_at_once
-from tests.kit.lab.stored_chunks import chunk_keys, wait_in_archive
+from tests.kit.lab.stored_chunks import chunk_keys, newest_chunk, wait_in_archive
 from tests.kit.load import steady_load
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 NOTHING_TO_RESTORE = "there is nothing to restore it from"
-SNAPSHOT_UPLOADS: dict[str, Any] = {"service": "s3", "operation": "PutObject", "match": "/snapshots/"}
 
 
 def alerts(lab: Lab) -> bool:
@@ -48,7 +48,7 @@ def test_only_unarchived_writes_are_lost_or_the_agents_alert(
 
     wait_until(lambda: generation + 1 in recovery.generations(lab) or alerts(lab), 120, "a recovery or an alert", 0.5)
     if generation + 1 not in recovery.generations(lab):
-        assert (generation, recovery.manifests(lab, 1)) == (1, [])
+        assert (generation, recovery.manifests(lab, 1), chunk_keys(lab, 1)) == (1, [], [])
         return
     assert recovery.wait_recovered(lab, generation + 1)["seed"] is not None
     loss.assert_only_unarchived_writes_lost()
@@ -72,17 +72,33 @@ def test_a_cluster_that_served_before_formed_json_is_replaced_only_by_an_operato
     wait_until(lambda: "began empty" in summary_of(lab.instances()[0]).get("verdict", ""), 60, "the verdict")
 
 
-def test_the_archive_does_not_wait_for_a_slow_snapshot_and_status_tells_when_writes_are_protected(
-    make_lab: MakeLab,
-) -> None:
+@pytest.mark.tier("release")
+def test_generations_that_never_get_a_snapshot_are_protected_and_lose_nothing(make_lab: MakeLab) -> None:
     def protected() -> list[bool | None]:
         return [summary_of(each).get("backups", {}).get("protected") for each in lab.instances()]
 
+    def uploads_of(generation: int) -> dict[str, Any]:
+        return {"service": "s3", "operation": "PutObject", "match": f"/snapshots/{generation:06d}/", **SLOW_DOWN}
+
     lab = make_lab(settings=SETTINGS, pace=recovery.PACE, instances=0)
-    with lab.injecting(**SNAPSHOT_UPLOADS, **SLOW_DOWN):
-        lab.scale(3)
-        wait_record(lab, 1)
-        with steady_load(lab, 50):
-            wait_until(lambda: len(chunk_keys(lab, 1)) >= 3, 60, "chunks without a snapshot")
-            wait_until(lambda: protected() == [False] * 3, 60, "every agent to say that writes are not protected")
-    wait_until(lambda: protected() == [True] * 3, 90, "every agent to say that writes are protected")
+    lab.fault(**uploads_of(1))
+    lab.scale(3)
+    recovery.wait_recovered(lab, 1)
+    for generation in (1, 2):
+        with steady_load(lab, 50) as load:
+            load.grows(20)
+            wait_until(lambda: protected() == [True] * 3, 60, "every agent to say that writes are protected")
+        wait_until(partial(is_archived, lab, generation, load.revision), 60, "the last write in the log archive")
+        assert recovery.manifests(lab, generation) == []
+
+        # The replay is stored as a snapshot of the lost generation, so the fault moves on to the next one.
+        kill_at_once(lab, *lab.instances())
+        lab.clear_faults()
+        lab.fault(**uploads_of(generation + 1))
+        recovery.wait_recovered(lab, generation + 1)
+        assert load.missing() == []
+
+
+def is_archived(lab: Lab, generation: int, revision: int) -> bool:
+    newest = newest_chunk(lab, generation)
+    return newest is not None and newest.header["revision"] >= revision

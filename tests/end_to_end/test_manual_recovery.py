@@ -135,10 +135,11 @@ def test_an_excluded_majority_is_fenced_as_soon_as_it_can_read_the_bucket(three:
 def test_without_any_data_the_agents_alert_until_an_operator_starts_empty(
     tmp_path_factory: pytest.TempPathFactory, etcd_binary: str
 ) -> None:
-    """All three disks are lost, and no snapshot ever reached S3."""
+    """All three disks are lost, and no backup ever reached S3."""
     spec = LabSpec(instances=0, etcd=etcd_binary, settings=recovery.UNDER_LOAD, pace=recovery.PACE)
     with checked_lab(spec, tmp_path_factory.mktemp("nothing") / "lab") as lab:
-        lab.fault(service="s3", operation="PutObject", match="/snapshots/", status=403, code="AccessDenied")
+        for folder in ("/snapshots/", "/log/"):
+            lab.fault(service="s3", operation="PutObject", match=folder, status=403, code="AccessDenied")
         lab.scale(3)
         wait_whole(lab, 3)
         with under_load(lab) as load:

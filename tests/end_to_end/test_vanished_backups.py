@@ -24,8 +24,11 @@ def test_every_status_reports_a_deleted_chunk_or_an_overwritten_snapshot(make_la
     def backups() -> list[dict]:
         return [summary_of(each).get("backups", {}) for each in lab.instances()]
 
+    def knows_a_snapshot(known: dict) -> bool:
+        return bool(known.get("protected") and known["snapshots"]["newest"])
+
     with steady_load(lab, 10):
-        wait_until(lambda: all(each.get("protected") for each in backups()), 60, "every agent to know the snapshot")
+        wait_until(lambda: all(map(knows_a_snapshot, backups())), 60, "every agent to know the snapshot")
         enough = len(chunk_keys(lab, 1)) + 10
         wait_until(lambda: len(chunk_keys(lab, 1)) > enough, 120, "more chunks", every_s=1)
         assert not any(each["vanished"] for each in backups())

@@ -14,7 +14,7 @@ from agent.etcd.files.tail import LogTail
 from agent.model.bucket.log_archive import Assignment, ChunkHeader
 from agent.model.bucket.snapshot import Manifest
 from agent.model.decision.tasks import ReplayArchive
-from agent.model.ids import InstanceId
+from agent.model.ids import GenerationNumber, InstanceId
 from agent.system.clock import SystemClock
 from tests.kit.etcd.cluster import Server, wait_until
 from tests.kit.task_rig import GENERATION, Placement, TaskRig
@@ -40,11 +40,11 @@ class ArchiveRig(TaskRig):
         log = LogTail(self.server.data)
         return Shipper(self.where.instance, timedelta(seconds=1), self.chunks, self.etcd, log, clock or SystemClock())
 
-    def assign(self, snapshot: Manifest | None = None) -> None:
+    def assign(self, snapshot: Manifest | None = None, generation: GenerationNumber = GENERATION) -> None:
         """Tell the shipper what a round would."""
         status = self.etcd.status(self.server.client_url)
         self.shipper.assignment = Assignment(
-            GENERATION, status.cluster_id, self.server.client_url, status.version, status.applied_index, 0, 1, snapshot
+            generation, status.cluster_id, self.server.client_url, status.version, status.applied_index, 0, 1, snapshot
         )
 
     def begin(self) -> Manifest:
@@ -53,10 +53,10 @@ class ArchiveRig(TaskRig):
         self.ship(manifest)
         return manifest
 
-    def ship(self, snapshot: Manifest | None = None) -> ChunkHeader:
+    def ship(self, snapshot: Manifest | None = None, generation: GenerationNumber = GENERATION) -> ChunkHeader:
         """Make steps until the archive has all that the cluster has committed, and return its last header."""
         self.etcd.membership(self.server.client_url)
-        self.assign(snapshot)
+        self.assign(snapshot, generation)
         assert self.shipper.assignment is not None
         applied = self.shipper.assignment.applied_index
 
@@ -67,14 +67,17 @@ class ArchiveRig(TaskRig):
             return state.newest is not None and state.newest.end.index >= applied
 
         wait_until(has_all, "the archive stays behind")
-        return self.end
+        return self.end_of(generation)
 
     def replay(self, end: ChunkHeader) -> Manifest | None:
         return self.run(ReplayArchive(end, max(each.name for each in self.store.listed())))
 
     @property
     def end(self) -> ChunkHeader:
-        found = archive_end(self.chunks, GENERATION)
+        return self.end_of(GENERATION)
+
+    def end_of(self, generation: GenerationNumber) -> ChunkHeader:
+        found = archive_end(self.chunks, generation)
         assert found is not None
         assert found.header is not None
         return found.header

@@ -79,6 +79,7 @@ class TaskRig:
             self.chunks,
             self.bucket.manifest,
             self.bucket.generations,
+            self.bucket.records,
             ReplayEtcd(str(where.binary)),
             self.root.scratch,
         )

@@ -8,7 +8,7 @@ import pytest
 
 from agent.model.bucket.generation import Cause
 from agent.model.decision.reasons import Reason
-from tests.simulation.scenes.archive_scenarios import all_are_lost, archived, rot, writes_in_the_archive
+from tests.simulation.scenes.archive_scenarios import all_are_lost, archived, last_shipped, rot, writes_in_the_archive
 from tests.simulation.scenes.scenarios import (
     HOST_FAULTS,
     Begin,
@@ -64,7 +64,8 @@ def test_the_survivor_replays_first_so_that_no_replay_is_repeated() -> None:
     *others, survivor = sim.live()
     sim.run(20)
     sim.stop(survivor)
-    sim.run(4)
+    # If the survivor's agent was shipping, another has to take over first.
+    sim.run_until(lambda: last_shipped(sim).index > sim.machines[survivor].data.appended.index, within=20)
     lose(sim, *others)
     for chunk in sorted(sim.archive.of(1))[:-1]:
         sim.archive.harm(1, chunk, "missing")

@@ -15,7 +15,7 @@ from agent.model.aws.replication import Arrival, SourceObject
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
 from agent.telemetry.gauges import SUMMARY_GAUGES
-from tests.simulation.scenes.archive_scenarios import archived
+from tests.simulation.scenes.archive_scenarios import archived, new_generation
 from tests.simulation.scenes.scenarios import AN_HOUR, Begin, snapshots
 from tests.simulation.simulator.fakes.fake_archive import SimChunks
 from tests.simulation.simulator.sim import Sim
@@ -51,7 +51,11 @@ class SimReplication:
         if self.is_down:
             raise Unavailable(UnknownReason.TIMEOUT, "no answer")
         is_chunk = key.startswith("log/")
-        at = self.sim.archive.of(1)[LAST_NUMBER - int(key[11:23])].at if is_chunk else self.sim.objects[key][1]
+        at = (
+            self.sim.archive.of(int(key[4:10]))[LAST_NUMBER - int(key[11:23])].at
+            if is_chunk
+            else self.sim.objects[key][1]
+        )
         arrival = self.arrival(key, at)
         self.arrived[key] += arrival is Arrival.ARRIVED
         return SourceObject(arrival, (self.sim.now - at).total_seconds())
@@ -139,3 +143,21 @@ def test_another_agent_takes_over_from_one_that_cannot_read_the_bucket(begin: Be
         assert sim.agents[max(sim.agents)].status.summariser.summary.backups.copy.lag_seconds is not None
         sim.run(30)
     assert "none" in copy.gauge()
+
+
+@pytest.mark.parametrize("generation", [1, 2])
+def test_the_chunks_of_a_generation_without_a_snapshot_count_once_its_start_has_arrived(
+    begin: Begin, generation: int
+) -> None:
+    sim = new_generation(begin, 0, generation, 1, has_status=True)
+    copy, agent = SimReplication(sim), sim.leader_agent()
+
+    def lag_without(late: str) -> int | None:
+        copy.arrival = lambda key, _: Arrival.PENDING if key == late else Arrival.ARRIVED
+        check = CopyCheck(copy, agent.clients.bucket, SimChunks(sim), agent.policy.archive_interval)
+        return check.measure(sim.newest(), sim.now).lag_seconds
+
+    assert lag_without("") == 0
+    assert 1 <= lag_without(chunk_key(generation, max(sim.archive.of(generation)))) <= 3
+    for needed in (f"generations/{generation:06d}.json", chunk_key(generation, 1)):
+        assert lag_without(needed) is None if generation == 1 else lag_without(needed) >= 20

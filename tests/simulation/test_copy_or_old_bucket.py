@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from agent.model.bucket.sites import COPY_TAG
+from tests.simulation.scenes.archive_scenarios import all_are_lost, without_a_snapshot
 from tests.simulation.simulator.fakes.fake_s3 import SimS3, s3_error
 from tests.simulation.simulator.logs import Entry, acknowledged
 from tests.simulation.simulator.operators.sites import ACCOUNT, Process, Site, Sites
@@ -75,3 +76,22 @@ def test_a_planned_move_after_a_rehearsal_loses_nothing(sites):
         recover(sites, "--planned", "--give-up", "generation-2")
     assert writes(sites.old) <= writes(sites.new)
     assert sorted(sites.new.records) == [2, 3]
+
+
+@pytest.mark.parametrize("generation", [1, 2])
+def test_a_copy_has_the_writes_of_a_generation_without_a_snapshot(generation: int) -> None:
+    old = Site("old", "eu-west-1")
+    without_a_snapshot(old, 1)
+    if generation == 2:
+        all_are_lost(old)
+        without_a_snapshot(old, 2)
+    written = old.kept()
+    old.run(2)
+    sites = Sites(old, Site("new", "eu-north-1", old))
+    sites.buckets["copy"] = SimS3(old, {COPY_TAG: f"{ACCOUNT}/eu-west-1/old"})
+    sites.run(10)
+
+    said = recover(sites, "--exclude", "old-site")
+    assert f"that is the start of generation {generation} with the log archive" in said
+    assert "none of its snapshots has arrived" not in said
+    assert written <= writes(sites.new)

@@ -2,11 +2,38 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
+from agent.archive.expiry import expired_chunks
+from agent.model.bucket.catalogue import source_snapshot_of
 from agent.model.decision.reasons import Reason
-from tests.simulation.scenes.archive_scenarios import all_are_lost, archived, series_of
-from tests.simulation.scenes.scenarios import Begin, alert_of, recovers, seeds, snapshots
+from agent.summary import wording
+from tests.simulation.scenes.archive_scenarios import (
+    all_are_lost,
+    archived,
+    new_generation,
+    rot,
+    series_of,
+    without_a_snapshot,
+)
+from tests.simulation.scenes.scenarios import (
+    Begin,
+    alert_of,
+    archive,
+    lose,
+    recovers,
+    replace_the_lost,
+    restore_archived,
+    seeds,
+    set_faults,
+    snapshots,
+)
+from tests.simulation.simulator.fakes.fake_archive import SimChunks
+from tests.simulation.simulator.fakes.fake_bucket import manifest_of
+from tests.simulation.simulator.logs import acknowledged
+from tests.simulation.simulator.operators.commands import run_command
 from tests.simulation.simulator.sim import Sim
 
 
@@ -49,3 +76,142 @@ def test_a_quorum_that_is_lost_before_formed_json_is_not_replaced_by_an_empty_cl
     sim.run_until(lambda: any(alert_of(sim.agents[each]) is Reason.NOTHING_TO_RESTORE for each in new), within=300)
     sim.run(120)
     assert list(sim.records) == [1]
+
+
+# ---- before the first snapshot
+
+
+def loses_nothing(sim: Sim) -> None:
+    """Lose all disks two seconds after a write, and recover."""
+    written, lost = sim.kept(), max(sim.records)
+    sim.run(2)
+    all_are_lost(sim)
+    sim.run_until(lambda: sim.formed(lost + 1), within=400)
+    assert written <= acknowledged(sim.lineage_of(sim.newest()).first)
+    assert not sim.newest().provenance.passed_over
+
+
+@pytest.mark.parametrize("seed", seeds(3))
+@pytest.mark.parametrize("instances", [1, 3])
+def test_total_losses_in_a_row_lose_nothing_without_any_snapshot(begin: Begin, seed: int, instances: int) -> None:
+    sim = begin(seed, instances, archive_interval=1)
+    for generation in (1, 2, 3):
+        loses_nothing(without_a_snapshot(sim, generation))
+
+
+def test_the_start_stands_in_for_a_damaged_first_snapshot(begin: Begin) -> None:
+    sim = new_generation(begin, 0, 2)
+    sim.run(70)  # the first chunks are then old enough to expire
+    set_faults(sim, tasks_fail=0.0)
+    sim.run_until(lambda: bool(snapshots(sim, 2)), within=400)
+    sim.run(10)
+    for name in snapshots(sim, 2):
+        rot(sim, manifest_of(sim.objects[name.manifest_key][0]))
+    loses_nothing(sim)
+
+
+def test_the_first_chunks_expire_with_the_hourly_snapshots(begin: Begin) -> None:
+    sim = new_generation(begin, 0, 1, 1)
+    sim.run(70)
+    set_faults(sim, tasks_fail=0.0)
+    sim.run_until(lambda: bool(snapshots(sim)), within=400)
+    agent = sim.leader_agent()
+    bucket = agent.clients.bucket
+
+    def expired(keep_hourly: int) -> list[int]:
+        policy = replace(agent.policy, keep_hourly=keep_hourly)
+        return [
+            each.numbers[0] for each in expired_chunks(SimChunks(sim), bucket.snapshots(), bucket.manifest, 1, policy)
+        ]
+
+    assert expired(keep_hourly=1) == []
+    assert expired(keep_hourly=0) == [1]
+
+
+def test_the_archive_wins_against_an_outdated_disk(begin: Begin) -> None:
+    sim = new_generation(begin, 0, 1)
+    set_faults(sim, tasks_fail=1.0)
+    survivor, *others = sim.live()
+    sim.stop(survivor)
+    sim.run(25)
+    written = sim.kept()
+    sim.run(2)
+    lose(sim, *others)
+    sim.reboot(survivor)
+    set_faults(sim, tasks_fail=0.0)
+    replace_the_lost(sim, within=0)
+    recovers(sim)
+    assert written <= sim.kept()
+
+
+def test_a_recovery_waits_for_a_source_that_s3_has_archived(begin: Begin) -> None:
+    sim = new_generation(begin, 0, 2)
+    written = sim.kept()
+    sim.run(2)
+    archive(sim, source_snapshot_of(sim.newest()).data_key)
+    new = all_are_lost(sim)
+    sim.run_until(lambda: alert_of(sim.agents[new[0]]) is Reason.ARCHIVED_SNAPSHOT, within=300)
+    restore_archived(sim)
+    recovers(sim, 3)
+    assert written <= sim.kept()
+
+
+def test_without_its_first_chunk_a_restored_generation_falls_back_to_its_source_and_says_so(begin: Begin) -> None:
+    sim = new_generation(begin, 0, 2)
+    source = sim.newest().seed
+    sim.archive.harm(2, 1, "missing")
+    all_are_lost(sim)
+    recovers(sim, 3)
+    assert sim.newest().seed.manifest == source.manifest
+    assert "the log archive: the archive of generation 2 continues none" in sim.newest().provenance.passed_over[0]
+
+
+def test_without_its_first_chunk_a_first_generation_is_not_replaced_by_an_empty_one(begin: Begin) -> None:
+    sim = new_generation(begin, 0, 1)
+    sim.archive.harm(1, 1, "entries")
+    new = all_are_lost(sim)
+    sim.run_until(lambda: any(alert_of(sim.agents[each]) is Reason.NOTHING_TO_RESTORE for each in new), within=300)
+    assert list(sim.records) == [1]
+
+
+def test_members_that_lack_the_first_entries_begin_the_archive_with_a_snapshot(begin: Begin) -> None:
+    sim = begin(0, 3, archive_interval=1)
+    sim.keep_busy()
+    sim.run_until(lambda: 1 in sim.records, within=60)
+    sim.run_until(lambda: sim.lineage_of(sim.newest()) is not None, within=60)
+    while not sim.archive.of(1):
+        for machine in sim.machines.values():
+            if machine.data is not None:
+                machine.data.purged_before = 2
+        sim.run(0.05)
+    assert sim.archive.of(1)[1].chunk.header.first_index > 1
+    sim.run_until(lambda: bool(snapshots(sim)), within=60)
+    loses_nothing(sim)
+
+
+@pytest.mark.parametrize("generation", [1, 2])
+def test_status_counts_the_archive_as_a_backup(begin: Begin, generation: int) -> None:
+    sim = new_generation(begin, 0, generation, has_status=True)
+    backups = sim.leader_agent().summary().backups
+    assert backups.snapshots.newest is None
+    assert backups.protected
+    assert "first backup" not in str(list(wording.facts(sim.leader_agent().summary())))
+    assert backups.unsaved_seconds <= 3
+
+    # Without a quorum, the figure comes from what a recovery would restore.
+    sim.hold()
+    lost_at = sim.now
+    new = all_are_lost(sim)
+    sim.run(90)
+    assert abs((sim.agents[new[0]].summary().saved_until - lost_at).total_seconds()) <= 3
+
+
+@pytest.mark.parametrize("generation", [1, 2])
+def test_a_point_before_the_first_snapshot_can_be_restored(begin: Begin, generation: int) -> None:
+    sim = new_generation(begin, 0, generation)
+    point = sim.current().last_acknowledged
+    sim.run(5)
+    ended = run_command(sim, ("etcd-asg-agent", "snapshot", "take", "--at", str(point.revision)))
+    assert ended.code == 0, ended.text
+    (imported,) = (content for name, content in sim.sound_snapshots() if not name.generation)
+    assert acknowledged(imported) == acknowledged(point)

@@ -10,7 +10,7 @@ from agent.cli.recover.plan.forecast import agents_choice, describe_outlook
 from agent.cli.recover.reading import read_recovery_report
 from agent.decide.recovery.source_choice import BeginEmpty, Choice, Rescue, Restore
 from agent.model.bucket.catalogue import Reach
-from tests.simulation.scenes.archive_scenarios import all_are_lost, archived, series_of
+from tests.simulation.scenes.archive_scenarios import all_are_lost, archived, new_generation, series_of
 from tests.simulation.scenes.scenarios import (
     Begin,
     a_stopped_survivor,
@@ -49,6 +49,14 @@ def with_an_outdated_disk(sim: Sim, seconds: int) -> Sim:
 
 def the_archive(begin: Begin) -> Sim:
     return without_disks(archived(begin, 0, 1))
+
+
+def the_archive_on_an_empty_start(begin: Begin) -> Sim:
+    return without_disks(new_generation(begin, 0, 1, 1))
+
+
+def the_archive_on_the_source(begin: Begin) -> Sim:
+    return without_disks(new_generation(begin, 0, 2, 1))
 
 
 def the_archive_beside_a_disk(begin: Begin) -> Sim:
@@ -108,6 +116,8 @@ def nothing(begin: Begin) -> Sim:
 
 SCENES = {
     the_archive: "the agents replay the log archive to",
+    the_archive_on_an_empty_start: "the agents replay the log archive to",
+    the_archive_on_the_source: "the agents replay the log archive to",
     the_archive_beside_a_disk: "the agents replay the log archive to",
     an_archive_with_a_gap: "up to its first gap",
     a_snapshot: "from snapshots/000001/",

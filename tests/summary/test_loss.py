@@ -25,7 +25,7 @@ from agent.telemetry.json_values import plain
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import A, B, C
 from tests.kit.examples.log_archive import SERIES, header
-from tests.summary.scene import STATEMENTS, Scene
+from tests.summary.scene import IDLE, STATEMENTS, Scene
 
 SNAPSHOT_AGE = 300
 BEHIND, COMPLETE = header(990), header(1000)
@@ -405,3 +405,19 @@ def test_the_changes_and_the_verdict_say_that_a_source_was_passed_over(scene: Sc
     scene.quiet_round(A, head=head, formed=ex.formed(A, B, C))
     assert scene.history()[-1].endswith("what may have had later writes: the raft log of i-b: crc mismatch")
     assert "was skipped" in scene.summary().todo
+
+
+def test_before_the_first_snapshot_the_archive_counts_only_if_every_agent_would_replay_it(scene: Scene) -> None:
+    """An agent of release 0.7.0 never says that the archive continues a generation's start."""
+    series = replace(SERIES, first_index=1, cluster_id=ex.record(A, B, C).initial_cluster_id)
+
+    def ships(name: InstanceId, shipping: Shipping) -> None:
+        example = ex.a_healthy_three(name).remembering(manifest=None, listed=())
+        scene.plays(example.seeing(snapshots=(), manifest=None, shipping=shipping), IDLE)
+
+    for name in (A, B, C):
+        ships(name, Shipping(State.SHIPPING, header(1000, series=series)))
+    assert (scene.summary().backups.protected, found(scene)) == (True, (0, State.SHIPPING))
+
+    ships(C, Shipping(State.WAITING))
+    assert scene.summary().backups.protected is False

@@ -34,8 +34,9 @@ from agent.etcd.files import bolt, space_alarms
 from agent.etcd.files.snapshot_digest import TRAILER_BYTES
 from agent.host.scratch import translate_copy_errors, working_folder
 from agent.host.scratch_database import require_room
+from agent.model.bucket.catalogue import newest_unrecorded, replay_base
 from agent.model.bucket.log_archive import ChunkHeader, Point, UnreadEnd
-from agent.model.bucket.snapshot import Manifest, Replayed, SnapshotName
+from agent.model.bucket.snapshot import Manifest, Replayed, SnapshotName, Start
 from agent.model.faults import Refused, Unavailable, Unusable
 from agent.model.known import Unknown, known_or
 from agent.model.observation import Observation
@@ -101,6 +102,9 @@ class BackupStates:
 
         The agents mark a damaged snapshot as bad, but these backups may lack that mark.
         """
+        if (replayed := self._from_empty()) is not None:
+            return replayed
+
         name = self.resolve("latest")
         try:
             return self._newest_after(name)
@@ -120,6 +124,14 @@ class BackupStates:
 
         return replace(older, source=replace(older.source, warnings=(skipped, *older.source.warnings)))
 
+    def _from_empty(self) -> OpenedSource | None:
+        """Return the newest state of a generation that began empty and has no snapshot. None: no replay gives one."""
+        start = self._start()
+        if start is None or start.start != Start(source=None):
+            return None
+        end = self._end_beyond(start)
+        return None if end is None else self._to_end(end)[0]
+
     def _at_point(self, point: Point) -> OpenedSource:
         """Return the state at this time or revision, by a replay of the log archive."""
         tasks, replayer = self._replayer()
@@ -138,21 +150,35 @@ class BackupStates:
     def _of_snapshot(self, name: SnapshotName) -> OpenedSource:
         """Return exactly this snapshot, with a warning if the log archive has more."""
         base = self._manifest(name)
-        # `archive_beyond` returns the log archive's end if that may be later than the snapshot. Its last argument would
-        # be the reports of surviving members, which are no source here.
-        has_more = archive_beyond(self._with_log_after(name), base, ()) is not None
+        has_more = archive_beyond(self._with_log_after(name), self._base_for(base), ()) is not None  # (): no survivors
         return self._fetched(base, ("without --from, the log archive adds more",) if has_more else ())
 
     def _newest_after(self, name: SnapshotName) -> OpenedSource:
         """Return the newest state that the log archive reaches from this snapshot without a gap."""
         base = self._manifest(name)
-        observed = self._with_log_after(name)
+        end = self._end_beyond(self._base_for(base))
+        replayed, warnings = (None, ()) if end is None else self._to_end(end)
+        return replayed or self._fetched(base, warnings)
+
+    def _end_beyond(self, base: Manifest) -> ChunkHeader | UnreadEnd | None:
+        """Return the log archive's end if that may be later than the base, or None. Raise Refused if it is unknown."""
+        observed = self._with_log_after(base.name)
         if isinstance(observed.log_archive, Unknown):
             way = "try again, or do without it with --from latest"
             raise Refused(f"the log archive in {self.backups.name} is {observed.log_archive}: {way}")
-        # `end` is None if the log archive has nothing after the snapshot. `()`: no surviving member is considered.
-        end = archive_beyond(observed, base, ())
-        return self._fetched(base, ()) if end is None else self._to_end(base, end)
+        return archive_beyond(observed, base, ())  # (): no surviving member is a source here
+
+    def _start(self) -> Manifest | None:
+        """Return the newest generation's start, or None if that generation has a snapshot, or no usable start."""
+        head = known_or(self.observed.head, None)
+        listed = known_or(self.observed.snapshots, ())
+        # In a bucket copy, a later generation's snapshot may have arrived before its record.
+        return None if head is None or newest_unrecorded(head, listed) else replay_base(head, None, listed)
+
+    def _base_for(self, snapshot: Manifest) -> Manifest:
+        """Return the snapshot, or the newest generation's start if that was made of it: the archive continues that."""
+        start = self._start()
+        return start if start is not None and start.sha256 == snapshot.sha256 else snapshot
 
     def _manifest(self, name: SnapshotName) -> Manifest:
         manifest = self.backups.clients.bucket.manifest(name)
@@ -160,22 +186,22 @@ class BackupStates:
             raise Refused(f"{name} has no manifest in {self.backups.name}: name another snapshot with --from")
         return manifest
 
-    def _to_end(self, newest: Manifest, end: ChunkHeader | UnreadEnd) -> OpenedSource:
-        """Return the result of a replay as far as the log archive is intact.
+    def _to_end(self, end: ChunkHeader | UnreadEnd) -> tuple[OpenedSource | None, tuple[str, ...]]:
+        """Return the result of a replay as far as the log archive is intact, and a warning if that is not its end.
 
-        The replayer chooses the snapshot to start from. `newest` is the fallback if the replay adds nothing.
+        The replayer chooses the base. The result is None if the replay adds nothing to the stored snapshots.
         """
         tasks, replayer = self._replayer()
         console.note("replaying the log archive to its end ...")
         try:
             replay = replayer.to_end(end)
         except Unusable as trouble:  # it is proven that no replay works; a failure that may be temporary is raised
-            return self._fetched(newest, (_ends_early(str(trouble)),))
+            return None, (_ends_early(str(trouble)),)
 
         warnings = (_ends_early(replay.stopped),) if replay is not None and replay.stopped else ()
-        if replay is None or replay.header is None:  # the replay has added nothing to the snapshot
-            return self._fetched(newest, warnings)
-        return self._replayed(tasks, replay, (*warnings, LOCKS_WARNING))
+        if replay is None or replay.header is None:
+            return None, warnings
+        return self._replayed(tasks, replay, (*warnings, LOCKS_WARNING)), warnings
 
     # ---- making the database -----------------------------------------------------------------------------------------
 
@@ -194,7 +220,7 @@ class BackupStates:
     ) -> OpenedSource:
         """Return the result of a replay as a source, with each warning once."""
         tasks.release_free_pages(replay)  # etcd would count them against its quota
-        template = replace(replay.base, etcd_version=replay.database.etcd_version, replayed=replay.facts)
+        template = replace(replay.base, etcd_version=replay.database.etcd_version, replayed=replay.facts, start=None)
         return self._opened(template, replay.database.path, tuple(dict.fromkeys((*replay.warnings, *warnings))))
 
     def _fetched(self, base: Manifest, warnings: tuple[str, ...]) -> OpenedSource:

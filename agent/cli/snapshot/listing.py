@@ -19,7 +19,7 @@ from agent.cli.shared.snapshot_names import latest
 from agent.cli.snapshot.reach import Period, periods
 from agent.decide.recovery import archived_snapshot
 from agent.interfaces import ChunkStore
-from agent.model.bucket.catalogue import history_order, newest_first, source_snapshot_of
+from agent.model.bucket.catalogue import history_order, newest_first, source_snapshot_of, start_of
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.snapshot import DATA, MANIFEST, ListedSnapshot, Manifest, SnapshotName
 from agent.model.etcd.versions import is_newer_minor
@@ -67,6 +67,8 @@ def show_list(
         for snapshot in newest_first(listed)
         if not snapshot.archived and snapshot.name in manifests
     ]
+    start = None if head is None else start_of(head, (snapshot for snapshot in listed if not snapshot.archived))
+    usable += [] if start is None else [start]
     # `reach` is a list of periods, or Unknown if the archive could not be read, or None if it was not asked for.
     reach = None if chunks is None else try_read(lambda: list(periods(chunks, usable)))
 
@@ -79,6 +81,8 @@ def show_list(
         return 0
     if not rows:
         console.say("There are no snapshots in the bucket.")
+        if isinstance(reach, list) and reach:  # a generation that began empty needs none
+            console.say("", *_period_lines(reach))
         return 0
 
     where = "" if of is None else f"in {of.name}, "

@@ -1,8 +1,8 @@
 """Finds the periods in which every point in time can be replayed, for `snapshot list` and for hints about `--at`.
 
-A replay starts from a snapshot, its *base*, and applies the chunks that follow the base's last raft entry. It cannot
-cross a gap between two series of the log archive. So each series gives at most one period: from its oldest base to its
-last chunk. Only a few chunks' headers are read, so a damaged or lost chunk within a period goes unnoticed.
+A replay starts from a *base*, which is a snapshot or a generation's start, and applies the chunks that follow it. It
+cannot cross a gap between two series of the log archive. So each series gives at most one period: from its oldest base
+to its last chunk. Only a few chunks' headers are read, so a damaged or lost chunk within a period goes unnoticed.
 """
 
 from __future__ import annotations
@@ -94,8 +94,8 @@ def _period(store: ChunkStore, last: ChunkHeader, bases: Sequence[Manifest]) -> 
         return None
 
     # The period starts at the oldest of those snapshots whose following entries have not expired.
-    lowest = _lowest_index(store, last, min(manifest.raft_index for manifest in continued))
-    kept = (manifest for manifest in continued if manifest.raft_index >= lowest)
+    lowest = _lowest_index(store, last, min(manifest.first_needed_index for manifest in continued))
+    kept = (manifest for manifest in continued if manifest.first_needed_index >= lowest)
     base = min(kept, key=lambda manifest: (manifest.raft_index, manifest.name), default=None)
     if base is None:
         return None

@@ -4,7 +4,8 @@ The instance role has no rights on the copy. But S3 notes on each object of this
 
 A restore takes the newest snapshot whose data and manifest have arrived, and then the chunks after it, up to the first
 chunk that has not arrived. Objects arrive in any order, so a later chunk says nothing about an earlier one. S3 must be
-asked about each chunk, but no longer once it has arrived.
+asked about each chunk, but no longer once it has arrived. Until a snapshot of the newest generation has arrived, that
+generation's start takes its place, which needs the record and the source snapshot.
 
 `measure` finds three things:
 
@@ -24,9 +25,10 @@ from typing import NamedTuple
 
 from agent.archive.search import archive_end, chunk_with, reach_finder
 from agent.bucket.chunk_store import chunk_key
+from agent.bucket.client import record_key
 from agent.interfaces import Bucket, ChunkStore, Replication
 from agent.model.aws.replication import Arrival, SourceObject
-from agent.model.bucket.catalogue import newest_first
+from agent.model.bucket.catalogue import newest_first, start_of
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.log_archive import ChunkHeader, Series
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, ListedSnapshot, Manifest, SnapshotName
@@ -121,8 +123,11 @@ class CopyCheck:
         restorable = [
             snapshot for snapshot in valid if IMPORTED_GENERATION < snapshot.name.generation <= head.generation
         ]
-        base = next((snapshot for snapshot in restorable if self._have_arrived(_keys(snapshot))), None)
-        behind = None if base is None else self._behind(base.name, restorable[0].name, head, now)
+        base = next((snapshot.name for snapshot in restorable if self._have_arrived(_keys(snapshot))), None)
+        if base is None or base.generation < head.generation:
+            base = self._arrived_start(head, valid) or base
+        newest = restorable[0].name if restorable else None
+        behind = None if base is None else self._behind(base, max(newest or base, base), head, now)
 
         # 2. Find the first gap, among the objects that step 1 has seen and all needed ones. `documents` are the record
         #    and the settings. The generator is lazy, so S3 is not asked about the objects after the first gap.
@@ -140,6 +145,21 @@ class CopyCheck:
         lag_seconds = None if behind is None else ceil(behind.total_seconds())
         is_whole = lag_seconds == 0 and self._arrived.issuperset(needed)
         return Copy(now, lag_seconds, is_empty=base is None, is_whole=is_whole, gap=gap)
+
+    def _arrived_start(self, head: GenerationRecord, valid: Sequence[ListedSnapshot]) -> SnapshotName | None:
+        """Return the name of the generation's start, if the copy can make it and the log archive continues it."""
+        start = start_of(head, valid)
+        if start is None or start.start is None:
+            return None
+
+        source = [key for snapshot in valid if snapshot.name == start.start.source for key in _keys(snapshot)]
+        if not self._have_arrived([record_key(head.number), *source]):
+            return None
+
+        self._manifests.setdefault(start.name, start)  # no object has this name, so it must not be read
+        last = self._series_after(start.name)
+        has_first_chunk = last is not None and self._have_arrived([chunk_key(head.generation, 1)])
+        return start.name if has_first_chunk else None
 
     def _behind(self, name: SnapshotName, newest: SnapshotName, head: GenerationRecord, now: datetime) -> timedelta:
         """Return the age of the oldest write that a restore from snapshot `name` lacks, or 0 if it lacks none.

@@ -65,6 +65,7 @@ from agent.decide.recovery.backup_versions import version_in_file
 from agent.decide.recovery.loss import Lost, judge_loss, missing_volumes
 from agent.decide.recovery.next_generation import fetch_snapshot
 from agent.decide.recovery.outage import with_last_known_facts
+from agent.decide.recovery.replay import replay_needed
 from agent.decide.recovery.source import best_survivor
 from agent.decide.recovery.source_choice import snapshot_to_restore
 from agent.decide.recovery.start_conditions import unmet
@@ -76,6 +77,7 @@ from agent.decide.upkeep.backup_turns import turn_length
 from agent.model.aws.fleet import Fleet, Instance, InstanceState
 from agent.model.aws.hazards import AwsSettings, Hazard, found
 from agent.model.aws.lifecycle import RETAINED
+from agent.model.bucket.catalogue import Reach
 from agent.model.bucket.generation import GenerationRecord, InitialSlot, LeaderView, Report, fresh_reports
 from agent.model.bucket.log_archive import ArchiveEnd
 from agent.model.bucket.snapshot import Manifest
@@ -408,6 +410,10 @@ def _secure_source(s: Situation, deadlock: _Deadlock) -> actions.Decision | None
     installed = s.observed.etcd_version
     if snapshot is None and (survivor := best_survivor(deadlock.with_data)):
         return _alert_on_deadlock(deadlock, f"there is no snapshot, and {survivor.instance} is listed as unhealthy too")
+    # The log archive may have the writes without any snapshot. But only a replay would verify it, and none can begin
+    # while the hung instances may have more. So the operator decides.
+    if snapshot is None and _continues_start(s, deadlock.record):
+        return _alert_on_deadlock(deadlock, "there is no snapshot, and the log archive alone is not verified")
     if snapshot is None:
         save = f"bring back {' or '.join(deadlock.hung)}, or save its disk: terminating it destroys the only data"
         alert = actions.AlertOperator.advising(Reason.HUNG_INSTANCES, repair(save, *deadlock.hung))
@@ -427,6 +433,12 @@ def _secure_source(s: Situation, deadlock: _Deadlock) -> actions.Decision | None
         return do(alert, f"{deadlock}; the snapshot cannot be restored here: {condition.fact}")
 
     return None
+
+
+def _continues_start(s: Situation, record: GenerationRecord) -> bool:
+    """Return whether a recovery is expected to replay the log archive of this generation, which has no snapshot."""
+    reach = replay_needed(s.observed, record, None, ())
+    return isinstance(reach, Reach) and reach.expected is not None
 
 
 def _alert_on_deadlock(deadlock: _Deadlock, why: str) -> actions.Decision:

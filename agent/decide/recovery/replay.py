@@ -3,8 +3,9 @@
 The result is an ordinary snapshot of the lost generation. `next_generation` compares it with the surviving members
 like any other, so a replay that stopped early loses against a longer log.
 
-`replay_needed` says whether a replay is due, as a `Reach`: the snapshot to replay on (`base`), and the archive's last
-chunk (`at_most`). `replay_first` turns that into this agent's next step. `with_data` has the survivors' reports.
+`replay_needed` says whether a replay is due, as a `Reach`: what to replay on (`base`), and the archive's last chunk
+(`at_most`). The base is the generation's newest snapshot, or its start if it has none. `replay_first` turns that into
+this agent's next step. `with_data` has the survivors' reports.
 
 - The archive has only committed entries, so a replay harms nothing even if the generation is not lost. It can
   therefore begin before the proof (`early_work`).
@@ -23,7 +24,7 @@ from agent.decide.recovery.backup_versions import no_instance_reads, reporting
 from agent.decide.recovery.source import best_survivor, best_survivors, has_every_write
 from agent.decide.recovery.stuck_tasks import alert_if_stuck, describe_progress, stuck
 from agent.decide.situation import Situation, do, wait
-from agent.model.bucket.catalogue import Reach, reach_beyond
+from agent.model.bucket.catalogue import Reach, reach_beyond, replay_base
 from agent.model.bucket.generation import GenerationRecord, Report
 from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader, UnreadEnd
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest
@@ -47,18 +48,20 @@ WAY_OUT = Step(
 
 
 def replay_needed(
-    observed: Observation, newest: Manifest | None, with_data: Sequence[Report]
+    observed: Observation, record: GenerationRecord, newest: Manifest | None, with_data: Sequence[Report]
 ) -> Reach | Unknown | None:
-    """Return how far a replay on the newest snapshot can lead, or None if it can add nothing to the other sources.
+    """Return how far a replay can lead, or None if it can add nothing to the other sources.
 
+    `newest` is the best snapshot of the lost generation's history, or None if there is none.
     Return Unknown if the archive's end could not be read: one failed request must not make a recovery skip it.
     """
     if isinstance(observed.log_archive, Unknown):
         return observed.log_archive
-    if newest is None:
-        return None  # there is no snapshot to replay on
-    end = archive_beyond(observed, newest, with_data)
-    return None if end is None else Reach(newest, end)
+    base = replay_base(record, newest, known_or(observed.snapshots, None))
+    if base is None:
+        return None  # there is nothing to replay on
+    end = archive_beyond(observed, base, with_data)
+    return None if end is None else Reach(base, end)
 
 
 def replay_first(s: Situation, reach: Reach | Unknown | None, with_data: Sequence[Report]) -> Decision | None:
@@ -130,7 +133,7 @@ def archive_beyond(
 
     # If the newest chunks cannot be read, earlier ones may still be ahead. Only a log with every write rules that out.
     # An `UnreadEnd` takes its generation from `newest`, and the archive is that of the newest record. The two differ
-    # if that generation has no valid snapshot of its own, and then no replay is tried.
+    # if a command asks about a snapshot of an earlier generation, and then no replay is tried.
     last_chunk = reach.at_most
     if isinstance(last_chunk, UnreadEnd):
         is_of_newest_generation = (
@@ -150,7 +153,11 @@ def awaited_snapshot(newest: Manifest, listed: Iterable[ListedSnapshot]) -> List
     """Return the newest snapshot if the replay must wait for S3 to restore it, and else None.
 
     The log archive can be replayed on an older snapshot of the generation too. So it waits only if all are archived.
+    A replay on the generation's start waits for the source snapshot.
     """
+    if newest.start is not None:
+        return archived_snapshot.find(newest.start.source, tuple(listed))
+
     valid = [snapshot for snapshot in listed if snapshot.sound and snapshot.name.generation == newest.name.generation]
     return archived_snapshot.find(newest.name, valid) if all(snapshot.archived for snapshot in valid) else None
 
@@ -165,10 +172,11 @@ def _is_still_to_replay(s: Situation, reach: Reach) -> bool:
         return True
 
     # That outcome rests on one snapshot. After a success, that is the replay's result (`own.manifest`). After a
-    # failure, it is the snapshot that was the newest then. If it is no longer valid, the replay is due again.
+    # failure, it is the base of that time. If it is no longer valid, the replay is due again. The present base is
+    # valid, although no listing has it if it is the generation's start.
     relied_on = own.task.newest if own.manifest is None else own.manifest.name
     valid = (snapshot for snapshot in known_or(s.observed.snapshots, ()) if snapshot.sound)
-    return all(snapshot.name != relied_on for snapshot in valid)
+    return relied_on != reach.base.name and all(snapshot.name != relied_on for snapshot in valid)
 
 
 def _able_to_replay(s: Situation, version: str, with_data: Sequence[Report]) -> list[InstanceId]:

@@ -103,7 +103,7 @@ def choose(
     if isinstance(newest, actions.Decision):
         return Choice(None, newest)
 
-    replay = replay_needed(observed, newest, with_data)
+    replay = replay_needed(observed, record, newest, with_data)
     survivor = best_survivor(with_data) if by_turns is None else by_turns(newest)
     stuck = alert_on_unrescued_volume(with_data, survivor, newest)
     if stuck is not None:

@@ -4,7 +4,7 @@ A source that is better than the chosen one is passed over only on proof that no
 
     source                    proof                                              kept in
     the log archive           a replay met a damaged or missing chunk            the replay's manifest, or memory
-                              no valid snapshot is left to replay it on          the listing
+                              neither a snapshot nor the start is left           the listing
     a surviving raft log      its files are damaged                              its instance's report
     a snapshot                it does not match its manifest                     its `.bad` marker
                               its data or its manifest is missing                the listing
@@ -88,8 +88,15 @@ def _why_the_replay_stopped(
     s: Situation, archive: ArchiveEnd, record: GenerationRecord, source: Manifest | None
 ) -> str:
     """Return why the source may lack entries of the log archive, or "" if it has all, or no reason is known."""
+    # A replay that failed for good stored no snapshot, so only its own agent knows why. `own` is this agent's last
+    # replay of this generation that succeeded or failed for good.
+    own = s.memory.recovery.replay
+    if own is not None and not (isinstance(own.task, ReplayArchive) and own.task.end.generation == record.generation):
+        own = None
+    failure = "" if own is None or own.trouble is None else own.trouble.detail
+
     if source is None or source.name.generation != record.generation:
-        return f"generation {record.generation} has no valid snapshot to replay it on"
+        return failure or f"generation {record.generation} has no valid snapshot to replay it on"
 
     # `newest` is the chunk with the highest number. `last` is the header of the newest readable chunk, or None if the
     # archive's end cannot be read. The source has everything if both are of one chunk, and it reaches that chunk's end.
@@ -97,16 +104,11 @@ def _why_the_replay_stopped(
     if last is not None and last.number == archive.newest.number and last.end <= source.end:
         return ""
 
-    # A replay that stopped early says why in its manifest. One that failed for good stored no snapshot, so only its own
-    # agent knows why. `own` is this agent's last replay that succeeded or failed for good.
-    manifests = [s.observed.manifest]
-    own = s.memory.recovery.replay
-    if own is not None and isinstance(own.task, ReplayArchive) and own.task.end.generation == record.generation:
-        if own.trouble is not None:
-            return own.trouble.detail
-        manifests.append(own.manifest)
+    if failure:
+        return failure
 
-    # The first reason wins. A replay's own statement comes before what the archive's end shows.
+    # A replay that stopped early says why in its manifest. That comes before what the archive's end shows.
+    manifests = [s.observed.manifest, None if own is None else own.manifest]
     stopped = [
         manifest.replayed.stopped for manifest in manifests if isinstance(manifest, Manifest) and manifest.replayed
     ]

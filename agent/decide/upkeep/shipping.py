@@ -10,6 +10,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from agent.decide.upkeep.backup_turns import backup_turn
+from agent.model.bucket.catalogue import replay_base
 from agent.model.bucket.log_archive import Assignment, SnapshotStart
 from agent.model.decision.actions import Action, BeginTask
 from agent.model.decision.tasks import TakeSnapshot
@@ -67,8 +68,7 @@ def assignment(observed: Observation, memory: Memory, policy: Policy, before: As
     last_current_at = None if before is None else before.current_at
 
     # A snapshot, whether stored or only begun here, can start a series of chunks only in its own generation.
-    newest = memory.snapshots.manifest
-    snapshot = newest if newest is not None and newest.name.generation == head.generation else None
+    snapshot = replay_base(head, memory.snapshots.manifest, memory.snapshots.listed)
     return Assignment(
         generation=head.generation,
         cluster_id=formed.cluster_id,
@@ -88,8 +88,8 @@ def assignment(observed: Observation, memory: Memory, policy: Policy, before: As
 def with_begun_snapshot(job: Assignment | None, action: Action, observed: Observation) -> Assignment | None:
     """Return the assignment `job` with the start of the snapshot that this action begins, if it begins one.
 
-    The archive can then continue from that point at once. Otherwise the writes during a generation's first snapshot
-    would be in no backup when that snapshot is stored.
+    An archive that cannot begin at the generation's start, as in an adopted cluster, then begins at that point at once.
+    Otherwise the writes during the first snapshot would be in no backup when that snapshot is stored.
     """
     # Only an ordinary snapshot of this generation counts. Any other task, such as a rescue, does not equal this action.
     scheduled_snapshot = None if job is None else BeginTask(TakeSnapshot(job.generation))

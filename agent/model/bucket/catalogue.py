@@ -9,17 +9,27 @@ The functions work on `listed`, a listing of the bucket's snapshots, and make no
   is not in that history. Generation 2 never had those writes.
 - The snapshots of a history are tried from the newest (`history_order`). Retention and the revision bump do not use
   this module's selection. They read the whole listing, because undone snapshots count for them.
-- A replay applies the log archive to a snapshot, which is called its *base*. The last section says how far that leads.
+- A replay applies the log archive to a *base*: a snapshot of the generation, or else the generation's start. The last
+  two sections say which base that is, and how far the log archive leads from it.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader, UnreadEnd
-from agent.model.bucket.snapshot import IMPORTED_GENERATION, MANIFEST, ListedSnapshot, Manifest, SnapshotName
+from agent.model.bucket.snapshot import (
+    IMPORTED_GENERATION,
+    MANIFEST,
+    UNKNOWN_VERSION,
+    ListedSnapshot,
+    Manifest,
+    Origin,
+    SnapshotName,
+    Start,
+)
 from agent.model.ids import GenerationNumber
 from agent.model.known import Unknown
 
@@ -125,6 +135,60 @@ def newest_unrecorded(head: GenerationRecord | None, listed: Iterable[ListedSnap
     return next((snapshot.name for snapshot in newest_first(unrecorded(head, listed))), None)
 
 
+# ---- the base of a replay --------------------------------------------------------------------------------------------
+
+
+def start_of(record: GenerationRecord, listed: Iterable[ListedSnapshot]) -> Manifest | None:
+    """Describe the generation's state before its first raft entry, as a base for replays.
+
+    Return None if that state cannot be made again. The result has the source snapshot's digest, and a name in this
+    generation, under which nothing is stored. The record gives no size and no version.
+    """
+    # These clusters were serving before their record was written, so it does not say what they began with.
+    if record.is_adopted or record.is_rewritten:
+        return None
+
+    source = source_snapshot_of(record)
+    if record.seed is not None and not any(snapshot.sound and snapshot.name == source for snapshot in listed):
+        return None
+
+    # An empty etcd has revision 1, and its raft log begins with entry 1.
+    revision = 1 if record.seed is None else record.known_revision
+    return Manifest(
+        name=SnapshotName(record.generation, revision, record.created_at.replace(microsecond=0)),
+        cluster=record.cluster,
+        origin=Origin.IMPORT,
+        instance=record.created_by,
+        agent=record.agent,
+        etcd_version=UNKNOWN_VERSION,
+        size_bytes=0,
+        sha256="" if record.seed is None else record.seed.sha256,
+        stored_bytes=0,
+        cluster_id=record.initial_cluster_id,
+        raft_index=0 if record.seed is None else record.start_index,
+        members=record.initial_members,
+        start=Start(source, 0 if record.seed is None else record.seed.bump_revision),
+    )
+
+
+def replay_base(
+    record: GenerationRecord, best: Manifest | None, listed: Collection[ListedSnapshot] | None
+) -> Manifest | None:
+    """Return the newest base of the generation's log archive: its newest snapshot, or its start while it has none.
+
+    `best` is the manifest of `best_snapshot`, which may be of an earlier generation. It and `listed` are None if they
+    are not known. The result is None if there is no base, or if it is not known.
+    """
+    if best is not None and best.name.generation == record.generation:
+        return best
+    if listed is None or newest_snapshot(record, listed) is not None:
+        return None
+
+    # Here `best` is the source, if there is one. A replay on the start downloads that, and so takes as long.
+    start = start_of(record, listed)
+    return start if start is None or best is None else replace(start, size_bytes=best.size_bytes)
+
+
 # ---- the log archive after a snapshot --------------------------------------------------------------------------------
 
 
@@ -134,7 +198,7 @@ def is_continued(base: Manifest | None, chunk: ChunkHeader, listed: Iterable[Lis
     Unlike `leads_to`, it is also true if `base` is newer than the chunk, because the series is still growing.
     """
     usable = (snapshot.name for snapshot in newest_first(listed, chunk.generation))
-    return base is not None and base.name in usable and chunk.series.continues(base)
+    return base is not None and (base.start is not None or base.name in usable) and chunk.series.continues(base)
 
 
 def leads_to(base: Manifest, chunk: ChunkHeader) -> bool:
@@ -153,7 +217,7 @@ class Reach:
     A replay tries to get as far as `at_most`. A forecast for an operator promises only `expected`.
     """
 
-    base: Manifest  # the snapshot
+    base: Manifest  # the snapshot, or the generation's start
     at_most: ChunkHeader | UnreadEnd  # the log archive's last chunk; `UnreadEnd`: its header is not known
 
     @property

@@ -3,7 +3,9 @@
 - Chunks are numbered from 1 within a generation. Each number is written once, so two agents cannot fork the chain.
 - A series is a part of the chain without a gap. A new one begins after a gap, a rollback or a change of the cluster's
   version. Its first chunk has one entry, and only a snapshot that holds this entry can be replayed with it.
-- A replay is a snapshot plus the entries after it, applied by etcd itself.
+- A series that begins with the generation's very first entry needs no such snapshot. It can be replayed on the
+  generation's *start*: its source snapshot, or an empty database.
+- A replay is a snapshot or the start, plus the entries after it, applied by etcd itself.
 - One agent at a time *ships*: its shipper thread reads the local member's raft log, and writes the next chunk.
 
 This file has the values: first the chunks and what they show, then the shipper's input and state, and last the targets
@@ -58,10 +60,17 @@ class Series:
 
     def continues(self, manifest: Manifest) -> bool:
         """Return whether this series, if it reaches that far, has the entries that follow the snapshot."""
+        if manifest.cluster_id != self.cluster_id:
+            return False
+
+        # The series must begin exactly at the generation's first entry. A lower index shows that the members did not
+        # begin where the record says, as those of the earliest stored formats did not. The entry is then unknown.
+        if manifest.start is not None:
+            return self.rolled_back_at is None and self.first_index == manifest.first_needed_index
+
         same_history = self.rolled_back_at is None or manifest.name.taken_at >= self.rolled_back_at
         # A rescue or a replay may have the raft indexes of a temporary etcd, which say nothing about this series.
-        same_log = manifest.is_of_a_running_member and manifest.cluster_id == self.cluster_id
-        return same_history and same_log and manifest.raft_index >= self.first_index
+        return same_history and manifest.is_of_a_running_member and manifest.raft_index >= self.first_index
 
 
 @dataclass(frozen=True, slots=True)
@@ -244,7 +253,7 @@ class NotInLog:
 
 @dataclass(frozen=True, slots=True)
 class SnapshotStart:
-    """The state of a running member when a snapshot of it began. The snapshot holds at least this entry."""
+    """A raft entry at which a series can begin, such as the last that a member had applied when its snapshot began."""
 
     index: int
     at: datetime  # wall time
@@ -267,7 +276,7 @@ class Assignment:
     voters: int  # the number of voters that have an agent
 
     # Where a new series can begin (see `start`).
-    snapshot: Manifest | None  # a recent snapshot of this generation; None: it has none yet
+    snapshot: Manifest | None  # a recent snapshot of this generation, or else its start; None: neither is known
     begun: SnapshotStart | None = None  # the last snapshot of this generation that this agent began, stored or not
     snapshot_stored_at: datetime | None = None  # the monotonic time of `snapshot`, by its age in S3; None: not listed
 
@@ -277,16 +286,20 @@ class Assignment:
     is_current: bool = True  # it answered such a read in the last round
 
     @property
-    def start(self) -> SnapshotStart | None:
-        """Where a new series can begin, so that a snapshot already covers its start. None: it needs a new snapshot.
+    def has_stored_snapshot(self) -> bool:
+        return self.snapshot is not None and self.snapshot.start is None
 
-        That is the stored snapshot, unless it is a rescue or a replay, which no series continues. Otherwise it is the
+    @property
+    def start(self) -> SnapshotStart | None:
+        """Where a new series can begin without a new snapshot. None: it needs one.
+
+        That is at `snapshot`, unless it is a rescue or a replay, which no series continues. Otherwise it is at the
         snapshot that this agent began, so that shipping need not wait for its upload.
         """
-        stored = self.snapshot
-        if stored is None or not stored.is_of_a_running_member:
+        base = self.snapshot
+        if base is None or base.rescued is not None or base.replayed is not None:
             return self.begun
-        return SnapshotStart(stored.raft_index, stored.name.taken_at, stored.etcd_version)
+        return SnapshotStart(base.first_needed_index, base.name.taken_at, base.etcd_version)
 
 
 class ShippingState(StrEnum):
@@ -295,7 +308,7 @@ class ShippingState(StrEnum):
     OFF = "off"  # `snapshots.archive_interval` is 0
     UNSUPPORTED = "unsupported"  # a member runs etcd 3.4
     DENIED = "denied"  # the instance role may not write chunks
-    WAITING = "waiting"  # the agent has no working voter, or the generation's first snapshot has not begun
+    WAITING = "waiting"  # the agent has no working voter, or no series can begin before a snapshot does
     STANDBY = "standby"  # another agent ships
     SHIPPING = "shipping"
     FAILING = "failing"  # the bucket, the local etcd or its raft log does not answer

@@ -143,16 +143,35 @@ class Replayed:
     at: datetime  # the time of the last chunk that it did use
     stopped: str = ""  # why it ended before its goal; "": it did not
     doubt: str = ""  # why its result may differ from the cluster's data; "": no reason is known
+    is_on_start: bool = False  # `base` stands for its generation's start, and names no object (`Manifest.start`)
+
+    @property
+    def base_in_words(self) -> str:
+        return _in_words(self.base, is_start=self.is_on_start)
 
     def to_document(self) -> dict[str, object]:
         at = self.at.isoformat()
         doubt = {"doubt": self.doubt} if self.doubt else {}
-        return {"snapshot": str(self.base), "chunk": self.chunk, "at": at, "stopped": self.stopped, **doubt}
+        start = {"on_start": True} if self.is_on_start else {}
+        return {"snapshot": str(self.base), "chunk": self.chunk, "at": at, "stopped": self.stopped, **doubt, **start}
 
     @classmethod
     def from_document(cls, doc: Document) -> Replayed:
         doubt = "" if doc.lacks("doubt") else doc.text("doubt")
-        return cls(_name(doc), doc.integer("chunk"), doc.time("at"), doc.text("stopped"), doubt)
+        is_on_start = not doc.lacks("on_start") and doc.flag("on_start")
+        return cls(_name(doc), doc.integer("chunk"), doc.time("at"), doc.text("stopped"), doubt, is_on_start)
+
+
+@dataclass(frozen=True, slots=True)
+class Start:
+    """How the initial members of a generation got the data that they began with. A replay can repeat that."""
+
+    source: SnapshotName | None  # the snapshot that they restored; None: they began empty
+    bump_revision: int = 0  # what that restore added to the revision
+
+
+def _in_words(name: SnapshotName, *, is_start: bool) -> str:
+    return f"the start of generation {name.generation}" if is_start else str(name)
 
 
 class ImportKind(StrEnum):
@@ -238,6 +257,17 @@ class Manifest:
     # `compact_revision` is used instead.
     compact_revision: int | None = None
 
+    start: Start | None = None
+    """Set if this describes no stored snapshot, but a generation's state before its first raft entry.
+
+    Such a manifest is derived from the record (`catalogue.start_of`), and is never stored. Only a replay can use it.
+    """
+
+    @property
+    def in_words(self) -> str:
+        """What a message calls it."""
+        return _in_words(self.name, is_start=self.start is not None)
+
     def has_revision(self, revision: int) -> bool:
         """Return whether the snapshot is known to have the keys as they were at this revision.
 
@@ -251,8 +281,17 @@ class Manifest:
         """Whether it is neither a rescue nor a replay, whose databases may have the raft indexes of a temporary etcd.
 
         It is also true for an import, which may be of another cluster. `is_of_a_serving_member` is the stricter test.
+        It is false for a generation's start, at which no member had run.
         """
-        return self.rescued is None and self.replayed is None
+        return self.rescued is None and self.replayed is None and self.start is None
+
+    @property
+    def first_needed_index(self) -> int:
+        """The first raft entry that the log archive must have for a replay on it.
+
+        That is a snapshot's own last entry, by which their histories are compared. A generation's start has no entry.
+        """
+        return self.raft_index if self.start is None else self.raft_index + 1
 
     @property
     def is_of_a_serving_member(self) -> bool:

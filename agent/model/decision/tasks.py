@@ -56,12 +56,12 @@ class PrepareRescue:
 
 @dataclass(frozen=True, slots=True)
 class ReplayArchive:
-    """Replay the log archive on the newest snapshot that it continues, and store the result as a new snapshot."""
+    """Replay the log archive on the newest base that it continues, and store the result as a new snapshot."""
 
     end: ChunkHeader | UnreadEnd  # the last chunk to replay; `UnreadEnd` if only its number is known
     newest: SnapshotName
-    """The best snapshot when the replay was chosen. If the replay fails for good, it is not repeated for the same
-    `end` while this snapshot stays valid."""
+    """The newest base when the replay was chosen. If the replay fails for good, it is not repeated for the same `end`
+    while this base stays valid."""
 
 
 @dataclass(frozen=True, slots=True)

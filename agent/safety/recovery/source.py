@@ -20,6 +20,7 @@ compared in three ways:
 
 from __future__ import annotations
 
+from agent.model.bucket.catalogue import start_of
 from agent.model.bucket.generation import GenerationRecord, Report, ReportedData
 from agent.model.bucket.log_archive import ArchiveEnd, UnreadEnd
 from agent.model.bucket.snapshot import Manifest
@@ -177,8 +178,12 @@ def _archive_adds_nothing(chosen: Report | None, observed: Observation, memory: 
     if isinstance(archive, Unknown) or isinstance(observed.snapshots, Unknown):
         return False
 
-    # 1. There is no archive, or no snapshot of its generation to replay it on.
-    if archive is None or not isinstance(manifest, Manifest) or manifest.name.generation != _lost_generation(observed):
+    # 1. There is no archive, or nothing to replay it on. Without a snapshot of the lost generation, the archive can
+    #    still be replayed on that generation's start, which then stands for the newest snapshot below.
+    assert isinstance(observed.head, GenerationRecord)  # `check_successor` has rejected anything else
+    if not isinstance(manifest, Manifest) or manifest.name.generation != observed.head.generation:
+        manifest = start_of(observed.head, observed.snapshots)
+    if archive is None or manifest is None:
         return True
 
     # 2. It was replayed to its last chunk: the newest snapshot says so, or this agent's replay has ended for good.

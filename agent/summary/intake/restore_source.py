@@ -21,7 +21,7 @@ from agent.summary.views import Restorable
 def restorable_in(observed: Observation, head: GenerationRecord | None) -> Restorable | None:
     """Return until when the generation's own snapshot and log archive have its writes.
 
-    Return None if this round has not read both, or if no snapshot of this generation would be restored.
+    Return None if this round has not read both, or if nothing of this generation would be restored.
     """
     archive = observed.log_archive
     if head is None or isinstance(archive, Unknown) or isinstance(observed.snapshots, Unknown):
@@ -30,22 +30,23 @@ def restorable_in(observed: Observation, head: GenerationRecord | None) -> Resto
     # `choice.source` is the best source without a replay: a `Restore` if that is a stored snapshot. `choice.replay` is
     # a `Reach` if the log archive may lead further.
     choice = choose(observed, head)
-    if not isinstance(choice.source, Restore) or choice.source.snapshot.name.generation != head.generation:
-        return None
+    manifest = choice.source.snapshot if isinstance(choice.source, Restore) else None
+    has_snapshot = manifest is not None and manifest.name.generation == head.generation
 
     # 1. The snapshot. Its stated time comes from an instance's clock, which may be ahead. So it counts only up to the
     # time at which S3 stored the snapshot. A snapshot that a replay has made states the end of that replay. One that a
     # rescue has made gives no time, because its raft log may be much older than the rescue.
-    manifest = choice.source.snapshot
-    age = max((snapshot.age_seconds for snapshot in observed.snapshots if snapshot.name == manifest.name), default=0.0)
-    stated_at = manifest.name.taken_at if manifest.replayed is None else manifest.replayed.at
-    snapshot_until = None if manifest.rescued else min(stated_at, observed.wall - timedelta(seconds=age))
+    snapshot_until = None
+    if manifest is not None and has_snapshot and not manifest.rescued:
+        ages = (snapshot.age_seconds for snapshot in observed.snapshots if snapshot.name == manifest.name)
+        stated_at = manifest.name.taken_at if manifest.replayed is None else manifest.replayed.at
+        snapshot_until = min(stated_at, observed.wall - timedelta(seconds=max(ages, default=0.0)))
 
-    # 2. The log archive, if a replay is expected to lead beyond that snapshot. Like the snapshot, its last chunk counts
-    # only up to the time at which S3 stored it.
+    # 2. The log archive, if a replay is expected to lead beyond that snapshot, or beyond the generation's start. Like
+    # the snapshot, its last chunk counts only up to the time at which S3 stored it.
     last_chunk = choice.replay.expected if isinstance(choice.replay, Reach) else None
     if archive is None or last_chunk is None:
-        return Restorable(observed.wall, head.generation, snapshot_until)
+        return Restorable(observed.wall, head.generation, snapshot_until) if has_snapshot else None
 
     stored_at = observed.wall - timedelta(seconds=archive.newest.age_seconds)
     archive_until = min(last_chunk.at, stored_at)

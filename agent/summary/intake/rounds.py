@@ -26,7 +26,7 @@ from agent.decide.upkeep.maintenance_window import postponed
 from agent.model.aws.dns import endpoint_of
 from agent.model.aws.fleet import FleetDescription, Instance
 from agent.model.aws.partial_listing import described
-from agent.model.bucket.catalogue import is_continued, newest_snapshot, unrecorded
+from agent.model.bucket.catalogue import is_continued, newest_snapshot, replay_base, unrecorded
 from agent.model.bucket.generation import FIRST_GENERATION, Formed, GenerationRecord, ReportedData, fresh_reports
 from agent.model.bucket.handover import UNMANAGED, Handover, applying_to, is_unmanaged
 from agent.model.bucket.kept_volumes import Ledger
@@ -343,7 +343,8 @@ def _shipper(observed: Observation, memory: Memory) -> views.Shipper:
     """Return the state of this agent's log shipping, with the newest chunk if it knows one."""
     shipping = observed.shipping
     header = observed.shipping.newest  # of the newest chunk that this agent has written or read
-    manifest = memory.snapshots.manifest
+    head = memory.bucket.head
+    base = None if head is None else replay_base(head, memory.snapshots.manifest, memory.snapshots.listed)
 
     # In an unsafe bucket the shipper gets no assignment. Its own state, `waiting`, would not tell that cause.
     verdict = memory.bucket.verdict
@@ -364,14 +365,14 @@ def _shipper(observed: Observation, memory: Memory) -> views.Shipper:
     if header is None:
         return shipper
 
-    lacks_chunks = shipping.lacks_chunks_after(manifest)
+    lacks_chunks = shipping.lacks_chunks_after(base)
     return replace(
         shipper,
         generation=header.generation,
         chunk=header.number,
         series=header.series.first_chunk,
         last_index=header.end.index,
-        continues_snapshot=is_continued(manifest, header, memory.snapshots.listed or ()) and not lacks_chunks,
+        continues_snapshot=is_continued(base, header, memory.snapshots.listed or ()) and not lacks_chunks,
         lacks_chunks=lacks_chunks,
         saved_at=observed.dated(shipping.saved_at),
     )

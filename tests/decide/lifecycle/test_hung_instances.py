@@ -45,7 +45,7 @@ from tests.kit.examples.hung_instances import (
     two_woke_in_their_hooks,
 )
 from tests.kit.examples.kept_volumes import ENDED, VOLUMES, after, first_use, ledger, parked_report, with_two_parked
-from tests.kit.examples.log_archive import ending_with, header, replay_of
+from tests.kit.examples.log_archive import SERIES, ending_with, header, replay_of
 from tests.kit.examples.recovery import excluded
 
 RULE = "let-group-replace"
@@ -273,6 +273,12 @@ class TestGuards:
         assert orders(example) == [f"repair {B} {C}", f"or terminate {B} {C}{loss}"]
         assert example.checked.because.startswith("deadlock: ")
         assert is_prevented(example)
+
+    def test_a_log_archive_without_a_snapshot_leaves_the_decision_to_the_operator(self) -> None:
+        series = replace(SERIES, first_index=1, cluster_id=all_hang().observed.head.initial_cluster_id)
+        example = all_hang().seeing(snapshots=(), manifest=None, log_archive=ending_with(header(series=series)))
+        assert "terminate-instances" in example.action_as(AlertOperator).hint
+        assert "the log archive alone is not verified" in example.checked.because
 
     @cluster.for_each(
         there_is_no_snapshot=all_hang().seeing(snapshots=(), manifest=None),

@@ -66,6 +66,12 @@ def test_a_working_voter_is_assigned() -> None:
     assert assignment(*unlisted.values, None) == replace(OF_C, snapshot_stored_at=None)
 
 
+def test_without_a_snapshot_the_archive_begins_at_the_first_entry() -> None:
+    job = assignment(*HEALTHY.remembering(manifest=None, listed=()).values, None)
+    assert job.start.index == 1
+    assert (job.has_stored_snapshot, OF_C.has_stored_snapshot) == (False, True)
+
+
 def test_the_archive_may_begin_with_a_snapshot_that_is_not_stored_yet() -> None:
     job = replace(OF_C, snapshot=None, snapshot_stored_at=None)
     assert [

@@ -84,7 +84,8 @@ class Cluster:
             if (instance.lifecycle, file.get("volume"), file.get("stage")) != ("InService", instance.volume, "member"):
                 return False
             summary = summary_of(instance)
-            return summary.get("health") == "healthy" and summary["backups"]["protected"]
+            backups = summary.get("backups", {})
+            return summary.get("health") == "healthy" and backups["protected"] and bool(backups["snapshots"]["newest"])
 
         wait_until(lambda: [*map(is_well, self.lab.instances())] == [True] * 3, WITHIN_S, "a healthy cluster", 0.5)
 

@@ -22,6 +22,29 @@ def archived(begin: Begin, seed: int, instances: int = 3, **choices: object) -> 
     return sim
 
 
+def without_a_snapshot(sim: Sim, generation: int) -> Sim:
+    """Let this generation form, and take writes for 20 s in which every snapshot fails."""
+    sim.keep_busy()
+    sim.run_until(lambda: sim.formed(generation), within=400)
+    before = sim.writes()
+    for _ in range(40):  # an initial member that starts late still needs its tasks
+        for name, agent in sim.agents.items():
+            agent.faults.tasks_fail = float(sim.machines[name].data is not None)
+        sim.run(0.5)
+    assert not snapshots(sim, generation)
+    assert sim.writes() > before
+    return sim
+
+
+def new_generation(begin: Begin, seed: int, generation: int, instances: int = 3, **choices: object) -> Sim:
+    """Return a cluster without a snapshot of its own: generation 1, or generation 2 after the loss of all disks."""
+    if generation == 1:
+        return without_a_snapshot(begin(seed, instances, archive_interval=1, **choices), 1)
+    sim = archived(begin, seed, instances, **choices)
+    all_are_lost(sim)
+    return without_a_snapshot(sim, 2)
+
+
 def the_shipper(sim: Sim) -> InstanceId:
     (name,) = sim.archive_promises.shippers()
     return InstanceId(name)

@@ -11,19 +11,17 @@ from datetime import timedelta
 from agent.archive.replay import Replayer
 from agent.model.aws.archived_objects import Archived
 from agent.model.aws.fleet import InstanceState
-from agent.model.bucket.snapshot import Manifest, SnapshotName
+from agent.model.bucket.snapshot import SnapshotName
 from agent.model.decision.actions import AlertOperator, Decision
 from agent.model.decision.reasons import Reason
-from agent.model.faults import Unavailable
 from agent.model.ids import InstanceId, MemberId
-from agent.model.known import UnknownReason
 from agent.model.policy import Policy
 from tests.kit.selection import only
 from tests.simulation.simulator.agents import Agent
 from tests.simulation.simulator.fakes.fake_archive import SimChunks, SimDatabase, StoredChunk, replayer
-from tests.simulation.simulator.fakes.fake_bucket import listing, manifest_of
 from tests.simulation.simulator.fakes.fake_services import Faults
 from tests.simulation.simulator.logs import Entry, acknowledged
+from tests.simulation.simulator.operators.shell import Shell
 from tests.simulation.simulator.sim import Sim
 
 Begin = Callable[..., Sim]
@@ -104,14 +102,7 @@ def keep_little(policy: Policy) -> Policy:
 
 def a_replayer(sim: Sim) -> Replayer[SimDatabase]:
     """Return the real replayer on the bucket as it is now, without faults."""
-
-    def manifest(name: SnapshotName) -> Manifest:
-        try:
-            return manifest_of(sim.objects[name.manifest_key][0])
-        except ValueError as error:
-            raise Unavailable(UnknownReason.MALFORMED, str(error)) from error
-
-    return replayer(sim, SimChunks(sim), listing(sim), manifest, sim.image)
+    return replayer(sim, SimChunks(sim), Shell(sim).tools.bucket, sim.image)
 
 
 def lose(sim: Sim, *names: InstanceId) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
+from hashlib import sha1
 
 from agent.model.etcd.cluster import Alarm, Member, quorum_of
 from agent.model.etcd.members import LogEnd
@@ -18,6 +19,12 @@ Members = Mapping[MemberId, Member]
 
 WRITTEN_BACK = timedelta(seconds=30)
 """How long Linux may keep a write in memory only (vm.dirty_expire_centisecs)."""
+
+
+def cluster_id_of(peer_urls: Iterable[str], token: str) -> ClusterId:
+    """Return the ID that etcd gives to a cluster with these initial members."""
+    members = sorted(sha1((url + token).encode(), usedforsecurity=False).digest()[:8] for url in peer_urls)
+    return ClusterId(int.from_bytes(sha1(b"".join(members), usedforsecurity=False).digest()[:8]))
 
 
 @dataclass(eq=False, repr=False)

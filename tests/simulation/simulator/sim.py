@@ -45,7 +45,7 @@ from agent.model.faults import Refused
 from agent.model.hold import Hold, released
 from agent.model.host.certificates import Authorities
 from agent.model.host.disk import StartFailure, StartFailureKind
-from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
+from agent.model.ids import GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
 from agent.model.policy import Policy
 from tests.simulation.simulator.agents import Agent
 from tests.simulation.simulator.fakes.fake_archive import StoredArchive
@@ -53,7 +53,7 @@ from tests.simulation.simulator.fakes.fake_auth import Auth
 from tests.simulation.simulator.fakes.fake_services import Faults
 from tests.simulation.simulator.fakes.fake_tls import OPERATORS, Tls
 from tests.simulation.simulator.health import Health
-from tests.simulation.simulator.logs import DataDir, Entry, Lineage, acknowledged
+from tests.simulation.simulator.logs import DataDir, Entry, Lineage, acknowledged, cluster_id_of
 from tests.simulation.simulator.machines import START, Broken, Crashing, Machine, TlsSetting, number
 from tests.simulation.simulator.promises.archive_promises import ArchivePromises
 from tests.simulation.simulator.promises.command_promises import CommandPromises
@@ -805,9 +805,15 @@ class Sim:
             named = sha256 is None  # a restored member has no name until it starts
             members = {ids[name]: Member(ids[name], name if named else "", (each,)) for name, each in initial_members}
             content = None if sha256 is None else self.contents[sha256]
-            first = Entry(1, index or len(members), members, 1 if content is None else content.revision + bump, content)
+            # One entry stands for all those that add the members of an empty cluster.
+            if content is None:
+                first = Entry(1, 1, members, 1, None)
+            else:
+                first = Entry(1, index or len(members), members, content.revision + bump, content)
             alarms = set() if sha256 is None else set(self.alarmed[sha256])
-            self.lineages[key] = Lineage(ClusterId(number(key)), token, first, seed, alarms=alarms)
+            self.lineages[key] = Lineage(
+                cluster_id_of((each for _, each in initial_members), token), token, first, seed, alarms=alarms
+            )
             self._supersede()
         lineage = self.lineages[key]
         self.promises.at_forming(lineage, seed)

@@ -137,9 +137,9 @@ def _adds_to(facts: RecoveryReport, source: Manifest, holding: Holding) -> bool:
 def _archive_end_beyond(facts: RecoveryReport, source: Manifest) -> ChunkHeader | None:
     """Return the log archive's last chunk if it is known to have more than the source, or None."""
     # The log archive can be compared only with a snapshot of its own generation. So a source of an older generation is
-    # replaced by the newest snapshot here: what that snapshot lacks, the older source lacks too.
-    newest = facts.observed.manifest
-    base = newest if isinstance(newest, Manifest) and source.name.generation < newest.name.generation else source
+    # replaced by the archive's own base here: what that base lacks, the older source lacks too.
+    newest = facts.replay_base
+    base = newest if newest is not None and source.name.generation < newest.name.generation else source
     end = archive_beyond(facts.observed, base, ())  # (): no disk's raft log is part of this source
     # If the end cannot be read, `unread_log_archive` has the warning.
     return end if isinstance(end, ChunkHeader) else None

@@ -24,10 +24,10 @@ from datetime import datetime, timedelta
 from enum import Enum, auto
 
 from agent.cli.recover.plan.other_backups import MOST_REVISIONS, MOST_SKIPPED
-from agent.model.bucket.catalogue import newest_first, source_snapshot_of
+from agent.model.bucket.catalogue import newest_first, source_snapshot_of, start_of
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.sites import OLD_SITE, Move, OldSite
-from agent.model.bucket.snapshot import IMPORTED_GENERATION, ListedSnapshot, Manifest, SnapshotName
+from agent.model.bucket.snapshot import IMPORTED_GENERATION, ListedSnapshot, Manifest, Replayed, SnapshotName
 from agent.model.etcd.members import LogEnd
 from agent.model.hold import Hold
 from agent.model.ids import GenerationNumber
@@ -150,6 +150,15 @@ def generation_of(head: GenerationRecord | None, name: SnapshotName) -> Generati
     return head.generation if head is not None and name == source_snapshot_of(head) else name.generation
 
 
+def newest_generation(head: GenerationRecord | None, listed: Sequence[ListedSnapshot]) -> GenerationNumber | None:
+    """Return the generation whose log archive has the newest state, or None if there is nothing to replay it on."""
+    newest = newest_snapshot(head, listed)
+    of_snapshot = None if newest is None else generation_of(head, newest)
+    # A generation that began empty needs no snapshot.
+    has_start = head is not None and start_of(head, listed) is not None
+    return max(head.generation, of_snapshot or head.generation) if head is not None and has_start else of_snapshot
+
+
 def why_refused(copy: Copy, source: Manifest, own: Sequence[ListedSnapshot]) -> str | None:
     """Return why this copy must not be restored here, or None. `own` are the snapshots in this site's bucket."""
     # The new generation's number must be above the copy's, so this site skips all numbers up to there. Each skipped
@@ -163,7 +172,10 @@ def why_refused(copy: Copy, source: Manifest, own: Sequence[ListedSnapshot]) -> 
     # own bucket still has the copy's snapshot, or a later one. Snapshot names sort in the order of history.
     # With `--as-of`, the operator goes back on purpose, and later snapshots are to be expected.
     assert source.replayed is not None
-    newer = next((snapshot.name for snapshot in newest_first(own) if snapshot.name >= source.replayed.base), None)
+    used = source.replayed.base
+    if source.replayed.is_on_start and copy.head is not None:
+        used = source_snapshot_of(copy.head) or used  # the start was made of that snapshot
+    newer = next((snapshot.name for snapshot in newest_first(own) if snapshot.name >= used), None)
     if copy.way is OldSiteIs.THIS_ONE and newer is not None and not copy.is_past:
         return (
             f"the copy is made of this cluster's own bucket, which still has {newer}: `recover` without --from-copy "
@@ -210,7 +222,8 @@ def consequences(copy: Copy, source: Manifest, number: GenerationNumber, now: da
     else:
         yield f"COMES BACK: the data of {state}"
 
-    yield f"that is {source.replayed.base}{' with the log archive' if source.replayed.chunk else ''}, from {copy.name}"
+    with_archive = " with the log archive" if source.replayed.chunk else ""
+    yield f"that is {source.replayed.base_in_words}{with_archive}, from {copy.name}"
     if copy.way is not OldSiteIs.STOPPED:
         yield "LOST: every later write"
     if copy.way is OldSiteIs.FENCED:
@@ -242,7 +255,7 @@ def warnings(copy: Copy, source: Manifest) -> Iterator[str]:
     """Warn of what the copy lacks, and of sites that may serve beside this one."""
     assert source.replayed is not None
     yield from copy.doubts
-    yield from _record_warnings(copy)
+    yield from _record_warnings(copy, source.replayed)
     if copy.way is OldSiteIs.FENCED and copy.move is None:
         yield "BOTH SITES MAY SERVE until the old one's agents read the fence: keep clients away from it"
     if copy.way is OldSiteIs.EXCLUDED:
@@ -260,12 +273,15 @@ def warnings(copy: Copy, source: Manifest) -> Iterator[str]:
         yield f"the old site came from {copy.unfenced.copy}, whose site may not be fenced either: check that it is gone"
 
 
-def _record_warnings(copy: Copy) -> Iterator[str]:
+def _record_warnings(copy: Copy, replayed: Replayed) -> Iterator[str]:
     """Warn if the copy's records and snapshots do not fit each other, or show that the cluster has moved elsewhere."""
     newest = newest_snapshot(copy.head, copy.listed)
     head = copy.head
     # `generation` is the one that the newest snapshot is a state of. Without any such snapshot it is 0.
+    # A replay on a generation's start needs no snapshot of that generation.
     generation = IMPORTED_GENERATION if newest is None else generation_of(head, newest)
+    if replayed.is_on_start:
+        generation = max(generation, replayed.base.generation)
     if copy.move is not None and copy.move.to != copy.here and copy.way is not OldSiteIs.STOPPED:
         yield f"this cluster has ALREADY MOVED to {copy.move.to}: the copy has no write from there, nor is that fenced"
     if head is None or head.generation < generation:

@@ -22,7 +22,7 @@ from agent.model.bucket.generation import Report
 from agent.model.bucket.handover import UNMANAGED
 from agent.model.bucket.kept_volumes import VolumeEntry
 from agent.model.bucket.log_archive import ChunkHeader
-from agent.model.bucket.snapshot import Manifest, SnapshotName
+from agent.model.bucket.snapshot import SnapshotName
 from agent.model.ids import InstanceId
 from agent.model.units import counted, duration
 
@@ -145,9 +145,9 @@ def replacing(facts: RecoveryReport, option: str) -> str:
 
 def option_to_reach(facts: RecoveryReport, end: ChunkHeader) -> str | None:
     """Return the `--at` option that replays the log archive to `end`, its last chunk, or None if it may be refused."""
-    # A replay is promised only if the last chunk shows no gap after the newest snapshot. `expected` is None otherwise.
-    newest = facts.observed.manifest
-    if facts.invalid or not isinstance(newest, Manifest) or Reach(newest, end).expected is None:
+    # A replay is promised only if the last chunk shows no gap after its base. `expected` is None otherwise.
+    base = facts.replay_base
+    if facts.invalid or base is None or Reach(base, end).expected is None:
         return None
 
     # `--at` refuses to replace a living cluster unless the log archive could also undo that.

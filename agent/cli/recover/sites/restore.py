@@ -48,6 +48,14 @@ from agent.system.threads import on_a_thread
 from agent.tls.pem import PEM_CERTIFICATE
 
 
+def _no_snapshot(backups: Backups) -> Refused:
+    return Refused(
+        f"{backups.name} has no usable snapshot. Check the URL. S3 replicates only new objects: see "
+        "docs/tasks/second-site.md#older-objects. If the backups were deleted, add --as-of",
+        UnknownReason.OURS,
+    )
+
+
 class _CopyStates(BackupStates):
     """The states in a bucket copy. Its records may be late, so its snapshots say which generation is the newest."""
 
@@ -57,11 +65,7 @@ class _CopyStates(BackupStates):
             return super().resolve(text)
         name = copies.newest_snapshot(known_or(self.observed.head, None), known_or(self.observed.snapshots, ()))
         if name is None:
-            raise Refused(
-                f"{self.backups.name} has no usable snapshot. Check the URL. S3 replicates only new objects: see "
-                "docs/tasks/second-site.md#older-objects. If the backups were deleted, add --as-of",
-                UnknownReason.OURS,
-            )
+            raise _no_snapshot(self.backups)
         return name
 
     def _with_log_after(self, base: SnapshotName, /) -> Observation:
@@ -116,10 +120,10 @@ class CopySite(Site):
         # come from its published settings, and its mode from the settings of this command.
         new_tls = _tls_of(try_read(self.live.publications.newest)) or ClientTls("")
 
-        # The backups' snapshots, and the end of the log archive in the newest snapshot's generation.
+        # The backups' snapshots, and the end of the log archive that has the newest state.
         listed = clients.bucket.snapshots()
-        newest = copies.newest_snapshot(head, listed)
-        end = newest and known_or(try_read(partial(archive_end, clients.chunks, newest.generation)), None)
+        generation = copies.newest_generation(head, listed)
+        end = known_or(try_read(partial(archive_end, clients.chunks, generation)), None) if generation else None
         return Copy(
             name=self.backups.name,
             old_site="" if old is None else old.objects.url,
@@ -222,7 +226,9 @@ class CopySite(Site):
         """The old site's newest generation in these backups, and the marks by which its bucket is recognised."""
         bucket = self.backups.clients.bucket
         copy = self._copy
-        generation = copies.generation_of(copy.head, self._states.resolve("latest"))
+        generation = copies.newest_generation(copy.head, copy.listed)
+        if generation is None:
+            raise _no_snapshot(self.backups)
         newest = islice(newest_manifests(bucket.manifest, copy.listed, generation), 1)
         marks = marks_of(bucket, generation)
         marks |= {str(manifest.cluster_id) for manifest in newest if manifest.cluster_id}  # the record may be late

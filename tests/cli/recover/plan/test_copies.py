@@ -8,7 +8,16 @@ from datetime import timedelta
 import pytest
 
 from agent.cli.recover.plan.choice import Refusal, plan_recovery
-from agent.cli.recover.plan.copies import ClientTls, Copy, LastData, OldSiteIs, generation_of, newest_snapshot
+from agent.cli.recover.plan.copies import (
+    ClientTls,
+    Copy,
+    LastData,
+    OldSiteIs,
+    generation_of,
+    newest_generation,
+    newest_snapshot,
+    why_refused,
+)
 from agent.cli.recover.plan.moves import why_not_movable
 from agent.cli.recover.plan.other_backups import MOST_SKIPPED
 from agent.cli.recover.plan.source import Source
@@ -252,3 +261,21 @@ def test_an_operators_hold_does_not_prevent_a_move():
 def test_the_json_describes_the_state_that_is_restored_in_the_end():
     found = planned().terms.copy_as_json(replace(SOURCE, name=snapshot_name(895, 0, 0)))
     assert found == {"revision": 895, "generation": 1, "at": AT.isoformat(), "age_seconds": 90, "old_site": OLD}
+
+
+def test_the_newest_state_may_be_in_a_generation_without_a_snapshot():
+    arrived = [a_snapshot(FIRST)]
+    assert newest_generation(None, []) is None
+    assert newest_generation(record(A), []) == 1
+    assert newest_generation(record(A, generation=2), arrived) == 2
+    assert newest_generation(begun_from(IMPORT), arrived) == 1, "its source has not arrived"
+
+
+def test_a_replay_on_a_start_loses_no_generation_and_does_not_replace_the_bucket_that_has_its_source():
+    on_start = replace(SOURCE, replayed=Replayed(SECOND, 7, AT, is_on_start=True))
+    told = said(source=on_start, head=record(A, generation=2), listed=())
+    assert "that is the start of generation 2 with the log archive" in told
+    assert "none of its snapshots has arrived" not in told
+
+    own = replace(COPY, way=OldSiteIs.THIS_ONE, head=begun_from(FIRST))
+    assert f"still has {FIRST}" in why_refused(own, on_start, [a_snapshot(FIRST)])

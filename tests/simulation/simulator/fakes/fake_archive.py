@@ -14,12 +14,14 @@ from itertools import takewhile
 from typing import TYPE_CHECKING, Literal
 
 from agent.archive.replay import Replayer
+from agent.archive.search import valid_manifests
 from agent.archive.shipper import CHUNK_BYTES
 from agent.bucket.chunk_store import chunk_key
 from agent.etcd.files.replay_log import require_version
+from agent.interfaces import Bucket
 from agent.model.aws.archived_objects import Archived
 from agent.model.bucket.log_archive import Chunk, ChunkHeader, CommittedEntries, ListedChunk, NotInLog
-from agent.model.bucket.snapshot import ListedSnapshot, Manifest, SnapshotName
+from agent.model.bucket.snapshot import Manifest
 from agent.model.etcd.members import Damaged, LogEnd
 from agent.model.etcd.versions import dotted
 from agent.model.faults import Refused, Unavailable, Unusable
@@ -232,7 +234,7 @@ class SimDatabase:
     """`agent.interfaces.Database`. Like etcd, it applies any entry that it is given, and notices no wrong one."""
 
     archive: StoredArchive
-    content: Entry  # the last entry that it has applied
+    content: Entry  # the last entry that it has applied; an empty database has one with index 0
     index: int
     revision: int
     is_real: bool = True  # each entry followed the one before it
@@ -260,7 +262,7 @@ class SimDatabase:
         step: Iterable[bytes] | None = entries
         while step is not None:
             for entry in map(self.archive.decode, step):
-                copy.is_real &= entry.before is copy.content
+                copy.is_real &= entry.before is (copy.content if copy.content.index else None)
                 copy.content, copy.revision = entry, copy.revision + entry.write
             step = more(copy.revision)
         return copy
@@ -269,11 +271,32 @@ class SimDatabase:
         self.is_discarded = True
 
 
+def stored_for(base: Manifest, bucket: Bucket) -> Manifest | None:
+    """Return the snapshot that a replay on this base downloads, as `ArchiveTasks.replayer` finds it. None: none."""
+    if base.start is None or base.start.source is None:
+        return base if base.start is None else None
+    source = next(valid_manifests(bucket.manifest, [base.start.source]), None)
+    if source is None or source.sha256 != base.sha256:
+        raise Unusable(f"{base.start.source} is no longer the snapshot that the generation began from")
+    return source
+
+
+def content_of(base: Manifest, sim: Sim) -> Entry:
+    """Return the base's last entry. A generation's start has the true one only if it is made as the members made it."""
+    if base.start is None:
+        return sim.contents[base.sha256]
+    if base.start.source is None:
+        return Entry(0, 0, {}, 1, None)
+    source = sim.contents[base.sha256]
+    made = Entry(1, base.raft_index, {}, source.revision + base.start.bump_revision, source)
+    firsts = (each.first for each in sim.lineages.values() if each.cluster_id == base.cluster_id)
+    return next((e for e in firsts if (e.before, e.index, e.revision) == (source, made.index, made.revision)), made)
+
+
 def replayer(
     sim: Sim,
     store: SimChunks,
-    listed: Sequence[ListedSnapshot],
-    manifest: Callable[[SnapshotName], Manifest | None],
+    bucket: Bucket,
     etcd_version: str,
     request: Callable[[], None] = lambda: None,
     run_etcd: Callable[[], None] = lambda: None,
@@ -286,13 +309,14 @@ def replayer(
 
     def load(base: Manifest) -> SimDatabase:
         request()
-        if base.name.data_key in sim.archived:
-            raise Refused(f"{base.name}: InvalidObjectState", UnknownReason.OURS)
-        if sim.objects.get(base.name.data_key, ("",))[0] != base.sha256:
-            raise Unusable(f"{base.name} does not match its manifest")
+        if (stored := stored_for(base, bucket)) is not None:
+            if stored.name.data_key in sim.archived:
+                raise Refused(f"{stored.name}: InvalidObjectState", UnknownReason.OURS)
+            if sim.objects.get(stored.name.data_key, ("",))[0] != stored.sha256:
+                raise Unusable(f"{stored.name} does not match its manifest")
         require_version(base.etcd_version, etcd_version)
-        content = sim.contents[base.sha256]
-        index = content.index if base.is_of_a_running_member else 1
+        content = content_of(base, sim)
+        index = 1 if base.rescued or base.replayed else content.index
         return SimDatabase(sim.archive, content, index, content.revision, before_stage=before_stage)
 
-    return Replayer(store, listed, manifest, load)
+    return Replayer(store, bucket.snapshots(), bucket.manifest, load, bucket.records)

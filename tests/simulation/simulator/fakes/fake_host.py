@@ -416,12 +416,11 @@ class SimTaskRunner(Fake):
         """Do what `ArchiveTasks.replay_to_end` does."""
         session = S3Session(self.agent, for_archive=True)
         bucket, store, version = bucket_on(session), SimChunks(self.sim, session), self.machine.etcd
-        listed = bucket.snapshots()
-        replay = replayer(self.sim, store, listed, bucket.manifest, version, session.read, self._run_etcd).to_end(end)
+        replay = replayer(self.sim, store, bucket, version, session.read, self._run_etcd).to_end(end)
         if replay is None:
             return None
         if replay.header is None:
-            raise Unusable(f"a replay on {replay.base.name} adds nothing: {replay.stopped}")
+            raise Unusable(f"a replay on {replay.base.in_words} adds nothing: {replay.stopped}")
         self.sim.archive_promises.at_replay(replay)
         yield self._pause()
         base, content = replay.base, replay.database.content
@@ -436,8 +435,14 @@ class SimTaskRunner(Fake):
             raft_term=replay.header.end.term,
             raft_index=replay.index,
             replayed=replay.facts,
+            start=None,
         )
-        self.sim.contents[manifest.sha256], self.sim.alarmed[manifest.sha256] = content, self.sim.alarmed[base.sha256]
+        if base.start is not None:  # the simulated members have other IDs than etcd would give them
+            token = self.sim.records[end.generation].token
+            members = (replace(each, id=MemberId(number(each.peer_urls[0], token))) for each in base.members)
+            manifest = replace(manifest, members=tuple(members))
+        self.sim.contents[manifest.sha256] = content
+        self.sim.alarmed[manifest.sha256] = self.sim.alarmed.get(base.sha256, frozenset())
         self.machine.seeds = set()
         return self._kept((yield from self._store(manifest)))
 

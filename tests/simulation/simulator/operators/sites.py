@@ -44,6 +44,7 @@ from agent.model.known import UnknownReason
 from agent.model.observation import OPERATOR
 from agent.settings.loading import load
 from agent.wiring.clients import Wiring
+from tests.simulation.simulator.fakes.fake_archive import content_of, stored_for
 from tests.simulation.simulator.fakes.fake_bucket import RECORD
 from tests.simulation.simulator.fakes.fake_s3 import ROOT, SimS3
 from tests.simulation.simulator.fakes.fake_services import SimClock
@@ -257,11 +258,12 @@ class _ArchiveTasks:
     @contextmanager
     def replayer(self, on_bytes: object) -> Iterator[Replayer]:
         bucket = self._clients.bucket
-        yield Replayer(self._clients.chunks, bucket.snapshots(), bucket.manifest, self._load)
+        yield Replayer(self._clients.chunks, bucket.snapshots(), bucket.manifest, self._load, bucket.records)
 
     def _load(self, base: Manifest) -> _Replayed:
-        self._clients.store.verify(base)
-        last = self._site.contents[base.sha256]
+        if (stored := stored_for(base, self._clients.bucket)) is not None:
+            self._clients.store.verify(stored)
+        last = content_of(base, self._site)
         parts = (self._site.archive, last, last.index, last.revision)
         return _Replayed(*parts, etcd_version=base.etcd_version, path=self._path)
 

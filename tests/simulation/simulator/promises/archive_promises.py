@@ -2,8 +2,10 @@
 
 1. A chunk has only committed entries of its generation, as its header says. A series has one history and no hole.
 2. A replay gives a state that the cluster really had.
-3. A recovery has every acknowledged write that intact chunks add to a snapshot (`best_state`).
+3. A recovery has every acknowledged write that intact chunks add to a snapshot, or to the generation's start
+   (`best_state`).
 4. Expiry deletes no chunk that follows a kept snapshot, and leaves no old chunk before the first of those.
+   A generation whose first chunk is younger than the hourly snapshots keeps all.
    If a series loses its first chunk and goes on, one that another agent begins under that number is not needed.
 5. Without faults, the archive catches up in bounded time, one agent ships, and an idle cluster costs no request.
 """
@@ -100,7 +102,7 @@ class ArchivePromises:
         return manifest_of(text).replayed is not None and stored_at >= self.decided_at.get(record.nonce, self.sim.now)
 
     def restorable(self, generation: int, before: datetime | None = None) -> set[Entry]:
-        """Return the acknowledged writes in the sound snapshots that the archive continues, and in what follows.
+        """Return the acknowledged writes in the sound snapshots or the start that the archive continues, and after.
 
         With `before`, only what was stored earlier counts. Leave it out for the present bucket: requests take no
         virtual time, so an object that is stored already may have the time `sim.now`.
@@ -112,6 +114,10 @@ class ArchivePromises:
         intact = [each for each in stored if each.harm is None and each.at < before]
         last_rollback = stored[-1].chunk.header.series.rolled_back_at
         found = set[Entry]()
+        for series, content in self._from_start(generation):
+            if series.rolled_back_at == last_rollback and self._is_after_rollbacks(generation, series):
+                reached = self._reached(content, intact, series)
+                found |= set() if reached is content else acknowledged(reached)
         for name, content in self.sim.sound_snapshots():
             text, at = self.sim.objects[name.manifest_key]
             if name.generation == generation and at < before:
@@ -119,6 +125,28 @@ class ArchivePromises:
                     if series.rolled_back_at == last_rollback and self._is_after_rollbacks(generation, series):
                         found |= acknowledged(self._reached(content, intact, series))
         return found
+
+    def _from_start(self, generation: int) -> Iterator[tuple[Series, Entry]]:
+        """Yield the series with the generation's very first entry, and the state before it, if that can be made."""
+        record = self.sim.records[generation]
+        lineage = self.sim.lineage_of(record)
+        if (
+            lineage is None
+            or record.cause.kind == "adopted"
+            or "rewritten" in (record.cause.kind, *record.cause.evidence)
+        ):
+            return
+        source = lineage.first.before
+        sound = {name.manifest_key: content for name, content in self.sim.sound_snapshots()}
+        if record.seed is not None and (sound.get(record.seed.manifest), lineage.first.index) != (
+            source,
+            record.start_index,
+        ):
+            return
+        start = Entry(0, 0, {}, 1, None) if record.seed is None else lineage.first
+        for at, series in self.series:
+            if (at, series.cluster_id, series.first_index) == (generation, lineage.cluster_id, start.index + 1):
+                yield series, start
 
     def _continuing(self, manifest: Manifest) -> Iterator[Series]:
         """Yield the series that have the snapshot's last entry. After a rollback, the clocks must agree, too."""
@@ -162,6 +190,9 @@ class ArchivePromises:
                 if any(each.end.index >= index and each.series == series for series, index in starts)
             ]
             needed.update((older, number) for number in (stored if older > generation else useful))
+            if 1 in stored and self.sim.now - stored[1].at < timedelta(hours=policy.keep_hourly):
+                needed.update((older, number) for number in stored)
+                continue
             old = [number for number, each in stored.items() if self.sim.now - each.at >= OLD_ENOUGH]
             is_readable = older not in self.sim.archive.harmed and not any(each.is_archived for each in stored.values())
             is_plain = is_readable and len({each.series for each in headers}) == 1
