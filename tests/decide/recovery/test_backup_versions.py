@@ -132,3 +132,11 @@ def test_an_instance_with_a_known_fault_is_an_initial_member_only_if_all_have_on
     faulty = {name: replace(empty_report(name), installation=mounted) for name in (D, E)}
     assert set(next_of(recovering(faulty[D], empty_report(E), manifest())).founders) == {E}
     assert set(next_of(recovering(faulty[D], faulty[E], manifest())).founders) == {D, E}
+
+
+def test_a_known_fault_is_risked_before_an_untested_line() -> None:
+    source = manifest(etcd_version="3.7.5")
+    faulty = empty_report(D, etcd_version="3.7.5", installation=replace(FIT, problem="scratch is on another mount"))
+    reports = fresh(faulty, empty_report(E, etcd_version="3.8.0"))
+    example = all_terminated().seeing(manifest=source, reports=reports, etcd_version="3.7.5", disk=fetched(source))
+    assert set(next_of(example).founders) == {D}

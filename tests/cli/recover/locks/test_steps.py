@@ -115,6 +115,13 @@ def test_yes_recovers_a_lost_cluster_whatever_fails(fault: dict[str, Any], warni
     assert warning in capsys.readouterr().out
 
 
+def test_the_locks_are_not_given_up_if_the_lost_cluster_has_come_back() -> None:
+    files = FakeLockDatabases(while_merging=fail)
+    with pytest.raises(Refused, match="things changed meanwhile"):
+        files.at(LOST, living(), operator=CERTAIN)
+    assert files.world.written == []
+
+
 def test_keys_that_the_flags_name_are_not_given_up_even_in_a_lost_cluster() -> None:
     files = FakeLockDatabases(while_merging=fail)
     with pytest.raises(Refused, match="no room"):
