@@ -132,7 +132,7 @@ class Imds:
         return _text(self._identity(), "region")
 
     def target_lifecycle_state(self) -> str | None:
-        """Return the state to which Auto Scaling is moving this instance, or None if it belongs to no group."""
+        """Return the state to which Auto Scaling is moving this instance, or None if IMDS has none."""
         text = self._read("target-lifecycle-state", "/latest/meta-data/autoscaling/target-lifecycle-state")
         return None if text is None else text.strip()
 

@@ -581,6 +581,9 @@ def may_prove_a_loss(observed: Observation, memory: Memory, policy: Policy) -> b
 def fleet_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
     """The agents of a large fleet read less often than each alone would, because they share EC2's quota."""
     wanted = _wanted_fleet_interval(observed, memory, policy)
+    # Without a target state in IMDS, a healthy follower's agent would notice its own termination minutes late.
+    if memory.lifecycle.depends_on_listing and (wanted is None or wanted > policy.patient_trouble_interval):
+        wanted = policy.patient_trouble_interval
     return None if wanted is None else max(wanted, min_fleet_interval(observed, memory, policy))
 
 

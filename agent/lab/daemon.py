@@ -234,6 +234,8 @@ class Cloud:
                 found = self.groups.find(instance_id)
                 member = found[1] if found else None
                 paths = metadata.leaves(instance, member, _tags(instance), self.keys, self._role_of(instance_id))
+                if member and member.lacks_target:
+                    return {path: text for path, text in paths.items() if path != TARGET}
                 return {**paths, TARGET: member.target} if member and member.target else paths
 
         return read

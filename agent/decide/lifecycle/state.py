@@ -6,7 +6,8 @@ it may be `Terminated`, and may stay so after the reboot, although the instance 
 read as soon as IMDS reports a termination:
 
     state in the listing        IMDS           the target state for the rules
-    terminating, or warm pool   anything       as IMDS says
+    terminating, or warm pool   no state       as the listing says
+    terminating, or warm pool   anything else  as IMDS says
     replacing the root volume   anything       `Terminated`, because the terminating hook is next (see `only_reboots`)
     launching                   `Terminated`   `InService`: the answer of IMDS is left over from the replacement
     in service                  `Terminated`   unknown: the listing is read again
@@ -15,6 +16,9 @@ read as soon as IMDS reports a termination:
 
 IMDS may not report a root volume replacement at all. So a working voter also reads its group periodically, at most as
 often as it checks for a newer generation.
+
+After a stop and a start, IMDS may have no state for an instance that is still in its group. The listing is then the
+only source, and `agent.decide.polling` has it read often enough to answer a terminating hook.
 
 The loop applies this before the rules decide. `must_read_own_group` asks for the listing, `end_is_outdated` recognises
 a left-over `Terminated`, and `with_lifecycle_from_group` then corrects the observation by the table.
@@ -25,7 +29,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from agent.model.aws.fleet import Fleet
-from agent.model.aws.lifecycle import LAUNCHING_OR_IN_SERVICE, LifecyclePhase, phase_of
+from agent.model.aws.lifecycle import IN_WARM_POOL, LAUNCHING_OR_IN_SERVICE, LifecyclePhase, phase_of
 from agent.model.aws.partial_listing import described
 from agent.model.host.disk import Disk
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
@@ -93,9 +97,17 @@ def with_lifecycle_from_group(observed: Observation, memory: Memory) -> Observat
     if observed.lifecycle_target == NOT_ASKED:
         return observed
 
-    phase = phase_of(_state(observed, memory))
+    state = _state(observed, memory)
+    phase = phase_of(state)
     if phase is LifecyclePhase.REPLACING:
         return replace(observed, lifecycle_target=TERMINATED)
+
+    # IMDS has no state, as after a stop and a start. Without the listing's, the member would stay a voter until its
+    # hook times out. A group never takes a termination back, so a later listing that says otherwise only lags.
+    if observed.lifecycle_target is None:
+        if phase is LifecyclePhase.TERMINATING or memory.lifecycle.termination_confirmed:
+            return replace(observed, lifecycle_target=TERMINATED)
+        return replace(observed, lifecycle_target=state) if phase in IN_WARM_POOL else observed
 
     # The group contradicts a termination if it lists the instance as launching or in service. A listing that is not
     # current may just predate the termination, so it counts only if `Terminated` is already known to be left over.
@@ -105,11 +117,11 @@ def with_lifecycle_from_group(observed: Observation, memory: Memory) -> Observat
     if observed.lifecycle_target != TERMINATED or not contradicted:
         return observed
 
-    # The table's third and fourth rows. While the target is unknown, the listing is read again until the two agree.
+    # The table's rows for launching and in service. An unknown target has the listing read again until the two agree.
     if phase is LifecyclePhase.LAUNCHING:
         return replace(observed, lifecycle_target="InService")
 
-    why = f"IMDS says {TERMINATED}, and the group lists this instance as {_state(observed, memory)}"
+    why = f"IMDS says {TERMINATED}, and the group lists this instance as {state}"
     return replace(observed, lifecycle_target=Unknown(UnknownReason.FAILED, why))
 
 

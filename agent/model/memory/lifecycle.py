@@ -41,6 +41,7 @@ class LifecycleMemory:
     """Whether `Terminated` in IMDS is left over from a replacement of this instance's root volume. This class only
     stores it. The loop sets it before each update, from `end_is_outdated` in `agent.decide.lifecycle.state`."""
     in_warm_pool: bool = False  # in a warm pool or entering one, by IMDS
+    lacks_target: bool = False  # IMDS's last answer had no target, as after a stop and a start, or outside any group
 
     # Its spot notice and its protection
     spot: SpotNotice | None = None  # the spot interruption notice, by the last answer of IMDS
@@ -55,17 +56,24 @@ class LifecycleMemory:
         times = (self.group_terminates_since, self.spot_since if interrupted else None)
         return min((since for since in times if since is not None), default=None)
 
+    @property
+    def depends_on_listing(self) -> bool:
+        """Whether this instance is in a group, and only the group's listing would show its termination."""
+        return self.lacks_target and self.state is not None
+
     def after(self, observed: Observation, previous_listing: FleetDescription | None) -> LifecycleMemory:
         """Return the memory after this round. `previous_listing` is what was known of the fleet before the round."""
         listing = described(observed.fleet)
         phase = _own_phase(listing, observed)
         since = self._termination_start(observed, _own_phase(previous_listing, observed), phase)
         confirmed = self.termination_confirmed or phase is LifecyclePhase.TERMINATING
+        has_imds_answered = not isinstance(observed.lifecycle_target, Unknown)
         updated = replace(
             self if listing is None else self._after_listing(listing, observed),
             group_terminates_since=since,
             termination_confirmed=confirmed and since is not None,
-            in_warm_pool=self.in_warm_pool if isinstance(observed.lifecycle_target, Unknown) else observed.in_warm_pool,
+            in_warm_pool=observed.in_warm_pool if has_imds_answered else self.in_warm_pool,
+            lacks_target=observed.lifecycle_target is None if has_imds_answered else self.lacks_target,
         )
 
         # A failed read of the spot notice keeps the last notice, and only stores the reason.

@@ -148,6 +148,8 @@ def groups_are_due(memory: Memory, now: datetime, policy: Policy) -> bool:
         return True  # they were never read, or the local etcd is no working voter
     if lifecycle.terminating_since is not None or lifecycle.launching_since is not None:
         return True  # this instance launches or terminates: see which others do, and whether its hook waits by now
+    if lifecycle.depends_on_listing and now - read_at >= policy.patient_trouble_interval:
+        return True  # IMDS would not report this instance's termination: see whether it has begun
     if lifecycle.protected and policy.protect_voters:
         return True  # this instance is protected from scale-in: see whether the desired capacity has fallen
     up = memory.ec2.fleet.up if memory.ec2.fleet else ()

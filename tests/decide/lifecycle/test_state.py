@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import timedelta
 
 import pytest
 
 from agent.decide.lifecycle.state import end_is_outdated, must_read_own_group, with_lifecycle_from_group
+from agent.decide.polling import fleet_every
 from agent.model.aws.fleet import FleetDescription, Transition
 from agent.model.aws.partial_listing import Unlisted
 from agent.model.decision.actions import CompleteHook, Wait
 from agent.model.decision.reasons import Blocker
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from agent.model.memory import remember
+from agent.model.memory import groups_are_due, remember
 from tests.kit.examples.cluster import (
     LONG_AGO,
     NOW,
@@ -107,6 +109,30 @@ def test_the_target_is_unknown_if_the_group_disagrees(lifecycle: str) -> None:
     assert target_of(listed(lifecycle, "Standby")) == "Standby"
 
 
+@pytest.mark.parametrize(
+    ("lifecycle", "target"),
+    [
+        ("Terminating", "Terminated"),
+        ("Terminating:Wait", "Terminated"),
+        ("Warmed:Pending:Wait", "Warmed:Pending:Wait"),
+        ("Warmed:Terminating:Wait", "Warmed:Terminating:Wait"),
+        ("Pending:Wait", None),
+        ("InService", None),
+        (None, None),
+    ],
+)
+def test_the_listing_counts_if_imds_has_no_state(lifecycle: str | None, target: str | None) -> None:
+    assert target_of(listed(lifecycle, None)) == target
+
+
+@pytest.mark.parametrize("later", ["InService", None])
+def test_a_lagging_listing_does_not_undo_a_termination_that_imds_lacks(later: str | None) -> None:
+    memory = listed("InService", None).memory
+    for seen in (listed("Terminating:Wait", None), listed(later, None), listed(later, None)):
+        memory = remember(memory, with_lifecycle_from_group(seen.observed, memory), seen.policy)
+    assert memory.lifecycle.group_terminates_since == NOW
+
+
 def test_an_older_listing_does_not_refute_imds() -> None:
     example = a_healthy_three(B).seeing(lifecycle_target="Terminated", fleet=NOT_ASKED)
     since = NOW - timedelta(seconds=3)
@@ -181,3 +207,19 @@ def test_a_settled_member_reads_its_group_periodically() -> None:
     assert not asks(settled.remembering(**tried)), "AWS did not answer: it is not asked again in every round"
     assert asks(settled.remembering(**due, asked_at={"fleet": NOW - settled.policy.fleet_interval}))
     assert not asks(a_new_instance().seeing(fleet=NOT_ASKED).remembering(**due))
+
+
+@pytest.mark.parametrize(
+    ("lifecycle", "target", "is_read_often"),
+    [("InService", None, True), ("InService", "InService", False), (None, None, False)],
+)
+def test_a_follower_reads_its_group_often_while_imds_has_no_state(
+    lifecycle: str | None, target: str | None, is_read_often: bool
+) -> None:
+    observed, memory, policy = listed(lifecycle, target).remembering(lifecycle_state=None).values
+    memory = remember(memory, observed, policy)
+    memory = remember(memory, replace(observed, lifecycle_target=TIMEOUT), policy)
+
+    often = policy.patient_trouble_interval
+    assert fleet_every(observed, memory, policy) == (often if is_read_often else None)
+    assert groups_are_due(memory, NOW + often, policy) is is_read_often

@@ -368,6 +368,7 @@ class Sim:
     def stop(self, name: InstanceId) -> None:
         machine = self.machines[name]
         machine.state = InstanceState.STOPPED
+        machine.target = lambda: None  # after the next start, IMDS answers 404 for the lifecycle state
         self._cut_off(machine)
         self._end_agent(name)
         self.tell(f"{name} is stopped")

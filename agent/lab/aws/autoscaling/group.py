@@ -50,6 +50,9 @@ class Member(models.InstanceState):
         self.in_service_since = 0.0
         self.target = ""
         """The `target-lifecycle-state` in IMDS. Empty: derived from the lifecycle state."""
+        self.lacks_target = False
+        """Whether IMDS has no `target-lifecycle-state`, as after a stop and a start. AWS does not document whether a
+        later termination sets it again, so the lab assumes that it does not."""
         self.may_stay_stopped = False
         """Whether `lab stop` stopped it. AWS would replace it; the lab leaves it for the user to start or terminate."""
         self.hung_since: float | None = None

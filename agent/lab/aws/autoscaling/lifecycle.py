@@ -67,6 +67,9 @@ def _step(group: Group, member: Member, now: float, pace: Pace) -> None:
     """Advance an instance by at most one lifecycle step, then begin to terminate it if it is unhealthy."""
     if member.power in POWERED:
         member.may_stay_stopped = False
+    # An instance that its group starts from the warm pool does get a target state.
+    if member.power in ("stopping", "stopped") and not member.in_warm_pool:
+        member.lacks_target = True
 
     match member.lifecycle_state:
         case "Pending" | "Warmed:Pending" | "ReplacingRootVolume" if member.power == "running":

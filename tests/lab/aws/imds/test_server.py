@@ -80,6 +80,15 @@ def test_the_target_lifecycle_state_follows_the_group(cloud: Lab, instance: Inst
     wait_until(lambda: read_imds(instance, path) == (200, "Terminated"), 5, "the order to leave")
 
 
+def test_a_stop_and_a_start_lose_the_target_lifecycle_state(cloud: Lab, instance: Instance) -> None:
+    cloud.stop(instance.id)
+    wait_until(lambda: cloud.instance(instance.id).state == "stopped", 10, "the stop")
+    cloud.start_again(instance.id)
+    wait_until(lambda: cloud.instance(instance.id).powered, 10, "the start")
+    assert read_imds(instance, "meta-data/instance-id") == (200, instance.id)
+    assert read_imds(instance, "meta-data/autoscaling/target-lifecycle-state")[0] == 404
+
+
 def test_a_spot_notice_can_be_posted_and_withdrawn(cloud: Lab, instance: Instance) -> None:
     cloud.spot_notice(instance.id)
     status, text = read_imds(instance, "meta-data/spot/instance-action")
