@@ -7,29 +7,20 @@ later agent can compare that with the present files, to see whether a restart is
 
 from __future__ import annotations
 
+import base64
 import hashlib
-import re
-from pathlib import Path
 
 from agent.host.etcd_launch import ServerTls
-from agent.model.limits import PEM_FILE
-from agent.system import bounded_reads
+from agent.system import pem_blocks
 
 VARIABLE = "AGENT_TRUSTED_AUTHORITIES"
 """The digest's name in etcd's environment. etcd warns of unknown names that begin with ETCD_."""
 
-PEM_BLOCK = re.compile(rb"-----BEGIN ([A-Z0-9 ]+)-----([A-Za-z0-9+/=\s]+)-----END \1-----")
-
-
-def pem_blocks(path: Path) -> list[tuple[bytes, bytes]]:
-    """Return the kind and the Base64 text of each block in a PEM file. Raise OSError."""
-    bounded_reads.checked(path, PEM_FILE)
-    return PEM_BLOCK.findall(path.read_bytes())
-
 
 def digest_of(tls: ServerTls) -> str:
-    """Return a digest of both bundles that ignores order, repetitions, comments and line ends. Raise OSError."""
-    bundles = ({b"".join(body.split()) for _, body in pem_blocks(path)} for path in (tls.ca, tls.peer_ca))
+    """Return a digest of the CAs that etcd would load from both bundles, in any order or form. Raise OSError."""
+    loaded = (pem_blocks.blocks_in(pem_blocks.read(path)) for path in (tls.ca, tls.peer_ca))
+    bundles = ({base64.b64encode(block.der) for block in blocks} for blocks in loaded)
     return hashlib.sha256(b";".join(b",".join(sorted(bundle)) for bundle in bundles)).hexdigest()
 
 

@@ -28,8 +28,8 @@ def with_local_tls(clients: Clients, observed: Observation, policy: Policy) -> O
     """Add this instance's TLS files, and the result of a handshake on each port of the local etcd.
 
     A port is not tried until etcd is known to serve it: a starting etcd accepts the connection, and lets it wait. An
-    untried port has no refusal. With the client port, this also reads `bundles_changed`: whether the operator's CA
-    files have changed since etcd loaded them, so that etcd must restart.
+    untried port has no refusal. This also reads `bundles_changed`: whether the operator's CA files have changed since
+    etcd loaded them, so that etcd must restart.
     """
     probe = clients.tls
     # There is no probe without TLS. If the agent issues this instance's certificates, `issued` is None until it has
@@ -49,14 +49,14 @@ def with_local_tls(clients: Clients, observed: Observation, policy: Policy) -> O
     # show a leader (`leader_seen`).
     client_url = policy.client_url(observed.me.private_ip)
     gave_status = isinstance(observed.local, MemberStatus)
-    if gave_status or observed.leader_seen is True:
+    serves_clients = gave_status or observed.leader_seen is True
+    if serves_clients:
         refusal = try_read(partial(probe.refusal, client_url, Port.CLIENT))
-        bundles_changed = try_read(partial(probe.bundles_changed, observed.process, client_url))
         if isinstance(refusal, Unknown):
             # An etcd that gave a status serves, so its silence on a new connection is a fault. Any other may still be
             # catching up, and then lets every caller wait.
             refusal = Refusal(refusal.detail, unanswered=True) if gave_status else None
-        tls = replace(tls, client_refusal=refusal, bundles_changed=bundles_changed)
+        tls = replace(tls, client_refusal=refusal)
 
     # A member needs the peer port to find a leader. So for a member that has served before, the port is tried even
     # without a leader: `leader_seen` is then False, and Unknown only if etcd's metrics do not answer either.
@@ -67,6 +67,10 @@ def with_local_tls(clients: Clients, observed: Observation, policy: Policy) -> O
         peer_url = next(iter(observed.process.peer_urls), observed.me.peer_url)
         peer_refusal = try_read(partial(probe.refusal, peer_url, Port.PEER))
         tls = replace(tls, peer_refusal=known_or(peer_refusal, None))
+
+    # An etcd that has started without its peers' CA never finds a leader. It must still learn of a mended file.
+    if serves_clients or tls.rejects_peers:
+        tls = replace(tls, bundles_changed=try_read(partial(probe.bundles_changed, observed.process, client_url)))
 
     return replace(observed, tls=tls)
 

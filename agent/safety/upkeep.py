@@ -117,10 +117,11 @@ def check_reload(observed: Observation) -> tuple[str, ...]:
         return seen.is_on_this_disk(member.id, observed)
 
     def works(member: Member) -> Truth:
-        # With outdated CAs, the local etcd may reject its own agent's certificate, and so give no status. Only the
-        # reload can end that, so the missing status must not block the reload.
+        # With outdated CAs, the local etcd may reject its own agent's certificate, and so give no status. Or it may
+        # reject its peers, and so get no commits. Only the reload can end that, so neither must block the reload.
         rejects_its_agent = given(observed.tls, lambda tls: exists(tls.client_refusal, lambda refusal: refusal.by_etcd))
-        return applies_commits(member.id, observed) | (is_local(member) & rejects_its_agent)
+        rejects_its_peers = given(observed.tls, lambda tls: exists(tls.peer_refusal, lambda refusal: refusal.by_etcd))
+        return applies_commits(member.id, observed) | (is_local(member) & (rejects_its_agent | rejects_its_peers))
 
     def stays(member: Member) -> Truth:
         return is_local(member) | stays_up(member, observed)

@@ -14,7 +14,6 @@ Keys are generated locally, are readable only by their owner and never leave the
 
 from __future__ import annotations
 
-import base64
 import json
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -31,11 +30,11 @@ from agent.model.ids import ClientUrl, Nonce
 from agent.model.known import Unknown, UnknownReason
 from agent.model.limits import DOCUMENT
 from agent.model.settings.shared_settings import is_tls
-from agent.system import bounded_reads, durable_files
+from agent.system import bounded_reads, durable_files, pem_blocks
 from agent.tls.authorities import FIRST, AuthorityStore, Keys
 from agent.tls.certificate_sets import CertificateSets, current_set
 from agent.tls.handshake import read_handshake
-from agent.tls.pem import PEM_CERTIFICATE, read_pem
+from agent.tls.pem import read_pem
 from agent.tls.signing import CertificateSpec, Pair, expiry_of, issue, subject_of
 
 LOOPBACK = ("127.0.0.1", "::1")
@@ -264,10 +263,7 @@ def trusting_both(files: ServerTls, root: Path) -> ServerTls:
 
 def _der_in(pem: str) -> bytes:
     """Return the DER bytes of all certificates in the PEM text, joined."""
-    try:
-        return b"".join(map(base64.b64decode, PEM_CERTIFICATE.findall(pem)))
-    except ValueError as error:
-        raise Refused(f"tls.ca holds a damaged certificate: {error}", UnknownReason.OURS) from error
+    return b"".join(block.der for block in pem_blocks.blocks_in(pem.encode()))
 
 
 def client_tls(root: Path) -> TlsFiles:

@@ -5,7 +5,6 @@ The agent uses the result to warn before a certificate expires, and to explain a
 
 from __future__ import annotations
 
-import base64
 from collections.abc import Iterator, Sequence
 from datetime import timedelta
 from pathlib import Path
@@ -15,11 +14,11 @@ from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from agent.host.etcd_authorities import pem_blocks
 from agent.host.etcd_launch import ServerTls
 from agent.model.etcd.risky_flags import KeyKind
 from agent.model.host.certificates import BACKDATE
 from agent.model.host.tls import CertificateInUse, Port, TlsFileContents, warning_begins
+from agent.system import pem_blocks
 
 
 def read_files(tls: ServerTls, agent_cert: Path, *, self_issued: bool) -> TlsFileContents:
@@ -73,24 +72,18 @@ def read_files(tls: ServerTls, agent_cert: Path, *, self_issued: bool) -> TlsFil
 
 
 def certificates_in(path: Path, *, is_bundle: bool) -> list[x509.Certificate]:
-    """Return a PEM file's certificates. Raise OSError or ValueError if it has none, or a damaged one.
+    """Return a PEM file's certificates. Raise OSError or ValueError unless etcd would load them all.
 
     With `is_bundle`, any other kind of block is an error too, because etcd refuses such a bundle.
     """
-    blocks = pem_blocks(path)
-    if is_bundle and (other := next((kind for kind, _ in blocks if kind != b"CERTIFICATE"), None)):
-        raise ValueError(f"it holds a block of the kind {other.decode()}, and etcd accepts only certificates")
-
+    blocks = pem_blocks.certificates_in(pem_blocks.read(path), is_bundle=is_bundle)
     try:
-        encoded = (text for kind, text in blocks if kind == b"CERTIFICATE")
-        certificates = [x509.load_der_x509_certificate(base64.b64decode(text)) for text in encoded]
+        certificates = [x509.load_der_x509_certificate(block.der) for block in blocks]
         for certificate in certificates:
             # The library parses the names on first use. Use them now, so that damage shows here.
             certificate.subject, certificate.issuer  # noqa: B018
     except (ValueError, TypeError, x509.InvalidVersion) as error:
         raise ValueError("it holds a damaged certificate") from error
-    if not certificates:
-        raise ValueError("it holds no certificate in PEM")
 
     return certificates
 

@@ -29,6 +29,7 @@ from agent.model.host.tls import Port, Refusal, TlsFileContents
 from agent.model.ids import ClientUrl
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.settings.shared_settings import is_tls
+from agent.system import pem_blocks
 from agent.tls.files import certificates_in, is_only_for_servers, read_files
 from agent.tls.handshake import read_handshake
 
@@ -79,7 +80,9 @@ class HandshakeProbe:
         for port, files in self._files.items():
             try:
                 self._context(port)
-            except Unavailable as trouble:
+                if files.key is not None:
+                    pem_blocks.require_key(pem_blocks.read(files.key))  # OpenSSL loads keys that etcd does not find
+            except (Unavailable, OSError, ValueError) as trouble:
                 return f"{files.key} cannot be used as the key of {files.cert} ({trouble})"
         return ""
 

@@ -223,7 +223,7 @@ def test_a_set_without_the_operators_current_authorities_counts_as_none(instance
 
 def test_a_file_without_a_certificate_is_named(instance: Instance) -> None:
     with_operators_authorities(instance).peers.write_text("nothing")
-    with pytest.raises(Refused, match=r"peers\.pem holds no certificate"):
+    with pytest.raises(Refused, match=r"peers\.pem cannot be used: it holds no certificate"):
         instance.client().issue(FIRST)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import shutil
 import socket
 from collections.abc import Iterator
@@ -18,9 +19,11 @@ from agent.model.host.disk import EtcdRunning
 from agent.model.host.tls import Port
 from agent.model.ids import ClientUrl
 from agent.model.known import NOT_ASKED
+from agent.tls.files import read_files
 from agent.tls.probe import HandshakeProbe
 from tests.kit.etcd.secured import Secured, secured
 from tests.kit.etcd.versions import EtcdVersion
+from tests.kit.examples.bundles import BOM, MISREAD, READ_WHOLE
 from tests.kit.tls_material import Authority, Pair
 
 HOUR, MINUTE = timedelta(hours=1), timedelta(minutes=1)
@@ -90,6 +93,48 @@ def test_a_bundle_changes_with_its_certificates_and_not_with_its_text(tmp_path: 
     joined(tls.ca, one.cert, Authority(tmp_path, "two").cert)
     assert asking.bundles_changed(started, NOWHERE) is True
     assert probe(tls, operators_bundles=False).bundles_changed(started, NOWHERE) == NOT_ASKED
+
+
+@pytest.mark.parametrize("form", MISREAD)
+def test_a_bundle_that_etcd_would_misread_is_unusable_and_its_repair_is_a_change(tmp_path: Path, form: str) -> None:
+    one, two = Authority(tmp_path, "one"), Authority(tmp_path, "two")
+    tls = files(tmp_path / "bundle", one.issue("member"))
+    tls.ca.write_bytes(MISREAD[form](one.cert.read_bytes(), two.cert.read_bytes()))
+    started, asking = EtcdRunning(1, authorities=mark(tls)[VARIABLE]), probe(tls)
+    assert asking.files().unusable.startswith(f"{tls.ca} cannot be used: etcd would skip")
+
+    joined(tls.ca, one.cert, two.cert)
+    assert not asking.files().unusable
+    assert asking.bundles_changed(started, NOWHERE) is True
+
+
+@pytest.mark.parametrize("form", READ_WHOLE)
+def test_the_form_of_a_bundle_that_etcd_reads_whole_is_no_change(tmp_path: Path, form: str) -> None:
+    one, two = Authority(tmp_path, "one"), Authority(tmp_path, "two")
+    tls = files(joined(tmp_path / "bundle", one.cert, two.cert), one.issue("member"))
+    started, asking = EtcdRunning(1, authorities=mark(tls)[VARIABLE]), probe(tls)
+    tls.ca.write_bytes(READ_WHOLE[form](one.cert.read_bytes(), two.cert.read_bytes()))
+    assert read_files(tls, tls.cert, self_issued=False).unusable == ""
+    assert asking.bundles_changed(started, NOWHERE) is False
+
+
+@pytest.mark.parametrize("file", ["cert", "key"])
+def test_a_byte_order_mark_makes_a_certificate_or_a_key_unusable(tmp_path: Path, file: str) -> None:
+    authority = Authority(tmp_path, "ca")
+    tls = files(authority.cert, authority.issue("member"))
+    path = getattr(tls, file)
+    path.write_bytes(BOM + path.read_bytes())
+    unusable = probe(tls).files().unusable
+    assert unusable.startswith(f"{path} cannot be used")
+    assert "byte order mark" in unusable
+
+
+def test_the_digest_is_that_of_the_last_release(tmp_path: Path) -> None:
+    """Otherwise an upgrade of the agents, or a return, would restart every etcd."""
+    authority = Authority(tmp_path, "ca")
+    base64_text = "".join(authority.cert.read_text().splitlines()[1:-1])
+    released = hashlib.sha256(f"{base64_text};{base64_text}".encode()).hexdigest()
+    assert mark(files(authority.cert, authority.issue("member"))) == {VARIABLE: released}
 
 
 def test_a_server_that_is_silent_or_down_refuses_nothing(tmp_path: Path) -> None:

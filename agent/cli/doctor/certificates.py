@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import ssl
 import stat
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import partial
@@ -30,7 +30,7 @@ from agent.model.host.tls import warning_begins
 from agent.model.known import Unknown, UnknownReason
 from agent.model.units import timestamp
 from agent.settings.schema import Settings
-from agent.system import tls_contexts
+from agent.system import pem_blocks, tls_contexts
 
 MAX_STEPS = 20
 """More steps than any handshake needs."""
@@ -113,6 +113,11 @@ def _files(settings: Settings) -> Mapping[str, Files]:
 
 def try_handshake(cert: Path, key: Path, authority: Path, address: str) -> Handshake:
     """Run the pair's handshake with itself. Raise Refused if the files cannot be loaded together."""
+    # The handshake below uses OpenSSL, which also accepts files that etcd would misread.
+    _require(authority, partial(pem_blocks.certificates_in, is_bundle=True))
+    _require(cert, pem_blocks.certificates_in)
+    _require(key, pem_blocks.require_key)
+
     server = _context(cert, key, authority, server=True)
     client = _context(cert, key, authority, server=False)
 
@@ -139,6 +144,14 @@ def _context(cert: Path, key: Path, authority: Path, *, server: bool) -> ssl.SSL
         why = error.reason or str(error)
         raise Refused(f"{cert}, {key} and {authority} cannot be loaded together: {why}", UnknownReason.OURS) from error
     return context
+
+
+def _require(path: Path, parse: Callable[[bytes], object]) -> None:
+    """Raise Refused if `parse` rejects the file's content."""
+    try:
+        parse(pem_blocks.read(path))
+    except ValueError as error:
+        raise Refused(f"{path} cannot be used: {error}", UnknownReason.OURS) from error
 
 
 def _run_handshake(client_end: ssl.SSLObject, server_end: ssl.SSLObject) -> None:
@@ -208,7 +221,7 @@ def _pair(pair: Pair, now: datetime) -> Iterator[Finding]:
         impact = "the certificate may have expired, or belong to another instance"
         yield unknown(check, f"{pair.settings}: {handshake.detail}", impact, "run doctor as root")
     elif isinstance(handshake, Unknown):
-        impact = "etcd does not start without these files"
+        impact = "with these files, etcd does not start, or refuses members or clients"
         yield failure(check, f"{pair.settings}: {handshake.detail}", impact, "install PEM files that etcd can read")
     elif handshake.refused:
         impact = "members or clients refuse this instance"

@@ -347,13 +347,14 @@ def _bundle(args: argparse.Namespace) -> int:
 
 def _clients_bundle(settings: Settings, authorities: Authorities, keys: Mapping[int, Keys]) -> str:
     """Return the CAs that sign the members' certificates, in PEM. During a change, the operator's are among them."""
-    from agent.tls.pem import PEM_CERTIFICATE, read_pem
+    from agent.system.pem_blocks import blocks_in
+    from agent.tls.pem import read_pem
 
     own = "".join(keys[number].clients.certificate for number in authorities.trusted)
 
     # With --cluster, this machine lacks the operator's file `tls.ca`. The agents have published its CAs, among others.
     if settings.tls.ca is None and settings.tls.uses("files") and settings.named is not None:
-        published = (f"{match[0]}\n" for match in PEM_CERTIFICATE.finditer(settings.named.authorities))
+        published = (block.pem for block in blocks_in(settings.named.authorities.encode()))
         return own + "".join(certificate for certificate in published if certificate not in own)
     return own if settings.tls.ca is None else own + read_pem(settings.tls.ca)
 

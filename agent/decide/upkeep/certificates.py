@@ -275,7 +275,7 @@ def reload_authorities(s: Situation) -> Decision | None:
     if s.terminating or isinstance(s.observed.work, TaskRunning):
         return None
 
-    if isinstance(s.observed.local, Unknown):
+    if isinstance(s.observed.local, Unknown) or s.observed.local.leader is None:
         return _reload_if_left_behind(s, membership)
 
     # One member at a time: a restart while another member is down could cost the quorum. So all members must have
@@ -290,14 +290,15 @@ def reload_authorities(s: Situation) -> Decision | None:
 
 
 def _reload_if_left_behind(s: Situation, membership: Membership) -> Decision | None:
-    """Restart a local etcd that rejects its own agent, once every other member has reloaded.
+    """Restart a local etcd that rejects its own agent or its peers, once every other member has reloaded.
 
-    That happens if the agent gets certificates of a new CA before this member's turn. The local etcd then never
-    answers, so the usual wait for every member would not end.
+    That happens if the agent gets certificates of a new CA before this member's turn, or if etcd has started with a
+    bundle that lacked a CA. The local etcd then never works, so the usual wait for every member would not end.
     """
     assert isinstance(s.observed.tls, LocalTls)
-    # A client's handshake with the local etcd must be known to fail, and every other member must work (`UNLOCK`).
-    if s.observed.tls.client_refusal is None or why_needed(s, s.own_entry(membership), UNLOCK):
+    # A handshake with the local etcd must be known to fail, and every other member must work (`UNLOCK`).
+    rejects_its_agent = isinstance(s.observed.local, Unknown) and s.observed.tls.client_refusal is not None
+    if not (rejects_its_agent or s.observed.tls.rejects_peers) or why_needed(s, s.own_entry(membership), UNLOCK):
         return None
     if not all(_has_reloaded(s.observed, member) for member in _others(s, membership)):
         return None

@@ -108,6 +108,11 @@ class LocalTls:
     bundles_changed: bool | Unknown = NOT_ASKED
     """Whether the operator's CA files differ from those that etcd loaded. `NOT_ASKED`: it uses no such files."""
 
+    @property
+    def rejects_peers(self) -> bool:
+        """Whether etcd rejects this instance's own certificate on its peer port, as it does if it lacks that CA."""
+        return self.peer_refusal is not None and self.peer_refusal.by_etcd
+
     def fault(self, port: Port, now: datetime) -> str:
         """Return why a new connection on this port fails, or "".
 

@@ -168,12 +168,16 @@ def _shared_expiry(evidence: Evidence, view: TlsView) -> datetime | None:
 def _repair(evidence: Evidence, instances: list[str]) -> Step:
     """Return the step for failing handshakes on these instances. The state of the first instance chooses it.
 
-    The causes are tried in this order: the cluster's CA has expired; etcd has outdated CAs, and rejects valid
-    certificates; the bundles have changed since etcd started; or else the certificate needs a renewal.
+    The causes are tried in this order: the cluster's CA has expired; an operator's file is unusable; etcd has outdated
+    CAs, and rejects valid certificates; the bundles have changed since etcd started; or else the certificate needs a
+    renewal.
     """
     view = evidence.tls[instances[0]]
     if (end := _shared_expiry(evidence, view)) is not None and end <= evidence.now:
         return run("etcd-asg-agent tls init", effect=REPLACE_AUTHORITY)
+
+    if view.unusable and evidence.policy.tls_mode != "ca":
+        return repair(f"Repair the file: {view.unusable}. {RESTART_NONE}", *instances)
 
     fix = KEEP_EVERY_CA if view.reload_due else _renew(evidence)
     return repair(_load_cas(evidence) if view.rejects_valid else f"{fix} {RESTART_NONE}", *instances)

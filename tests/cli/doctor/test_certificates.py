@@ -12,6 +12,7 @@ from agent.cli.doctor.file_info import Account, FileInfo
 from agent.cli.doctor.finding import Level
 from agent.model.faults import Refused
 from agent.model.known import Unknown, UnknownReason
+from tests.kit.examples.bundles import BOM
 from tests.kit.finding_levels import levels
 from tests.kit.tls_material import Authority
 
@@ -46,6 +47,16 @@ def test_files_that_do_not_belong_together_are_refused(authority: Authority, tmp
         try_handshake(one.cert, other.key, authority.cert, ADDRESS)
     with pytest.raises(FileNotFoundError):
         try_handshake(tmp_path / "none.pem", one.key, authority.cert, ADDRESS)
+
+
+@pytest.mark.parametrize("file", ["cert", "key", "bundle"])
+def test_a_file_that_only_openssl_can_read_is_refused(authority: Authority, tmp_path: Path, file: str) -> None:
+    pair = authority.issue("member", (ADDRESS,))
+    paths = {"cert": pair.cert, "key": pair.key, "bundle": tmp_path / "bundle"}
+    paths["bundle"].write_bytes(authority.cert.read_bytes())
+    paths[file].write_bytes(BOM + paths[file].read_bytes())
+    with pytest.raises(Refused, match=f"{paths[file]} cannot be used: .* byte order mark"):
+        try_handshake(pair.cert, pair.key, paths["bundle"], ADDRESS)
 
 
 def test_both_pairs_of_the_settings_are_tried(authority: Authority, tmp_path: Path) -> None:

@@ -139,6 +139,16 @@ def test_a_member_whose_etcd_rejects_the_new_certificates_restarts_once_it_is_th
     assert not wants_reload(left_behind().seeing(work=TaskRunning(RestoreTest(ex.snapshot_name()), NOW)))
 
 
+@pytest.mark.parametrize("local", [TIMEOUT, ex.status(B, leader=None)], ids=["silent", "leaderless"])
+def test_a_member_that_its_cas_cut_off_from_its_peers_restarts_once_the_bundle_is_mended(local: Any) -> None:
+    def cut_off(refusal: Refusal | None) -> Example:
+        example = changed(B, peer_refusal=refusal).seeing(local=local, answers=ex.answers(A, C, silent=(B,)))
+        return example.remembering(all_answer_since=None)
+
+    assert cut_off(REJECTED).action == ReloadEtcd()
+    assert not wants_reload(cut_off(None))
+
+
 def test_the_operators_bundle_counts_during_a_change_of_mode() -> None:
     trusting = trusts(a=(1, 2), b=(1, 2), c=(1, 2))
     example = certified(changed(C), issued=issued(C, BOTH), authorities=BOTH, trusting=trusting)

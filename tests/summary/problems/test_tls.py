@@ -109,6 +109,12 @@ def test_an_etcd_that_rejects_the_clusters_new_ca_is_to_be_restarted(refusal: st
     assert "old certificates" not in todo
 
 
+def test_a_member_that_a_misread_bundle_cuts_off_gets_the_advice_to_repair_that_file(scene: Scene) -> None:
+    rejected = Refusal("rejected", by_etcd=True)
+    scene.quiet_round(C, tls=local_tls(unusable="etcd would skip a CA", peer_refusal=rejected, bundles_changed=False))
+    assert scene.summary().todo.startswith("Repair the file: etcd would skip a CA.")
+
+
 def test_a_file_that_would_keep_etcd_from_starting_is_named(scene: Scene) -> None:
     scene.quiet_round(C, tls=local_tls(unusable="/ca.pem cannot be used"))
     assert scene.summary().verdict == f"Healthy, but a TLS file on {C} is unusable: /ca.pem cannot be used."

@@ -44,8 +44,8 @@ from agent.model.faults import Refused, try_read
 from agent.model.ids import GenerationNumber
 from agent.model.known import Unknown, UnknownReason, known_or
 from agent.model.observation import Observation
+from agent.system.pem_blocks import blocks_in
 from agent.system.threads import on_a_thread
-from agent.tls.pem import PEM_CERTIFICATE
 
 
 def _no_snapshot(backups: Backups) -> Refused:
@@ -274,6 +274,6 @@ def _tls_of(published: Publication | Unknown | None) -> ClientTls | None:
     """Return a site's TLS mode and CAs, from the settings that it has published. None: they are not available."""
     if not isinstance(published, Publication):
         return None
-    # Without white space, a certificate compares equal however its lines are wrapped.
-    certificates = frozenset("".join(pem.split()) for pem in PEM_CERTIFICATE.findall(published.authorities))
+    # In the usual form, a certificate compares equal however its lines are wrapped.
+    certificates = frozenset(block.pem for block in blocks_in(published.authorities.encode()))
     return ClientTls(str(published.values.get("tls.mode", "")), certificates)
