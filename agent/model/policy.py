@@ -39,6 +39,7 @@ class Policy:
     agent_version: str = OLDEST_RELEASE
     client_scheme: str = "http"  # `https` with TLS
     client_port: int = 2379
+    discovery_tags: tuple[tuple[str, str], ...] = ()  # only for advice; empty: the fleet is this instance's group
 
     # How often the agent runs a round, and reads from AWS
     loop_interval: timedelta = timedelta(seconds=3)  # between rounds while no action is needed

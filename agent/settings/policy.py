@@ -20,6 +20,7 @@ def policy(settings: Settings) -> Policy:
         cluster=settings.cluster.name,
         agent_version=__version__,
         client_scheme=settings.scheme,
+        discovery_tags=settings.discovery.tags,
         trouble_interval=settings.timing.trouble_fleet_interval,
         patient_trouble_interval=settings.timing.patient_trouble_fleet_interval,
         restart_backoff_max=settings.timing.etcd_restart_backoff_max,

@@ -54,7 +54,7 @@ class Evidence:
     roster: Roster  # the last known member list
     facts: Facts  # the newest facts about AWS that any agent has read
     statuses: Mapping[ClientUrl, MemberStatus | Unknown]  # each member's answer to Status
-    agents: Mapping[str, AgentAnswer]  # by instance, including this one
+    agents: Mapping[str, AgentAnswer]  # of each instance that was asked, including this one
     archive_statements: tuple[str, ...] = ()  # the IAM statements that the log archive needs
     own_tls: TlsView | None = None  # known even if the agent does not answer, as with an expired `http.tls`
 

@@ -27,7 +27,7 @@ def read(settings: Settings) -> dict[str, Any]:
 
 
 def check(summary: Summary | None) -> Iterator[Finding]:
-    """Yield a finding for each thing that an operator must do on this instance. None: no agent has a summary."""
+    """Yield a finding for each thing that an operator must do for this agent. None: no agent has a summary."""
     if summary is None:
         return
 
@@ -36,7 +36,11 @@ def check(summary: Summary | None) -> Iterator[Finding]:
         if row.instance == summary.instance and row.activity is not None and row.activity.hint is not None:
             yield failure(CHECK, row.activity.because, IMPACT, row.activity.hint)
 
-    # The summary's problems concern the whole cluster. Take only those whose advice names this instance.
+    # Only an agent knows which instances have members, and whether the other agents answer.
+    for problem in filter(Kind.WITHOUT_AGENT.matches, summary.problems):
+        yield warning("fleet-agents", problem.what, "a recovery waits for a report from each instance", problem.todo)
+
+    # The other problems concern the whole cluster too. Take only those whose advice names this instance.
     for problem in summary.problems:
         if not any(summary.instance in step.instances for step in problem.advice):
             continue

@@ -491,6 +491,7 @@ def machines_fact(fleet: FleetDescription, members: Collection[str], now: dateti
             is_to_end=fleet.is_to_end(instance),
             hook=_hook(instance),
             retained_at_timeout=fleet.may_retain(instance),
+            outsider=instance.outsider,
         )
         for instance in ranked[:MAX_INSTANCES]
     )
