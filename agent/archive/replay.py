@@ -58,8 +58,7 @@ D = TypeVar("D", bound=Database)
 DAMAGE_IN_PLACE = "cannot be used: database: "
 """Matches the message of `translate_copy_errors` for a damaged page.
 
-A replay to the end changes the downloaded database in place, instead of a copy. The agent then reads the database's
-pages itself, so it meets damage before etcd does. `DAMAGE` matches etcd's own messages.
+The agent checks the database's pages itself, so it meets damage before etcd does. `DAMAGE` matches etcd's own messages.
 """
 
 

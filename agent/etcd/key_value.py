@@ -34,7 +34,11 @@ class KeyValue(NamedTuple):
 
 def _decode_any(message: bytes) -> KeyValue:
     """Decode a message with any of the fields, such as that of a deletion or of an empty value."""
-    field: Any = dict(fields(message)).get  # takes a field's number and its default
+    by_number = dict(fields(message))
+    if 0 in by_number:  # zeros would otherwise pass as fields, and etcd exits at them
+        raise ValueError("a field has the number 0")
+
+    field: Any = by_number.get  # takes a field's number and its default
     pair = KeyValue(field(1, b""), field(5, b""), field(2, 0), field(3, 0), field(4, 0), field(6, 0))
     if tuple(map(type, pair)) != (bytes, bytes, int, int, int, int):
         raise ValueError("a field has the wrong type")

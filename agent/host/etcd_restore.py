@@ -10,7 +10,6 @@ copy. `restore_source` has the steps of a recovery, and a restore test calls the
 
 from __future__ import annotations
 
-import math
 import shutil
 import subprocess
 from collections.abc import Iterable, Sequence
@@ -28,6 +27,7 @@ from agent.etcd.files.raised_index import raise_index
 from agent.etcd.files.rescuable import STARTS_FROM_DATABASE
 from agent.host.etcd_binary import installed_etcd, tool_beside
 from agent.host.etcd_exit import exit_error
+from agent.host.scratch import translate_copy_errors
 from agent.host.scratch_etcd import inherited_environment, timeout_for
 from agent.model.etcd.versions import is_newer_minor, minor_of
 from agent.model.faults import Refused, Unavailable, try_read
@@ -91,7 +91,7 @@ def restore_source(
     *,
     bump_revision: int,
     raft_index: int,
-    is_checked: bool = False,  # an etcd has just loaded this very database, and so has checked its pages
+    is_checked: bool = False,  # this very database is the result of a replay here, which has checked its pages
 ) -> None:
     """Turn a generation's source snapshot into an initial member's data directory, for this etcd binary.
 
@@ -100,22 +100,19 @@ def restore_source(
     """
     tool = restore_tool(binary)
 
-    # In place, the tool does not see the keys' pages, so they are checked here. Otherwise only etcd's start would find
-    # their damage, when the member's one start is already used up. If a page looks damaged, the tool gets the whole
-    # snapshot and has the last word: it also accepts pages that are too large for the agent's reader.
-    is_in_place = is_checked or bolt.damage_in_pages(snapshot, math.inf) is None
-    if is_in_place:
-        _restore_without_keys(tool, snapshot, into, member, bump_revision)
-    else:
-        restore(tool, snapshot, into, member, bump_revision)
+    # The tool does not see the keys' pages, so they are checked here. Otherwise etcd would serve without some keys, or
+    # exit when the member's one start is already used up.
+    if not is_checked:
+        with translate_copy_errors("the snapshot"):
+            bolt.check_pages(snapshot)
+    _restore_without_keys(tool, snapshot, into, member, bump_revision)
 
     # A client's old login token names a raft index, and etcd waits for that index before it rejects the token. A
     # restore begins near index 0, so that client would hang. To prevent this, the raft log is moved up.
     installed = minor_of(installed_etcd(binary).version())
     raise_index(into, raft_index, needs_snap_file=installed is None or installed < STARTS_FROM_DATABASE)
 
-    if is_in_place:
-        _move_keys_in(snapshot, into)
+    _move_keys_in(snapshot, into)
 
 
 def restore(tool: Path, snapshot: Path, into: Path, member: NewMember, bump_revision: int = 0) -> None:
@@ -150,7 +147,7 @@ def restore_in_place(tool: Path, snapshot: Path, into: Path, member: NewMember) 
 
     That saves the time and space for a second database. The file is changed only after it has been moved, so a file
     that still has its old name is intact. A small file remains beside `into`, and a failure leaves partial output, so
-    use a working folder. Raise as `restore` does, or Damage or OSError.
+    use a working folder. Raise as `restore` does, or Damage or OSError. The caller must have checked the pages.
 
     A *bucket* here is a table of etcd's database. The keys are in the bucket `KEYS`, which is nearly all of the file.
     The tool changes only the other buckets, except that a revision bump adds one record to `KEYS`.

@@ -105,6 +105,7 @@ class ScratchDatabase:
     revision: int
     etcd_version: str  # the etcd version that is needed to read it
     compact_revision: int = 0
+    is_checked: bool = False  # it is the result of a stage, so its pages need no further check
     doubt: str = ""  # why a replayed entry may have had another effect than in the cluster; "": there is no doubt
 
     @classmethod
@@ -192,7 +193,10 @@ class ScratchDatabase:
             result = Path(f"{name}.db")
             database = data / "member" / "snap" / "db"
 
-            # 1. Restore the database as the first of the two members.
+            # 1. Restore the database as the first of the two members. etcd and its tool miss some damage, which the
+            # result would inherit, so the pages are checked first.
+            if not self.is_checked:
+                bolt.check_pages(self.path)
             member = NewMember(*MEMBERS[0], token=secrets.token_hex(8), initial_cluster=MEMBERS)
             prepare = restore_in_place if self.etcd.in_place else restore
             prepare(restore_tool(self.etcd.binary), self.path, data, member)
@@ -217,7 +221,7 @@ class ScratchDatabase:
             durable_files.sync_any(database)
             database.rename(result)
 
-        return replace(ScratchDatabase.open(self.etcd, result, self.etcd_version), doubt=watcher.doubt)
+        return replace(ScratchDatabase.open(self.etcd, result, self.etcd_version), is_checked=True, doubt=watcher.doubt)
 
     def discard(self) -> None:
         self.path.unlink(missing_ok=True)

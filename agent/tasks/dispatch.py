@@ -162,7 +162,7 @@ class Tasks:
         binary = self._context.binary
         snapshot = self._root.source_snapshot(task.seed.sha256)
         member = NewMember(task.name, task.peer_url, task.token, task.initial_cluster)
-        # The temporary etcd of a replay has checked the pages, so its result needs no second pass over them.
+        # A replay has checked the pages of its base, so its result needs no second pass over them.
         is_replayed_here = self._replayed is not None and self._replayed.sha256 == task.seed.sha256
 
         with working_folder(self._root.scratch, "restore") as folder, translate_copy_errors("the restored data"):

@@ -12,13 +12,16 @@ from pathlib import Path
 
 import pytest
 
+from agent.archive.replay import DAMAGE_IN_PLACE
 from agent.etcd.client import EtcdClient, HashKv
 from agent.etcd.files import bolt, wal
-from agent.etcd.files.btree import LEAF, MAX_PAGE_BYTES, PAGE, Tree
-from agent.etcd.files.btree_writer import replace_buckets, write_database
+from agent.etcd.files.btree import LEAF, PAGE, Tree
+from agent.etcd.files.btree_writer import first_pages, replace_buckets, write_database
+from agent.etcd.files.damage import Damage
 from agent.etcd.files.data_directory import database_in
 from agent.etcd.files.empty_database import BUCKETS, empty_snapshot
 from agent.etcd.files.raised_index import raise_index
+from agent.etcd.protobuf_fields import encode_bytes
 from agent.host.etcd_restore import (
     NewMember,
     can_bump_revisions,
@@ -27,6 +30,7 @@ from agent.host.etcd_restore import (
     restore_source,
     restore_tool,
 )
+from agent.host.scratch_database import ReplayEtcd, ScratchDatabase
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import PeerUrl
 from agent.model.known import UnknownReason
@@ -223,25 +227,90 @@ def test_damage_that_the_tool_would_find_stops_the_restore(version: EtcdVersion,
         }[fault]
         file.seek(at)
         file.write(wrong)
-    content = snapshot.read_bytes()
+    assert_is_refused_everywhere(version, snapshot)
 
-    with pytest.raises(Refused, match="snapshot restore failed"):
-        restore_source(str(version.etcd), snapshot, tmp_path / "ours", ONE_OF_THREE, bump_revision=BUMP, raft_index=0)
+
+HEADER = PAGE.size + 5 * LEAF.size
+"""The offset of the sixth element's header in its page."""
+
+FLIPS = {
+    # the part of the file, the offset in it, and the bit
+    "a record becomes a bucket": ("leaf", HEADER, 0),
+    "a shorter name": ("leaf", HEADER + 8, 0),
+    "a longer name": ("leaf", HEADER + 8, 3),
+    "a value beyond its page": ("leaf", HEADER + 15, 0),
+    "a value of 2 GiB": ("leaf", HEADER + 15, 7),
+    "the number of records": ("leaf", 10, 0),
+    "the number of children": ("branch", 10, 0),
+    "the separator in a name": ("name", 8, 0),
+    "a negative place in the revision": ("name", 9, 7),
+    "the length of a record's key": ("name", 18, 6),
+    "a bucket becomes a value": ("root", PAGE.size, 0),
+}
+
+
+@pytest.mark.parametrize(("part", "offset", "bit"), FLIPS.values(), ids=FLIPS)
+def test_a_flipped_bit_is_refused_before_etcd_starts(
+    version: EtcdVersion, tmp_path: Path, part: str, offset: int, bit: int
+) -> None:
+    snapshot = with_records(tmp_path / "snapshot.db", 100)
+    with snapshot.open("rb") as file:
+        tree = Tree(file.fileno())
+        branch, leaf, *_ = tree.pages(tree.buckets()[b"key"])
+        _, name, begin, _ = list(leaf.elements())[5]
+        root = next(tree.pages(tree.root))
+    parts = {"root": root.offset, "branch": branch.offset, "leaf": leaf.offset, "name": leaf.offset + begin - len(name)}
+
+    content = bytearray(snapshot.read_bytes())
+    content[parts[part] + offset] ^= 1 << bit
+    snapshot.write_bytes(content)
+    assert_is_refused_everywhere(version, snapshot)
+
+
+def assert_is_refused_everywhere(version: EtcdVersion, snapshot: Path) -> None:
+    """A recovery and a restore test call `restore_source`. A replay and a rescue run a stage."""
+    content = snapshot.read_bytes()
+    data = snapshot.with_name("data")
+    with pytest.raises(Refused, match="the snapshot cannot be used: database: "):
+        restore_source(str(version.etcd), snapshot, data, ONE_OF_THREE, bump_revision=BUMP, raft_index=10**15)
+
+    for in_place in (True, False):
+        etcd = ReplayEtcd(str(version.etcd), in_place=in_place)
+        with pytest.raises(Refused, match=DAMAGE_IN_PLACE):
+            ScratchDatabase.open(etcd, snapshot).with_entries(())
+
+    assert not data.exists()
     assert snapshot.read_bytes() == content
 
 
-def test_a_page_that_only_etcd_can_read_is_restored(version: EtcdVersion, tmp_path: Path) -> None:
-    """With a raised `max-request-bytes`, a few neighbouring values can make a page as large as this."""
+def test_a_very_large_page_is_no_damage(version: EtcdVersion, tmp_path: Path) -> None:
+    """With a raised `max-request-bytes`, etcd puts up to four such values into one page."""
     snapshot = tmp_path / "snapshot.db"
-    values = [bytes(MAX_PAGE_BYTES + 8192), *[bytes(2000)] * 3]
+    record = encode_bytes(1, b"k") + encode_bytes(5, bytes(23 << 20))
     with snapshot.open("wb") as file:
-        records = [(revision.to_bytes(8) + b"_" + bytes(8), value) for revision, value in enumerate(values, 2)]
+        records = [(revision.to_bytes(8) + b"_" + bytes(8), record) for revision in (2, 3, 4)]
         write_database(file, {**dict.fromkeys(BUCKETS, ()), b"key": records}, 4096)
-    assert bolt.damage_in_pages(snapshot, math.inf) is not None
+    assert bolt.damage_in_pages(snapshot, math.inf) is None
 
-    restore_source(str(version.etcd), snapshot, tmp_path / "data", ONE_OF_THREE, bump_revision=BUMP, raft_index=10**15)
-    restored = bolt.read(database_in(tmp_path / "data"))
-    assert (restored.revision, restored.consistent_index) == (5 + BUMP, 10**15)
+    replayed = ScratchDatabase.open(ReplayEtcd(str(version.etcd), in_place=True), snapshot).with_entries(())
+    data = tmp_path / "data"
+    restore_source(str(version.etcd), replayed.path, data, ONE_OF_THREE, bump_revision=BUMP, raft_index=10**15)
+    restored = bolt.read(database_in(data))
+    assert (restored.revision, restored.consistent_index) == (4 + BUMP, 10**15)
+
+
+def test_a_small_page_that_claims_to_be_very_large_is_not_read(tmp_path: Path) -> None:
+    """One flipped bit must not make the agent read gigabytes into its memory."""
+    snapshot = with_records(tmp_path / "snapshot.db", 1)
+    with snapshot.open("r+b") as file:
+        tree = Tree(file.fileno())
+        (leaf,) = tree.pages(tree.buckets()[b"key"])
+        file.write(first_pages(4096, tree.meta.root, count=1 << 16)[: 2 * 4096])
+        file.truncate(4096 << 16)
+        file.seek(leaf.offset + PAGE.size - 4)
+        file.write((1 << 15).to_bytes(4, "little"))
+    with pytest.raises(Damage, match="is not a page of the tree"):
+        bolt.read(snapshot)
 
 
 def restored_state(data: Path) -> tuple[object, ...]:

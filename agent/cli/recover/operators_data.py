@@ -16,7 +16,6 @@ from __future__ import annotations
 
 import errno
 import fcntl
-import math
 import re
 import shlex
 import tempfile
@@ -206,8 +205,7 @@ def _checked(path: Path) -> bolt.Contents:
         contents = bolt.read(path)
         if not {b"key", b"meta"} <= Tree(file.fileno()).buckets().keys():
             raise Damage("it is a database of another program than etcd 3")
-    if (damage := bolt.damage_in_pages(path, math.inf)) is not None:  # without a time limit, so every page is read
-        raise damage
+    bolt.check_pages(path)
     return contents
 
 

@@ -16,7 +16,9 @@ stopped etcd. `Damage` is raised if the file's content is invalid.
 
 from __future__ import annotations
 
+import math
 import os
+import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
@@ -25,8 +27,9 @@ from pathlib import Path
 from time import perf_counter
 from typing import IO, TypeVar
 
-from agent.etcd.files.btree import LEAF, META_PAGES, Tree, errors_as_damage, packed_bytes
+from agent.etcd.files.btree import LEAF, META_PAGES, Page, Tree, errors_as_damage, packed_bytes
 from agent.etcd.files.damage import Damage
+from agent.etcd.key_value import KeyValue
 from agent.etcd.protobuf_fields import fields, int_fields
 from agent.model.bucket.snapshot import BackupInspection
 from agent.model.documents import load
@@ -43,6 +46,8 @@ ATTEMPTS = 50
 CHUNK_BYTES = 1 << 20
 CORRUPT = 2
 """The value of the CORRUPT alarm in etcd's AlarmType."""
+RECORD_NAME = re.compile(rb"[\x00-\x7f].{7}_[\x00-\x7f].{7}t?", re.DOTALL)
+"""A name in the bucket `key`: the revision and the place within it, neither negative, and the mark of a deletion."""
 
 T = TypeVar("T")
 
@@ -136,7 +141,7 @@ def unchanged(path: Path) -> Iterator[None]:
 
 
 def damage_in_pages(path: Path, seconds: float) -> Damage | None:
-    """Walk the pages of a *stopped* etcd's database, as etcd's start does, and return the first damage.
+    """Check the pages and the records of an idle database, which etcd's start reads too. Return the first damage.
 
     The walk stops after `seconds`. So None means only that the pages read by then showed no damage. May raise OSError.
     """
@@ -144,11 +149,28 @@ def damage_in_pages(path: Path, seconds: float) -> Damage | None:
     with path.open("rb", buffering=0) as file:
         try:
             with errors_as_damage():
-                pages = Tree(file.fileno()).checked_pages()
-                all(perf_counter() < deadline for _ in pages)  # reading a page checks it; `all` stops at the deadline
+                for bucket, page in Tree(file.fileno()).checked_pages():
+                    if bucket == b"key" and not page.is_branch:
+                        _check_records(page)
+                    if perf_counter() >= deadline:
+                        break
         except Damage as damage:
             return damage
     return None
+
+
+def check_pages(path: Path) -> None:
+    """Raise the first damage in the whole of an idle database, or OSError."""
+    if (damage := damage_in_pages(path, math.inf)) is not None:
+        raise damage
+
+
+def _check_records(leaf: Page) -> None:
+    """Raise Damage, ValueError or IndexError if etcd could not load a record in this leaf of the bucket `key`."""
+    for name, content in leaf.pairs():
+        if not RECORD_NAME.fullmatch(name):
+            raise Damage(f"database: the name of a record is no revision: {name[:32].hex()}")
+        KeyValue.decode(content)
 
 
 def format_version(path: Path) -> str | None:

@@ -49,9 +49,11 @@ IS_BUCKET = 0x01
 PAGE_SIZES = tuple(512 << power for power in range(8))  # bbolt uses the page size of the host that created the file
 META_PAGES = 2
 
-# Limits beyond which a file counts as damaged.
-MAX_DEPTH = 32  # it also ends a walk through pages that point to each other
-MAX_PAGE_BYTES = 64 << 20  # including overflow; values are below 2 MiB, and even a huge request is below this
+MAX_DEPTH = 32
+"""A deeper tree counts as damaged. That also ends a walk through pages that point to each other."""
+
+LARGE_PAGE_BYTES = 64 << 20
+"""Only values far above etcd's default limit make a larger page. A page has no limit but the size of its file."""
 
 # How etcd fills pages: it begins a new page when the next element would fill the present one beyond the share `FILL`,
 # but only if the present one has at least `FEWEST_ELEMENTS`.
@@ -122,6 +124,27 @@ class Page(NamedTuple):
                 raise Damage("database: a key reaches beyond its page")
             return self.content[at + offset : at + offset + length]
         return b""
+
+    def check_layout(self, *, has_buckets: bool) -> None:
+        """Raise Damage unless the elements follow their headers and each other without a gap, as bbolt writes them.
+
+        So a wrong offset, length or number of elements shows, even if the element stays inside the page.
+        `has_buckets` is true for the root bucket, whose values are all buckets. etcd has no bucket in any other.
+        """
+        number, _, count, _ = PAGE.unpack_from(self.content)
+        end = PAGE.size + count * LEAF.size  # of what was checked so far; a branch's headers have the same size
+        is_valid = True
+        if self.is_branch:
+            for at, (offset, key_length, _) in self._headers(BRANCH):
+                is_valid &= at + offset == end
+                end += key_length
+        else:
+            for at, (flags, offset, key_length, value_length) in self._headers(LEAF):
+                is_valid &= at + offset == end and flags & IS_BUCKET == has_buckets
+                end += key_length + value_length
+
+        if not is_valid or end > len(self.content):
+            raise Damage(f"database: the elements of page {number} do not match their headers")
 
     def _headers(self, header: struct.Struct) -> Iterator[tuple[int, tuple[int, ...]]]:
         """Return the offset and the fields of each element's header. `header` is BRANCH or LEAF."""
@@ -195,24 +218,26 @@ class Tree:
             else:
                 path.pop()
 
-    def checked_pages(self) -> Iterator[Page]:
-        """Yield the pages of all buckets, and check them as bbolt does when etcd opens the file.
+    def checked_pages(self) -> Iterator[tuple[bytes | None, Page]]:
+        """Yield each page with the name of its bucket, which is None for the root bucket. Check it on the way.
 
-        No two pages may overlap, and the keys of each bucket must ascend. `pages` checks only each page's header.
+        No two pages may overlap, and the keys of each bucket must ascend: bbolt checks that when etcd opens the file.
+        Each page must also pass `Page.check_layout`. `pages` checks only each page's header.
         """
         size = self.meta.page_size
         buckets = self.buckets()  # first, because it shows that the file is as long as its meta page says
         is_used = bytearray(self.meta.pages)
 
-        for bucket in (self.root, *buckets.values()):
+        for name, bucket in ((None, self.root), *buckets.items()):
             for page in self._in_order(self._top(bucket), b"", None, 0):
+                page.check_layout(has_buckets=name is None)
                 if page.offset:  # an inline page lies inside its parent
                     first = page.offset // size
                     for number in range(first, first + len(page.content) // size):
                         if is_used[number]:
                             raise Damage(f"database: page {number} is in the tree more than once")
                         is_used[number] = True
-                yield page
+                yield name, page
 
     def _in_order(self, page: Page, lowest: bytes, limit: bytes | None, depth: int) -> Iterator[Page]:
         """Yield this page and those below it. Their keys must ascend from `lowest` on, and stay below `limit`."""
@@ -288,8 +313,8 @@ class Tree:
     def _first_page_of_leaf(self, number: int) -> int | None:
         """Return where the leaf that covers this page begins, or None. Only a leaf's first page has a header."""
         size = self.meta.page_size
-        # Go back to the nearest header, but no further than the largest page with its overflow can reach.
-        lowest = max(META_PAGES, number - MAX_PAGE_BYTES // size)
+        # Go back to the nearest header. The limit keeps a sample cheap, which may then miss the end of a large page.
+        lowest = max(META_PAGES, number - LARGE_PAGE_BYTES // size)
         for first in reversed(range(lowest, number + 1)):
             own_number, flags, _, overflow = PAGE.unpack(os.pread(self._file, PAGE.size, first * size))
             if own_number == first:  # a header begins with its own page number
@@ -309,12 +334,24 @@ class Tree:
             raise Damage(f"database: page {number} is out of range, or too deep in the tree")
 
         head = os.pread(self._file, size, number * size)
-        own_number, flags, _, overflow = PAGE.unpack_from(head)
-        if own_number != number or flags not in (IS_BRANCH, IS_LEAF) or overflow * size > MAX_PAGE_BYTES:
+        own_number, flags, count, overflow = PAGE.unpack_from(head)
+        has_header = own_number == number and flags in (IS_BRANCH, IS_LEAF) and number + overflow < meta.pages
+
+        # One wrong bit in `overflow` could make the agent read gigabytes into its memory. So a large page is read only
+        # if its last element confirms that length. Older releases of bbolt may add one page more than is needed.
+        length = (1 + overflow) * size
+        is_large = length > LARGE_PAGE_BYTES
+        if not has_header or (is_large and not 0 <= length - self._leaf_bytes(number, count) <= size):
             raise Damage(f"database: page {number} is not a page of the tree")
 
-        rest = os.pread(self._file, overflow * size, (number + 1) * size) if overflow else b""
-        return Page(number * size, head + rest)
+        return Page(number * size, os.pread(self._file, length, number * size) if overflow else head)
+
+    def _leaf_bytes(self, number: int, count: int) -> int:
+        """Return where the last of a leaf's `count` elements ends in its page. Only that element's header is read."""
+        at = PAGE.size + (count - 1) * LEAF.size
+        header = os.pread(self._file, LEAF.size, number * self.meta.page_size + at)
+        _, offset, key_length, value_length = LEAF.unpack(header)
+        return int(at + offset + key_length + value_length)
 
 
 def packed_bytes(elements: Iterable[int], key_bytes: int, page_size: int) -> int:

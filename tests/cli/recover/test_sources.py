@@ -31,7 +31,7 @@ from agent.decide.recovery.start_conditions import unmet
 from agent.etcd.channels import TlsFiles
 from agent.etcd.client import EtcdClient
 from agent.etcd.files import bolt, wal
-from agent.etcd.files.btree import Tree
+from agent.etcd.files.btree_writer import replace_buckets
 from agent.host import identity_file
 from agent.host.scratch_database import ReplayEtcd
 from agent.model.bucket.snapshot import ImportKind
@@ -379,13 +379,9 @@ def test_a_tar_file_must_be_unpacked(desk: Desk, data: Path, tmp_path: Path) -> 
 
 
 def test_a_bare_database_on_which_etcd_cannot_start_is_refused(desk: Desk, data: Path) -> None:
-    """Its pages are in order, and one value is no protobuf."""
-    with (data / DB).open("rb") as file:
-        tree = Tree(file.fileno())
-        page = next(tree.pages(tree.buckets()[b"key"]))
-        value = next(tree.pairs(tree.buckets()[b"key"]))[1]
-    spoiled = (data / DB).read_bytes().replace(page.content, page.content.replace(value, b"\xff" * len(value)))
-    (data / DB).write_bytes(spoiled)
+    """Its pages and keys are in order, and one lease is no protobuf."""
+    with (data / DB).open("r+b") as file:
+        replace_buckets(file, {b"lease": [((1).to_bytes(8), b"\xff" * 12)]})
     assert bolt.damage_in_pages(data / DB, 60) is None
     with pytest.raises(Refused, match="running a temporary etcd with the data of"):
         desk.open(data / DB)
