@@ -46,6 +46,7 @@ from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.log_archive import CLEARLY_AFTER, ArchiveEnd, AtRevision, AtTime, ChunkHeader, Point, UnreadEnd
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest, Replayed, SnapshotName
 from agent.model.etcd.members import LogEnd
+from agent.model.etcd.versions import skips_reads
 from agent.model.faults import NEEDS_REPAIR, Refused, Unusable
 from agent.model.host.disk import DAMAGE
 from agent.model.ids import GenerationNumber
@@ -61,6 +62,16 @@ DAMAGE_IN_PLACE = "cannot be used: database: "
 The agent checks the database's pages itself, so it meets damage before etcd does. `DAMAGE` matches etcd's own messages.
 """
 
+WITHOUT_READS = (
+    "it stayed below the cluster's revision, and was repeated without the reads of transactions."
+    " So it may have applied a transaction that the cluster refused, and undone a later compare-and-swap"
+)
+"""The doubt of a replay that `_replay_on` has repeated."""
+
+
+class _TooFewRevisions(Refused):
+    """A stage has ended below a revision that the cluster had at that entry."""
+
 
 @dataclass(frozen=True, slots=True)
 class Replay(Generic[D]):
@@ -73,14 +84,16 @@ class Replay(Generic[D]):
     wanted: ChunkHeader  # the last chunk that the replay was allowed to read
     stopped: str = ""  # why the replay ended before its goal; "": it did not
     has_failed: bool = False  # a stage failed, which proves nothing about the archive
+    lacks_revisions: bool = False  # it failed because it ended below the cluster's revision
+    doubt: str = ""  # why the result may differ from the cluster's data; "": no reason is known
     before_rollback: datetime | None = None  # a revision was asked for, and the result predates the rollback of then
 
     @property
     def warnings(self) -> tuple[str, ...]:
         """The warnings that a command prints before it uses the result. Empty unless the result is in doubt."""
         warnings = []
-        if self.database.doubt:
-            warnings.append(f"THE REPLAY MAY DIFFER FROM THE CLUSTER: {self.database.doubt}")
+        if self.doubt:
+            warnings.append(f"THE REPLAY MAY DIFFER FROM THE CLUSTER: {self.doubt}")
         if self.before_rollback is not None:
             warnings.append(warning_of_rollback(self.before_rollback))
         return tuple(warnings)
@@ -89,7 +102,7 @@ class Replay(Generic[D]):
     def facts(self) -> Replayed:
         """The description of this replay for a manifest."""
         at = self.base.name.taken_at if self.header is None else self.header.at
-        facts = Replayed(self.base.name, self.wanted.number, at, clipped(self.stopped), self.database.doubt)
+        facts = Replayed(self.base.name, self.wanted.number, at, clipped(self.stopped), self.doubt)
         return replace(facts, is_on_start=self.base.start is not None)
 
 
@@ -357,7 +370,7 @@ class Replayer(Generic[D]):
                 yield start
 
     def _replay_on(
-        self, base: Manifest, wanted: ChunkHeader, point: Point | None, problems: list[str]
+        self, base: Manifest, wanted: ChunkHeader, point: Point | None, problems: list[str], *, is_repeat: bool = False
     ) -> Replay[D] | None:
         """Replay on this snapshot, up to the point or else to the end of `wanted`.
 
@@ -376,9 +389,18 @@ class Replayer(Generic[D]):
 
         # The snapshot has at least the entries that its manifest names. Its database's index may be higher or lower.
         start = Replay(database, base, max(database.index, base.raft_index), None, wanted)
+        if is_repeat:
+            start = replace(start, database=database.skipping_reads(), doubt=WITHOUT_READS)
         with closing(_Stages(self.store, start)) as stages:
-            if stages.fits_the_snapshot():
-                return stages.run(point)
+            replay = stages.run(point) if stages.fits_the_snapshot() else None
+
+        # The replay may have refused a transaction whose read fails, although the cluster had applied it. A single
+        # voter on etcd 3.5 or 3.6 can apply one after a crash. And etcd 3.7 refuses one in an older cluster's log too.
+        if replay is not None and replay.lacks_revisions and skips_reads(base.etcd_version) and not is_repeat:
+            replay.database.discard()
+            return self._replay_on(base, wanted, point, problems, is_repeat=True)
+        if replay is not None:
+            return replay
 
         # The snapshot and the archive belong to different histories.
         problems.append(f"{base.name} and the archive have different entries at index {start.index}")
@@ -439,7 +461,9 @@ class _Stages(Generic[D]):
                 if refused.unknown.why in NEEDS_REPAIR:
                     raise
                 why = f"the entries after {done.index} cannot be applied: {refused}"
-                return replace(done, stopped=why, has_failed=True)
+                return replace(
+                    done, stopped=why, has_failed=True, lacks_revisions=isinstance(refused, _TooFewRevisions)
+                )
 
             # If the stage may have gone beyond the revision, make it again with shorter steps.
             if search is not None and search.has_passed(stage.index, stage.database.revision):
@@ -474,7 +498,8 @@ class _Stages(Generic[D]):
         if not cursor.least_revision <= database.revision <= most:
             database.discard()
             why = f"etcd reached revision {database.revision}, expected {cursor.least_revision} to {most}"
-            raise Refused("; ".join(filter(None, (why, database.doubt))), UnknownReason.FAILED)
+            error = _TooFewRevisions if database.revision < cursor.least_revision else Refused
+            raise error(why, UnknownReason.FAILED)
 
         return replace(done, database=database, index=cursor.index, header=cursor.header)
 

@@ -54,6 +54,10 @@ def rescued_database(files: Rescuable, folder: Path, etcd: ReplayEtcd) -> Scratc
     # The copy is private, so etcd may change it in place, which saves the space for a second copy. Logins lose their
     # content, as in the log archive. That changes nothing in the database.
     copy = ScratchDatabase.open(replace(etcd, in_place=True), path)
+
+    # The voters decide which transactions the member has refused. The log has them for certain: old releases of etcd
+    # 3.5 do not write a promotion to the database.
+    copy = replace(copy, membership=files.log.membership_at(files.database.index, copy.membership.listed))
     with _checking_the_original(files.database):
         return copy.with_entries(map(without_login, files.entries()))
 

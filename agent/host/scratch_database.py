@@ -21,7 +21,7 @@ import tempfile
 from collections import deque
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from pathlib import Path
 from time import perf_counter
@@ -30,13 +30,14 @@ from agent.etcd.files import bolt
 from agent.etcd.files.damage import Damage
 from agent.etcd.files.data_directory import database_in
 from agent.etcd.files.records import entry_header
-from agent.etcd.files.refused_transactions import LAST_AFFECTED, RefusedTransactions
+from agent.etcd.files.refused_transactions import CheckedReads, without_reads
 from agent.etcd.files.replay_log import KEPT_ENTRIES, MESSAGE_BYTES, SECTION_BYTES, ReplayLog, require_version
+from agent.etcd.files.wal import Membership
 from agent.host.etcd_binary import installed_etcd
 from agent.host.etcd_restore import NewMember, restore, restore_in_place, restore_source, restore_tool
 from agent.host.scratch import translate_copy_errors
 from agent.host.scratch_etcd import Follower, follower, timeout_for
-from agent.model.etcd.versions import is_newer_minor, version_needed
+from agent.model.etcd.versions import is_newer_minor, skips_reads, version_needed
 from agent.model.faults import Refused, Unavailable
 from agent.model.host.needs import HEADROOM_BYTES
 from agent.model.ids import PeerUrl
@@ -104,9 +105,10 @@ class ScratchDatabase:
     term: int
     revision: int
     etcd_version: str  # the etcd version that is needed to read it
-    compact_revision: int = 0
     is_checked: bool = False  # it is the result of a stage, so its pages need no further check
-    doubt: str = ""  # why a replayed entry may have had another effect than in the cluster; "": there is no doubt
+    membership: Membership = field(default_factory=Membership)
+    """The original cluster's members after the last entry. After a stage, the file has only the temporary ones."""
+    checks_reads: bool = True  # False: stages apply a transaction even if its reads fail (`refused_transactions`)
 
     @classmethod
     def open(cls, etcd: ReplayEtcd, path: Path, manifest_version: str = "") -> ScratchDatabase:
@@ -127,7 +129,7 @@ class ScratchDatabase:
             term=contents.term,
             revision=contents.revision,
             etcd_version=manifest_version if stored is None else version_needed(installed, stored),
-            compact_revision=contents.compact_revision,
+            membership=Membership.of(contents.members, contents.removed),
         )
 
     def as_restored(self, bump_revision: int, raft_index: int) -> ScratchDatabase:
@@ -153,6 +155,9 @@ class ScratchDatabase:
             return self.term in (0, entry_header(entry)[1])
         except (IndexError, ValueError):
             return False
+
+    def skipping_reads(self) -> ScratchDatabase:
+        return replace(self, checks_reads=False)
 
     def has_corrupt_alarm(self) -> bool:
         with translate_copy_errors("the replayed database"):
@@ -183,10 +188,13 @@ class ScratchDatabase:
         installed = installed_etcd(self.etcd.binary).version()
         flags = (*self.etcd.flags, *STAGE_FLAGS, _quick_compaction(installed))
 
-        # Up to `LAST_AFFECTED`, etcd may replay a transaction that the cluster had refused. The watcher looks for such
-        # transactions among the entries, and describes the first in its `doubt`.
-        watcher = RefusedTransactions(self.compact_revision, self.revision, self.doubt)
-        needs_watcher = not is_newer_minor(installed, LAST_AFFECTED)
+        reads = CheckedReads(self.membership)
+
+        def prepared(step: Iterable[bytes]) -> Iterable[bytes]:
+            """Return the entries in the form in which etcd refuses the same transactions as the cluster did."""
+            if not self.checks_reads:
+                return without_reads(step)
+            return reads.prepare(step) if skips_reads(installed) else step
 
         with translate_copy_errors("the log to replay"), tempfile.TemporaryDirectory(dir=self.path.parent) as name:
             data = Path(name) / "data"
@@ -213,7 +221,7 @@ class ScratchDatabase:
                 stage.apply(())  # waits until etcd has loaded the database
                 step: Iterable[bytes] | None = entries
                 while step is not None:
-                    revision = stage.apply(watcher.watch(step) if needs_watcher else step)
+                    revision = stage.apply(prepared(step))
                     step = more(revision)
                 stage.wait_until_idle()
 
@@ -221,7 +229,8 @@ class ScratchDatabase:
             durable_files.sync_any(database)
             database.rename(result)
 
-        return replace(ScratchDatabase.open(self.etcd, result, self.etcd_version), is_checked=True, doubt=watcher.doubt)
+        opened = ScratchDatabase.open(self.etcd, result, self.etcd_version)
+        return replace(opened, is_checked=True, membership=reads.membership, checks_reads=self.checks_reads)
 
     def discard(self) -> None:
         self.path.unlink(missing_ok=True)

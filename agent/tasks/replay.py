@@ -121,8 +121,8 @@ class ArchiveTasks:
             # The manifest states both.
             if replay.stopped:
                 log.warning("the replay ends early, at revision %d: %s", replay.database.revision, replay.stopped)
-            if replay.database.doubt:
-                log.warning("the replay may differ from the cluster: %s", replay.database.doubt)
+            if replay.doubt:
+                log.warning("the replay may differ from the cluster: %s", replay.doubt)
 
             self.release_free_pages(replay)
             # The origin RESCUE covers whatever is saved without a quorum: a member's raft log, or the log archive.

@@ -212,7 +212,7 @@ class _Test:
                 _judging(fails="the log archive cannot be replayed: ", skips="the log archive was not replayed: "),
                 self._checking_the_instance(),
             ):
-                self._check_replay()
+                self._check_replay(on_bytes)
 
             self._copy.unlink(missing_ok=True)  # nothing more is compared
             self._require_room()
@@ -389,7 +389,7 @@ class _Test:
 
     # ---- the log archive ---------------------------------------------------------------------------------------------
 
-    def _check_replay(self) -> None:
+    def _check_replay(self, on_bytes: OnBytes) -> None:
         """Replay the log archive on the snapshot as a recovery would, and compare the result with the member."""
         archive = self._tools.archive
         manifest = self._manifest
@@ -404,6 +404,8 @@ class _Test:
             last = self._last_chunk(archive, is_newest=tested == usable[:1])
 
         def load(_: Manifest) -> ScratchDatabase:
+            if not self._backup.exists():  # the replay is repeated, and its first attempt has used the file up
+                self._download(on_bytes)
             self._require_room()
             return ScratchDatabase.open(replace(archive.etcd, in_place=True), self._backup, manifest.etcd_version)
 

@@ -11,7 +11,6 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
-from dataclasses import replace
 from datetime import timedelta
 from itertools import chain
 from pathlib import Path
@@ -257,7 +256,7 @@ class SnapshotTasks:
             raft_index=inspection.position.last_index,
             members=inspection.members,
             compact_revision=contents.compact_revision,
-            rescued=replace(rescued, doubt=copy.doubt),
+            rescued=rescued,
         )
         if commit:
             self._store.commit(manifest)

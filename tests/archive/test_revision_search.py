@@ -40,7 +40,9 @@ class Database:
     most_bytes: int
     index: int = 1
     revision: int = 1
-    doubt: str = ""
+
+    def skipping_reads(self) -> Database:
+        return self
 
     def ends_with(self, _: bytes) -> bool:
         return True

@@ -18,7 +18,6 @@ from agent.archive.shipper import CHUNK_BYTES, Shipper
 from agent.bucket.chunk_store import chunk_key
 from agent.etcd.files import wal
 from agent.etcd.files.tail import LogTail
-from agent.etcd.library import etcdrpc, grpc
 from agent.model.bucket.log_archive import AtRevision, AtTime, Chunk, Point, ShippingState
 from agent.model.bucket.snapshot import Origin, RestoreTestResult
 from agent.model.decision.tasks import RestoreTest
@@ -30,7 +29,7 @@ from tests.kit.archive_rig import ArchiveRig, data_in
 from tests.kit.aws.moto_server import REAL, Gateway, client, s3_error
 from tests.kit.etcd.calls import PASSWORD, add_when_settled, by_leadership, enable_auth, etcdctl
 from tests.kit.etcd.cluster import Server, raise_alarm, running, wait_until
-from tests.kit.etcd.files import client_of, put, spoil_first_leaf_of_the_keys, values_in
+from tests.kit.etcd.files import client_of, put, spoil_first_leaf_of_the_keys
 from tests.kit.etcd.versions import EtcdVersion
 from tests.kit.forgeries import replace_snapshot
 from tests.kit.task_rig import GENERATION
@@ -67,26 +66,6 @@ def restart(server: Server) -> None:
     server.kill()
     server.start([server])
     wait_until(server.healthy, "it does not serve again")
-
-
-@pytest.mark.every_line
-@pytest.mark.tier("release")
-def test_a_replay_that_applies_a_refused_transaction_says_so(version: EtcdVersion, one: ArchiveRig) -> None:
-    """The compare-and-swap then fails in the replay, which so ends at the right revision."""
-    with closing(client_of(one.server.client_url)) as etcd:
-        put(one.server.client_url, ["old"] * 3)
-        etcd.compact(4)
-        one.begin()
-        refused = etcdrpc.RequestOp(request_put=etcdrpc.PutRequest(key=b"refused"))
-        compacted = etcdrpc.RequestOp(request_range=etcdrpc.RangeRequest(key=b"old", revision=2))
-        with pytest.raises(grpc.RpcError, match="compacted"):
-            etcd.kvstub.Txn(etcdrpc.TxnRequest(success=[refused, compacted]))
-        unchanged = etcd.transactions.mod("config") == etcd.put("config", "first").header.revision
-        assert etcd.transaction([unchanged], [etcd.transactions.put("config", "swapped")], [])[0]
-    manifest = one.replay(one.ship())
-    is_exact = values_in(one.root.source_snapshot(manifest.sha256)) == {"old": b"v", "config": b"swapped"}
-    assert is_exact == (version.number >= (3, 7, 0))
-    assert ("the unavailable revision 2" in one.bucket.manifest(manifest.name).replayed.doubt) != is_exact
 
 
 def test_a_replay_passes_over_a_snapshot_with_a_damaged_page(one: ArchiveRig) -> None:

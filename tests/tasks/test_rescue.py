@@ -19,10 +19,9 @@ from agent.cli.recover.operators_data import copy_member
 from agent.etcd.client import EtcdClient
 from agent.etcd.files import bolt, records
 from agent.etcd.files.inspection import inspect_files
-from agent.etcd.library import etcdrpc, grpc
+from agent.etcd.library import etcdrpc
 from agent.etcd.protobuf_fields import int_fields
 from agent.host.scratch_database import ReplayEtcd
-from agent.model.decision.tasks import PrepareRescue
 from agent.model.etcd.members import Damaged
 from agent.model.host.needs import HEADROOM_BYTES
 from tests.kit.etcd import files
@@ -121,28 +120,6 @@ def test_a_member_that_has_applied_its_own_removal(version: EtcdVersion, tmp_pat
         wait_until(lambda: succeeds(lambda: etcd.remove(other.client_url, member), "unhealthy"), "not removed")
         leader.process.wait(60)
     assert by_the_agents(version, leader.data) == {"owner": b"acknowledged"}
-
-
-@pytest.mark.parametrize("is_prepared", [False, True])
-def test_a_rescue_that_applies_a_refused_transaction_says_so(
-    version: EtcdVersion, tmp_path: Path, is_prepared: bool
-) -> None:
-    """Without its database, the member's whole log is replayed."""
-    with running(version.etcd, tmp_path, 1) as cluster, closing(files.client_of(cluster.servers[0].client_url)) as etcd:
-        (server,) = cluster.servers
-        refused = etcdrpc.RequestOp(request_put=etcdrpc.PutRequest(key=b"refused"))
-        future = etcdrpc.RequestOp(request_range=etcdrpc.RangeRequest(key=b"old", revision=99))
-        with pytest.raises(grpc.RpcError, match="future"):
-            etcd.kvstub.Txn(etcdrpc.TxnRequest(success=[refused, future]))
-        server.kill()
-    (server.data / DB).unlink()
-    rig = rig_at(tmp_path / "root", version)
-    task, _ = moved_in(rig, server.data)
-    if is_prepared:
-        rig.run(PrepareRescue(task.generation, task.rescued, is_applied=False))
-    made = rig.bucket.manifest(rig.run(task).name)
-    assert ("revision 99" in made.doubt) == ("refused" in files.values_in(rig.root.source_snapshot(made.sha256)))
-    assert bool(made.doubt) == (version.number < (3, 7, 0))
 
 
 def test_no_lease_expires_however_long_the_rescue_takes(version: EtcdVersion, tmp_path: Path) -> None:

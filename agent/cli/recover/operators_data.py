@@ -68,7 +68,6 @@ class Copy:
     """The members of its cluster, which may still run. Empty for a snapshot, which is only a backup."""
     has_v2_data: bool = False  # the original has data of the v2 API, which the copy lacks
     may_be_truncated: bool = False  # the original's raft log lacks its database's last entry, and perhaps later ones
-    doubt: str = ""  # why the copy may differ from the member's data; "": no reason is known
 
 
 # ---- finding it -----------------------------------------------------------------------------------------------------
@@ -264,7 +263,6 @@ def copy_member(member: Path, folder: Path, etcd: ReplayEtcd) -> Copy:
         members=members,
         has_v2_data=has_v2,
         may_be_truncated=data.may_be_truncated,
-        doubt=rescued.doubt,
     )
 
 

@@ -132,8 +132,6 @@ class Sources:
             if copy.may_be_truncated:
                 lacks = f"the raft log lacks entry {copy.end.index}, so only the database is used"
                 console.note(f"{lacks}. A crash can cause that; a log that was cut short has lost the later writes")
-            if copy.doubt:
-                console.note(f"THE RESULT MAY DIFFER FROM THE MEMBER'S DATA: {copy.doubt}")
             return copy
 
         if not stat.S_ISREG(mode):

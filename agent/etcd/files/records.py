@@ -342,6 +342,12 @@ def _is_torn(record: bytes, offset: int) -> bool:
     return False
 
 
+def change_in(entry: bytes) -> Change | None:
+    """Return the change of the members that this raftpb.Entry proposes, or None if it is a normal entry."""
+    entry_type, _, index, _ = entry_header(entry)
+    return _change(index, entry_type, bytes_fields(entry).get(4, b"")) if entry_type else None
+
+
 def _change(index: int, entry_type: int, data: bytes) -> Change:
     """Decode a raftpb.ConfChange {ID, Type, NodeID, Context as JSON}. etcd up to 3.7 writes no other kind."""
     if entry_type != 1:

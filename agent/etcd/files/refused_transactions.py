@@ -1,92 +1,91 @@
-"""Finds the transactions that a replay on etcd 3.5 or 3.6 may apply although the cluster refused them.
+"""Makes a replay refuse the transactions that a cluster on etcd 3.5 or 3.6 refused, and no others.
 
-A transaction fails as a whole if it reads at a revision that is compacted or does not exist yet. But only the member
-that received the request makes its reads. Any other skips them, misses the error, and applies the writes
-(https://github.com/etcd-io/etcd/issues/18667). A replay's etcd is such a member. All later revisions are then too high,
-so an acknowledged compare-and-swap can fail in the replay.
+A transaction fails as a whole if it reads at a revision that is compacted or does not exist yet, or reads a key that
+its user may not read. But in these lines only the member at which the client waits makes those reads. Any other member
+skips them, misses the error, and applies the writes (https://github.com/etcd-io/etcd/issues/18667). A replay's etcd is
+such a member. So what the cluster did depends on its voters at that entry:
 
-The entries do not show which branch a transaction took, so a finding is no proof. The replay goes on, and its result
-carries the finding as a *doubt*, which the manifest and the commands' warnings repeat.
+- A single voter has received the transaction itself, because a learner accepts none. The replay must check the reads.
+  etcd skips only those at the top level, so each read is put into a nested transaction.
+- Of several voters, all but one have skipped the reads. The replay gets the entry unchanged, and does as they did.
+
+A single voter skips the reads too if its client no longer waits: after a timeout, or when it applies its last entries
+again after a crash. The log does not show that. Only the cluster's later revisions do, so the caller compares those,
+and may repeat the replay with `without_reads`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 
-from agent.etcd.files.records import entry_header
-from agent.etcd.protobuf_fields import bytes_fields, fields, int_fields, varint
-
-LAST_AFFECTED = "3.6"
-"""The last minor version of etcd with this bug. A replay on a newer etcd does not use `RefusedTransactions`."""
+from agent.etcd.files.records import change_in, entry_header
+from agent.etcd.files.wal import Membership, after_change
+from agent.etcd.protobuf_fields import bytes_fields, encode_bytes, fields, varint
 
 # Protobuf's field numbers.
-TRANSACTION, COMPACTION = 6, 7  # of InternalRaftRequest
-TAGS = (TRANSACTION << 3 | 2, COMPACTION << 3 | 2)  # the first byte of such a request: its field, and the wire type 2
-BRANCHES = (2, 3)  # of TxnRequest: success and failure
-READ, REVISION = 1, 4  # the read in a RequestOp, and the revision in that read (RangeRequest)
+DATA = 4  # of raftpb.Entry
+TRANSACTION = 6  # of InternalRaftRequest
+SUCCESS, FAILURE = 2, 3  # of TxnRequest: its two branches
+READ, NESTED = 1, 4  # of RequestOp
 
-NEGATIVE = 1 << 63
-"""A negative revision is decoded as a number of at least this size. Like 0, it asks for the newest revision."""
+# The first bytes of a request that is a transaction, and of an operation that is a read.
+TRANSACTION_TAG = encode_bytes(TRANSACTION, b"")[:1]
+READ_TAG = encode_bytes(READ, b"")[:1]
+
+COUNT_ONLY = b"\x48\x01"
+"""Sets field 9 of a RangeRequest. etcd then makes the same checks, and loads no values."""
 
 
 @dataclass(slots=True)
-class RefusedTransactions:
-    """Tracks the range of revisions that can be read while entries are replayed, and notes a read outside it.
+class CheckedReads:
+    """Prepares the entries of a replay, and follows their changes of the members."""
 
-    The caller passes the compact revision and the revision of the database on which the replay begins.
-    """
+    membership: Membership  # of the original cluster, after the entries so far
 
-    oldest: int  # the revision of the last compaction
-    newest: int
-    """An upper limit of the newest revision. Each entry counts as one revision, although some add none. So a read just
-    beyond the true revision may go unnoticed, but a read that was valid is never taken for one in the future.
-    """
-    doubt: str = ""  # describes the first transaction that reads outside this range; "": none so far
-
-    def watch(self, entries: Iterable[bytes]) -> Iterator[bytes]:
-        """Yield the entries unchanged, and examine each on its way. `doubt` is final once all are consumed."""
+    def prepare(self, entries: Iterable[bytes]) -> Iterator[bytes]:
+        """Yield the entries. While there is a single voter, their reads are nested, so that etcd checks them."""
         for entry in entries:
-            # An empty entry has no request and raises here. So may an invalid one, which is for the replay to reject.
-            with suppress(IndexError, ValueError):
-                self._note(entry)
-            self.newest += 1
-            yield entry
-
-    def _note(self, entry: bytes) -> None:
-        """Follow a compaction, and note a doubt at a transaction that reads an unavailable revision."""
-        entry_type, _, index, at = entry_header(entry)
-        begin = varint(entry, at + 1)[1]  # the request follows the tag and the length of the Data field
-        if entry_type or entry[begin] not in TAGS:
-            return
-
-        # A compaction names its revision in field 1. etcd refuses a compaction outside the range, so that one is
-        # ignored here. If the request is a transaction, `compacted` is 0 and is ignored too.
-        request = bytes_fields(entry[begin:])
-        compacted = int_fields(request.get(COMPACTION, b"")).get(1, 0)
-        if self.oldest < compacted <= self.newest:
-            self.oldest = compacted
-
-        for revision in _read_beside_writes(request.get(TRANSACTION, b"")):
-            if not self.doubt and not self.oldest <= revision <= self.newest:
-                self.doubt = (
-                    f"entry {index} is a transaction that reads at the unavailable revision {revision}:"
-                    " etcd refuses it, but its replay may have applied it, and so undone a later compare-and-swap"
-                )
+            # An invalid entry is for the replay to reject.
+            with suppress(IndexError, ValueError, TypeError, AttributeError):
+                if (change := change_in(entry)) is not None:
+                    self.membership = after_change(self.membership, change)
+            yield _with_reads(entry, _nested) if len(self.membership.voters) == 1 else entry
 
 
-def _read_beside_writes(transaction: bytes) -> Iterator[int]:
-    """Yield each specific revision at which the transaction reads, in a branch that may also write.
+def without_reads(entries: Iterable[bytes]) -> Iterator[bytes]:
+    """Yield the entries without the reads that a member skips. Then etcd of any line applies the writes."""
+    return (_with_reads(entry, lambda _branch, _operation: b"") for entry in entries)
 
-    A branch that only reads does no harm, because the replay has nothing to apply. A nested transaction counts as a
-    write, and its own reads are not examined.
+
+def _nested(branch: int, operation: bytes) -> bytes:
+    """Return a field of this branch with a transaction that has no condition, and makes only this read."""
+    read = encode_bytes(READ, bytes_fields(operation)[READ] + COUNT_ONLY)
+    return encode_bytes(branch, encode_bytes(NESTED, encode_bytes(SUCCESS, read)))
+
+
+def _with_reads(entry: bytes, replace_read: Callable[[int, bytes], bytes]) -> bytes:
+    """Return the entry with each read at the top level of its transaction replaced. Any other entry is unchanged.
+
+    Both branches count, because etcd checks the permissions of both, whichever it takes.
     """
-    operations = [(field, value) for field, value in fields(transaction) if isinstance(value, bytes)]
-    for branch in BRANCHES:
-        of_branch = [value for field, value in operations if field == branch]
-        if len(of_branch) > 1:  # it takes two operations to both read and write
-            # `reads` has None in the place of each operation that is no read. So `None in reads` means "may write".
-            reads = [bytes_fields(operation).get(READ) for operation in of_branch]
-            revisions = (int_fields(read).get(REVISION, 0) for read in reads if read is not None)
-            yield from (revision for revision in revisions if 0 < revision < NEGATIVE and None in reads)
+    # An empty entry has no request and raises here. So may an invalid one, which is for the replay to reject.
+    with suppress(IndexError, ValueError):
+        entry_type, _, _, at = entry_header(entry)
+        begin = varint(entry, at + 1)[1]  # the request follows the tag and the length of the Data field
+        if entry_type or not entry.startswith(TRANSACTION_TAG, begin):
+            return entry
+
+        # The transaction has `length` bytes from `first` on. The request's header follows it, and names the user.
+        length, first = varint(entry, begin + 1)
+        parts = []
+        for field, part in fields(entry[first : first + length]):
+            if not isinstance(part, bytes):
+                raise ValueError("a transaction has only messages as fields")
+            is_read = field in (SUCCESS, FAILURE) and part.startswith(READ_TAG)
+            parts.append(replace_read(field, part) if is_read else encode_bytes(field, part))
+
+        request = encode_bytes(TRANSACTION, b"".join(parts)) + entry[first + length :]
+        return entry[:at] + encode_bytes(DATA, request)
+    return entry

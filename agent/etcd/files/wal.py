@@ -82,6 +82,13 @@ class Membership:
     listed: Mapping[MemberId, MemberEntry] = field(default_factory=dict)  # etcd's member list
     removed: frozenset[MemberId] = frozenset()  # etcd never accepts these IDs again
 
+    @classmethod
+    def of(cls, members: Iterable[MemberEntry], removed: frozenset[MemberId] = frozenset()) -> Membership:
+        """Return the membership that has this member list."""
+        listed = {member.id: member for member in members}
+        learners = frozenset(member.id for member in listed.values() if member.is_learner)
+        return cls(frozenset(listed) - learners, learners, listed, removed)
+
 
 @dataclass(frozen=True, slots=True)
 class Log:
@@ -139,9 +146,7 @@ class Log:
 
     def on_database(self, database: Contents) -> Log:
         """Return the log as etcd 3.7 applies it: to the database's members, from the database's index on."""
-        listed = {member.id: member for member in database.members}
-        learners = frozenset(member.id for member in database.members if member.is_learner)
-        membership = Membership(frozenset(listed) - learners, learners, listed, database.removed)
+        membership = Membership.of(database.members, database.removed)
         return replace(self, start_membership=membership, applied=database.consistent_index)
 
     def valid_changes(self, in_database: Iterable[MemberId] = ()) -> Iterator[records.Change]:
@@ -423,6 +428,17 @@ def _runs_after(start: records.Mark, written: Iterable[records.Run | records.Mar
 
 def _has(run: records.Run, entry: records.Mark) -> bool:
     return run.term == entry.term and run.first <= entry.index <= run.last
+
+
+def after_change(membership: Membership, change: records.Change) -> Membership:
+    """Return the membership after a committed change, for a caller that cannot see the later entries.
+
+    A second learner is left out until its promotion proves that etcd had accepted it. The voters are right either way.
+    """
+    if change.promotes and change.member not in {*membership.listed, *membership.removed}:
+        membership = _apply_change(membership, replace(change, kind=records.ChangeKind.ADD_LEARNER, promotes=False))
+        return _apply_change(membership, change)
+    return _apply_change(membership, change) if _is_valid(change, membership, admitted=()) else membership
 
 
 def _is_valid(change: records.Change, membership: Membership, admitted: Container[MemberId]) -> bool:

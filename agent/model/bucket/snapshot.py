@@ -126,7 +126,7 @@ class Rescued:
     instance: InstanceId
     member_id: MemberId
     position: LogPosition
-    doubt: str = field(default="", compare=False)  # why the result may differ from the member's data
+    doubt: str = field(default="", compare=False)  # why the result may differ from the member's data; only 0.7.0 set it
 
     def is_in(self, files: DataInspection | Damaged) -> bool:
         """Return whether the rescue still matches the files on disk: the same member, and the same last raft entry."""

@@ -90,6 +90,14 @@ def is_newer_minor(version: str, than: str) -> bool:
     return one is not None and other is not None and one > other
 
 
+def skips_reads(version: str) -> bool:
+    """Return whether this etcd checks a transaction's reads only on the member that has received it.
+
+    If such a read fails, that member refuses the transaction, and the others apply it. No patch before 3.7 fixes that.
+    """
+    return not is_newer_minor(version, "3.6")
+
+
 def dotted(numbers: Number | Minor) -> str:
     """Return `3.6` for (3, 6)."""
     return ".".join(map(str, numbers))

@@ -240,7 +240,9 @@ class SimDatabase:
     is_real: bool = True  # each entry followed the one before it
     is_discarded: bool = False
     before_stage: Callable[[], None] = lambda: None
-    doubt: str = ""
+
+    def skipping_reads(self) -> SimDatabase:
+        return self  # the simulation has no transactions
 
     def ends_with(self, entry: bytes) -> bool:
         return self.archive.decode(entry).term == self.content.term
