@@ -176,7 +176,7 @@ HERE = {"recovery-disk", "recovery-memory", "disk-latency", "etcd-fsync", "files
 
 def of_known_bugs() -> dict[str, str]:
     """Return the warning about the installed etcd, if that has known bugs."""
-    return {"etcd-version": "warning"} if bugs_of(default().number) else {}
+    return {"etcd-version": "warning"} if bugs_of(default().number) or default().number < (3, 7, 0) else {}
 
 
 def archive_keeps_up(instance: Instance) -> bool:

@@ -147,7 +147,8 @@ def test_a_healthy_instance_passes_and_nothing_is_changed(lab: Lab, instance: In
         "permissions-untried",
     } | HERE  # fmt: skip
     assert (found["exposure"]["level"], found["costs"]["level"]) == ("warning", "ok")
-    assert found["etcd-version"]["level"] == ("warning" if bugs_of(default().number) else "ok")
+    has_bugs = bugs_of(default().number) or default().number < (3, 7, 0)
+    assert found["etcd-version"]["level"] == ("warning" if has_bugs else "ok")
     assert "(3 d)" in found["costs-snapshots"]["found"]
     assert "fdatasync" in found["disk-latency"]["found"]
     assert "AnswerHooks" in found["permissions"]["found"]

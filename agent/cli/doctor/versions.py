@@ -34,6 +34,7 @@ from agent.model.etcd.versions import (
     is_untested,
     minor_of,
     number_of,
+    skips_reads,
     what_to_install,
 )
 from agent.model.faults import Refused
@@ -45,6 +46,12 @@ from agent.wiring.tls_files import key_kinds
 
 TOOL_VERSION = re.compile(r"^(?:etcdutl|etcdctl) version: (\S+)", re.MULTILINE)
 TOOL_TIMEOUT_SECONDS = 10
+
+SPLITS_THE_CLUSTER = (
+    "with several voters, a transaction whose read fails is refused by one member and applied by the others, "
+    "so their data differs, and no replay can mend that"
+)
+UPGRADE_THE_LINE = "upgrade to etcd 3.7, one minor version at a time (docs/tasks/change.md#upgrade-etcd)"
 
 
 @dataclass(frozen=True, slots=True)
@@ -178,8 +185,15 @@ def _etcd(version: str | Unknown) -> Iterator[Finding]:
     advice = advice_on(version)
     faults = [advice.why] if advice else []
     faults += [bug.consequence for bug in bugs_of(number)]
+    fixes = [_patch_advice(number)] if faults else []
+
+    # No patch fixes this bug, so it has an advice of its own. The patch comes first, because an upgrade may need it.
+    if skips_reads(version):
+        faults.append(SPLITS_THE_CLUSTER)
+        fixes.append(UPGRADE_THE_LINE)
+
     if faults:
-        yield warning(check, f"etcd {version}", "; ".join(faults), _patch_advice(number))
+        yield warning(check, f"etcd {version}", "; ".join(faults), "; then ".join(fixes))
     else:
         yield ok(check, f"etcd {version}")
 

@@ -12,7 +12,7 @@ from agent.cli.doctor.versions import Installed
 from agent.model.etcd.flags import Effect, FlagVerdict
 from agent.model.known import Unknown, UnknownReason
 
-GOOD = Installed("3.6.18", "/usr/local/bin/etcdutl", "3.6.18", bumps=True, wants_bump=True)
+GOOD = Installed("3.7.5", "/usr/local/bin/etcdutl", "3.7.5", bumps=True, wants_bump=True)
 
 
 def found(installed: Installed, check: str) -> Finding:
@@ -44,7 +44,8 @@ def test_the_advised_release_passes() -> None:
         ("3.5.35", Level.WARNING, "NOSPACE"),
         ("3.6.17", Level.WARNING, "empty range end"),
         ("3.7.4", Level.WARNING, "after a defragmentation"),
-        ("3.5.37", Level.OK, ""),
+        ("3.5.37", Level.WARNING, "applied by the others"),
+        ("3.6.18", Level.WARNING, "applied by the others"),
         ("3.7.5", Level.OK, ""),
     ],
 )
@@ -86,7 +87,12 @@ def test_the_advice_has_the_options_that_install_a_release_without_known_bugs(ve
     fix = found(replace(GOOD, etcd=version), "etcd-version").fix
     assert f"`install-etcd --version {fixed} --sha256 published`" in fix
     assert f"--var etcd='--etcd {fixed} --sha256 published'" in fix
-    assert found(replace(GOOD, etcd=fixed), "etcd-version").level is Level.OK
+    assert "install" not in found(replace(GOOD, etcd=fixed), "etcd-version").fix
+
+
+@pytest.mark.parametrize(("version", "is_advised"), [("3.5.37", True), ("3.6.17", True), ("3.7.4", False)])
+def test_a_line_that_can_split_the_cluster_gets_the_advice_to_upgrade(version: str, is_advised: bool) -> None:
+    assert ("upgrade to etcd 3.7" in found(replace(GOOD, etcd=version), "etcd-version").fix) == is_advised
 
 
 def test_a_refused_flag_fails_and_an_ignored_one_warns() -> None:
