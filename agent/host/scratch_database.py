@@ -37,6 +37,7 @@ from agent.host.etcd_binary import installed_etcd
 from agent.host.etcd_restore import NewMember, restore, restore_in_place, restore_source, restore_tool
 from agent.host.scratch import translate_copy_errors
 from agent.host.scratch_etcd import Follower, follower, timeout_for
+from agent.model.etcd.members import MemberEntry
 from agent.model.etcd.versions import is_newer_minor, skips_reads, version_needed
 from agent.model.faults import Refused, Unavailable
 from agent.model.host.needs import HEADROOM_BYTES
@@ -132,8 +133,8 @@ class ScratchDatabase:
             membership=Membership.of(contents.members, contents.removed),
         )
 
-    def as_restored(self, bump_revision: int, raft_index: int) -> ScratchDatabase:
-        """Turn this source snapshot into the database that a generation's initial members began with, in place."""
+    def as_restored(self, bump_revision: int, raft_index: int, members: Iterable[MemberEntry]) -> ScratchDatabase:
+        """Turn this source snapshot into the database that these initial members began with, in place."""
         with (
             translate_copy_errors("the source to replay on"),
             tempfile.TemporaryDirectory(dir=self.path.parent) as name,
@@ -144,7 +145,10 @@ class ScratchDatabase:
                 self.etcd.binary, self.path, data, member, bump_revision=bump_revision, raft_index=raft_index
             )
             database_in(data).replace(self.path)
-        return ScratchDatabase.open(self.etcd, self.path, self.etcd_version)
+
+        # The file has the temporary members, and no entry of the log adds the real ones.
+        opened = ScratchDatabase.open(self.etcd, self.path, self.etcd_version)
+        return replace(opened, is_checked=True, membership=Membership.of(members))
 
     def ends_with(self, entry: bytes) -> bool:
         """Return whether this archived entry, which the caller took from `index`, is the one that the database applied.

@@ -87,7 +87,7 @@ class ArchiveTasks:
 
                 fetch(self._source(base.start.source, base.sha256))
                 source = ScratchDatabase.open(self.etcd, path, base.etcd_version)
-                return source.as_restored(base.start.bump_revision, base.raft_index)
+                return source.as_restored(base.start.bump_revision, base.raft_index, base.members)
 
             yield Replayer(self.chunks, listed, self.manifest, load, self.records_of)
 

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from agent.etcd.library import etcdrpc, grpc
 from agent.host.etcd_restore import NewMember, restore_source
 from agent.model.bucket.catalogue import replay_base
 from agent.model.bucket.generation import Cause, GenerationRecord, SourceSnapshot
@@ -87,6 +88,27 @@ def test_a_first_generation_and_the_one_restored_from_its_replay(version: EtcdVe
         restore(cluster, second, rig.root.source_snapshot(source.sha256))
         rig.root.drop_source_snapshots()
         assert replays_exactly(version, rig, second).name.revision > BUMP
+
+
+@pytest.mark.every_line
+@pytest.mark.tier("release")
+def test_what_a_single_initial_member_refused_stays_refused(version: EtcdVersion, tmp_path: Path) -> None:
+    write = etcdrpc.RequestOp(request_put=etcdrpc.PutRequest(key=b"refused"))
+    future = etcdrpc.RequestOp(request_range=etcdrpc.RangeRequest(key=b"a", revision=2 * BUMP))
+
+    def refuse() -> None:
+        with closing(client_of(rig.server.client_url)) as etcd, pytest.raises(grpc.RpcError, match="future"):
+            etcd.kvstub.Txn(etcdrpc.TxnRequest(success=[write, future]))
+
+    with running(version.etcd, tmp_path, 1) as cluster:
+        rig = ArchiveRig(cluster.servers[0], tmp_path / "root")
+        refuse()
+        source = replays_exactly(version, rig, record_of(cluster, 1, None))
+
+        second = record_of(cluster, 2, source)
+        restore(cluster, second, rig.root.source_snapshot(source.sha256))
+        refuse()
+        replays_exactly(version, rig, second)
 
 
 def test_a_shipper_waits_for_a_snapshot_if_it_cannot_trust_the_first_entries(
