@@ -8,7 +8,6 @@ import shlex
 from base64 import b64encode
 from dataclasses import replace
 from datetime import UTC, datetime
-from itertools import count
 from pathlib import Path
 from typing import Any
 
@@ -144,35 +143,6 @@ def check_giving_back(lab: Lab, instance: Instance, block: Block) -> None:
 
 
 # ---- other clusters -------------------------------------------------------------------------------------------------
-
-
-def fill_to(instance: Instance, size_bytes: float) -> None:
-    """Write events and a few pods until this member's database has that size.
-
-    The size lags by one commit. Small values keep that lag far below the rest of the quota.
-    """
-    for number in count():
-        key = f"/registry/{'events' if number % 10 else 'pods'}/{number:05d}"
-        assert members.put(instance.address, key, "v" * 30_000, PATIENT_S), f"{key} was not written"
-        status = members.ask(instance.address, "/v3/maintenance/status", {}, PATIENT_S) or {}
-        if int(status["dbSize"]) >= size_bytes:
-            return
-
-
-def test_status_on_a_follower_names_the_largest_prefix_of_a_nearly_full_database(make_lab: MakeLab) -> None:
-    quota_bytes = 64 * 2**20
-    lab = start(make_lab, 3, timing=CALM["timing"], etcd={**CALM["etcd"], "quota_backend_bytes": quota_bytes})
-    wait_whole(lab, 3)
-    follower = a_follower(lab)
-    fill_to(follower, 0.9 * quota_bytes)
-
-    def status_with_a_prefix() -> str | None:
-        said = output_of(lab, follower, "status")
-        return said if "largest prefix" in said else None
-
-    said = wait_until(status_with_a_prefix, 60, "status to name a prefix", every_s=1)
-    assert re.search(r"over 90% of its quota: its largest prefix is /registry/events/ with about \d+%", said), said
-    assert "\n    etcd-asg-agent space\n" in said
 
 
 def test_keys_are_given_back_over_tls(make_lab: MakeLab, tmp_path: Path) -> None:

@@ -53,7 +53,6 @@ class Scene:
         self.aws = SimulatedAws(ex.a_snapshot(), TESTED)
         self.confirmed: Membership | None = None  # the answer to a read of the member list
         self.unmanaged: dict[ClientUrl, MemberStatus | Unknown] = {}  # the answers of members outside the fleet
-        self.samples: list[tuple[bytes, float] | None] = []  # the results of the next samples of a database
         self.transfers: int | None = 0  # in any member's metrics; None: they do not answer
         self.exceptions: list[Exception] = []
         self.agents: dict[InstanceId, Summariser] = {}
@@ -136,7 +135,7 @@ class Scene:
         self.aws.put(self.listing)
         clients = cast("Any", self), self.aws.bucket, self.aws.cloud
         ask = SummaryClients(*clients, self._agent, lambda: self.now, lambda _, e: self.exceptions.append(e), 60)
-        return replace(ask, archive_statements=STATEMENTS, largest_prefix=lambda: self.samples.pop(0))
+        return replace(ask, archive_statements=STATEMENTS)
 
     def _agent(self, address: str) -> AgentAnswer:
         name = next(each for each, ip in ex.IPS.items() if ip == address)

@@ -53,7 +53,10 @@ def test_each_reads_the_others_view_and_status(released, reader_is_released):
 def test_no_value_or_required_field_differs(released):
     """A reader discards the whole document if it does not know one value of an enum, or misses one field."""
     current = run(CHECKOUT, "describe")
-    for name, schema in run(released, "describe").items():
+    earlier = run(released, "describe")
+    # The last release's view may name a key's prefix, which needs no login. That optional fact is not shared any more.
+    del earlier["LargestPrefix"], earlier["Facts"]["properties"]["largest_prefix"]
+    for name, schema in earlier.items():
         assert current[name].get("enum") == schema.get("enum"), name
         assert current[name].get("required") == schema.get("required"), name
         assert current[name].get("properties", {}).keys() >= schema.get("properties", {}).keys(), name

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
+import msgspec
 import pytest
 
 from agent.loop.facts import Reads
@@ -17,7 +18,7 @@ from agent.model.ids import InstanceId
 from agent.summary.changes import merged
 from agent.summary.evidence import MAX_ROWS
 from agent.summary.values import AgentState, Health, Summary
-from agent.summary.views import BucketHold, Facts, Generation
+from agent.summary.views import AgentAnswer, AgentView, BucketHold, Facts, Generation
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import NOW, A, B, C, D
 from tests.kit.examples.handover import RELEASE, handover
@@ -84,20 +85,22 @@ def test_an_outage_does_not_date_from_the_time_when_one_member_was_cut_off(scene
     assert scene.summary().problems[0].since == scene.now
 
 
-def test_the_largest_prefix_is_sampled_seldom_and_only_where_the_database_is_nearly_full(scene: Scene) -> None:
-    scene.samples = [(b"/odd\n/", 0.714), None]
-    scene.summary(A)
-    for name in (A, B):
-        scene.reports(name, db_size_bytes=18 * 10**8, db_size_in_use_bytes=18 * 10**8)
-    scene.reports(C, db_size_bytes=2 * 10**9, db_size_in_use_bytes=2 * 10**9)
-    scene.quiet_round(C, local=scene.answers[C])
-    full = "Degraded: the database on i-c is over 90% of its quota"
-    named = rf"{full}: its largest prefix is $'/odd\n/' with about 71% of it."
-    assert [scene.summary(each, watched=False).verdict for each in (A, C, C, A)] == [f"{full}.", named, named, named]
-    scene.passes(601)
-    assert scene.summary(A).problems[0].what.endswith("quota"), "the estimate is too old"
-    assert scene.summary(C).problems[0].what.endswith("quota"), "no key has a prefix now"
-    assert (scene.samples, scene.exceptions) == ([], [])
+def test_a_key_prefix_from_an_agent_of_the_last_release_is_neither_shown_nor_passed_on(scene: Scene) -> None:
+    """`/status` and `/view` need no login."""
+    for name in (A, B, C):
+        scene.reports(name, db_size_bytes=2 * 10**9, db_size_in_use_bytes=2 * 10**9)
+    shared = {"largest_prefix": {"read_at": scene.now, "prefix": "/customers/acme/", "percent": 71}}
+
+    def with_the_prefix(address: str) -> AgentAnswer:
+        answer = scene.witnesses.agent(address)
+        view = msgspec.to_builtins(answer.view)
+        return replace(answer, view=msgspec.convert(view | {"facts": view["facts"] | shared}, AgentView))
+
+    summary = scene.agents[A].refresh(replace(scene.witnesses, agent=with_the_prefix), watched=True)
+    assert "acme" not in repr(summary)
+    assert "acme" not in repr(scene.witnesses.agent(ex.IPS[A]))
+    assert summary.verdict == "Degraded: the database on i-a is over 90% of its quota."
+    assert "etcd-asg-agent space" in summary.todo
 
 
 def test_many_looks_cost_few_calls_even_if_aws_fails(scene: Scene) -> None:

@@ -17,7 +17,6 @@ from operator import add, itemgetter
 from typing import NamedTuple
 
 from agent.cli.keys.index import Sizes
-from agent.etcd.files.prefixes import child_of
 
 
 class Usage(NamedTuple):
@@ -115,13 +114,23 @@ def _leaves(prefix: bytes, sizes: Iterable[Sizes], shape: Shape) -> Keys:
         yield first_key, Usage(keys, versions, stored, stored - current, data)
 
 
+def _child_of(prefix: bytes, key: bytes, separator: bytes) -> tuple[bytes, bool]:
+    """Return the next longer prefix of a key, or else the key itself, and whether it is the key.
+
+    After `/registry/`, the key `/registry/pods/a` gives `/registry/pods/`. A separator at the start of a key ends no
+    level, so `/registry/` is on the first.
+    """
+    at = key.find(separator, len(prefix) or 1)
+    return (key, True) if at < 0 else (key[: at + len(separator)], False)
+
+
 def _last_level(prefix: bytes, key: bytes, shape: Shape) -> bytes | None:
     """Return a key's prefix on the tree's last level, or None if the key itself is a node.
 
     With depth 2 below the empty prefix, /a/b/c gives /a/b/, and /a/b gives None.
     """
     for _ in range(shape.depth):
-        prefix, is_key = child_of(prefix, key, shape.separator)
+        prefix, is_key = _child_of(prefix, key, shape.separator)
         if is_key:
             return None
     return prefix
@@ -153,9 +162,9 @@ def _node(prefix: bytes, keys: Keys, depth: int, shape: Shape) -> Node:
 
 def _children(prefix: bytes, keys: Keys, depth: int, shape: Shape) -> Iterator[Node]:
     """Yield each key and each prefix directly below `prefix`, in order."""
-    # `child_of` gives the child that a key belongs to: the next longer prefix, or the key itself if it has no further
+    # `_child_of` gives the child that a key belongs to: the next longer prefix, or the key itself if it has no further
     # separator. `groupby` can collect each child's keys, because they are adjacent.
-    for (path, is_key), group in groupby(keys, lambda item: child_of(prefix, item[0], shape.separator)):
+    for (path, is_key), group in groupby(keys, lambda item: _child_of(prefix, item[0], shape.separator)):
         if is_key:
             yield Node(path, is_key=True, usage=_total(usage for _, usage in group))
         else:

@@ -18,8 +18,6 @@ from agent.bucket.replication import S3Replication
 from agent.daemon.healing_check import HealingCheck
 from agent.daemon.summary.copy_check import CopyCheck
 from agent.daemon.summary.copy_schedule import CopySchedule
-from agent.etcd.files.largest_prefix import largest_prefix_in
-from agent.host.disk import DataRoot
 from agent.interfaces import Bucket, ChunkStore, Cloud, Etcd
 from agent.model.bucket.client_record import ClientRecords
 from agent.model.bucket.notice import Notice
@@ -59,8 +57,6 @@ class SummaryClients:
     on_exception: OnException = reraise
     timeout_seconds: float = 2.5  # for AWS and the agents; a later answer of AWS counts in the next refresh
     archive_statements: tuple[str, ...] = ()  # the IAM statements to show if the role may not write the log archive
-    # Returns the key prefix that takes the most space in the local database, and its share from 0 to 1.
-    largest_prefix: Callable[[], tuple[bytes, float] | None] = lambda: None
     start: Starter = on_a_thread  # runs each call to AWS or to an agent
 
     # The optional checks
@@ -112,9 +108,6 @@ def summary_clients(wiring: InstanceWiring, on_exception: OnException = reraise)
             return AgentAnswer(AgentState.UNKNOWN)
         return ask_for_view(settings, listens_at)
 
-    # Only the path of etcd's database is needed. It does not depend on `boot_id`, so that is left empty.
-    database = DataRoot(settings.etcd.data_root, wiring.clock, boot_id="").data / "member" / "snap" / "db"
-
     # The role need not have the right to read the replication rule. So use the background session, in which a denied
     # call raises no alert.
     replication = S3Replication(wiring.background_objects())
@@ -129,7 +122,6 @@ def summary_clients(wiring: InstanceWiring, on_exception: OnException = reraise)
         wall=wiring.clock.wall,
         on_exception=on_exception,
         archive_statements=statements_for(Feature.LOG_ARCHIVE, iam_scope(settings)),
-        largest_prefix=lambda: largest_prefix_in(database),
         chunks=chunks,
         copy=CopySchedule(copy_check),
         s3_time=wiring.aws.s3_clock.now,

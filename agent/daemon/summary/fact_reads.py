@@ -23,24 +23,16 @@ from agent.decide.situation import knows_kept_volumes
 from agent.model.aws.fleet import InstanceState
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.notice import LAPSES_AFTER, Notice
-from agent.model.etcd.cluster import MemberStatus
 from agent.model.ids import InstanceId
-from agent.model.policy import Policy
 from agent.model.round import Round
 from agent.summary.intake import rounds
 from agent.summary.intake.outages import BUCKET, EC2
 from agent.summary.intake.rounds import Roster
-from agent.summary.problems.database_space import SAMPLE_EVERY, is_nearly_full
 from agent.summary.problems.handover import open_handover
 from agent.summary.problems.members import lacks_voters
 from agent.summary.problems.verdict import silent_agents
 from agent.summary.values import Health, Summary
-from agent.summary.views import (
-    Facts,
-    LargestPrefix,
-    PostedNotices,
-)
-from agent.system.quoting import quoted
+from agent.summary.views import Facts, PostedNotices
 
 WantedReads = dict[str, tuple[Callable[[], Facts], timedelta]]
 """Maps the name of a field of `Facts` to the function that reads it, and to the age at which it is read again."""
@@ -73,8 +65,7 @@ class Known:
 class FactReads:
     """The last read of each fact. Only the summary's thread calls it."""
 
-    def __init__(self, policy: Policy) -> None:
-        self._policy = policy
+    def __init__(self) -> None:
         self._last: dict[str, tuple[datetime, Future[Facts]]] = {}  # by fact: when its last read began, and that read
 
     def results(self) -> list[Facts]:
@@ -101,8 +92,6 @@ class FactReads:
         now = clients.wall()
         wanted = _wanted_from_aws(clients, known, now, watched=watched)
         wanted |= _wanted_notices(clients, known.summary, now, watched=watched)
-        if self._is_nearly_full(known.last_round):
-            wanted["largest_prefix"] = (partial(_largest_prefix, clients, now), SAMPLE_EVERY)
 
         for name, (read, every) in wanted.items():
             # A round or another agent may have read the fact recently. A failed read leaves the fact old, so
@@ -119,11 +108,6 @@ class FactReads:
             return True
         began_at, read = self._last[name]
         return read.done() and abs(now - began_at) >= every
-
-    def _is_nearly_full(self, last_round: Round) -> bool:
-        local = last_round.observation.local
-        quota_bytes = last_round.observation.quota_in_force(self._policy)
-        return isinstance(local, MemberStatus) and is_nearly_full(local.db_size_bytes, quota_bytes)
 
 
 def _wanted_from_aws(clients: SummaryClients, known: Known, now: datetime, *, watched: bool) -> WantedReads:
@@ -212,13 +196,6 @@ def _later_generation(
     if head is None or (head == loops_head and has_generation):
         return Facts()
     return Facts(generation=rounds.generation_fact(head, clients.bucket.formed(head.generation), now))
-
-
-def _largest_prefix(clients: SummaryClients, now: datetime) -> Facts:
-    """Return the key prefix that takes the most space in the local database, for the advice on a full one."""
-    largest = clients.largest_prefix()
-    prefix, share = (None, 0.0) if largest is None else (quoted(largest[0]), largest[1])
-    return Facts(largest_prefix=LargestPrefix(now, prefix, round(100 * share)))
 
 
 def _notices(read: Callable[[], tuple[Notice, ...]], now: datetime) -> Facts:

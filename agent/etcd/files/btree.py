@@ -292,35 +292,6 @@ class Tree:
             page = self._page(children[max(0, after - 1)][1], depth)
         return page
 
-    def leaf_at(self, bucket: bytes, number: int) -> Page | None:
-        """Return the bucket's leaf that occupies the page with this number, or None if it is free or has another use.
-
-        With this, a caller can sample a bucket at random places of the file, without walking the tree.
-        """
-        first = self._first_page_of_leaf(number)
-        if first is None:
-            return None
-
-        candidate = self._page(first)
-        # A free page keeps its old header, so the leaf is in use only if a search for its first key leads to it.
-        try:
-            _, first_key, *_ = next(candidate.elements())
-            leaf = self.leaf_of(bucket, first_key)
-        except (Damage, StopIteration):  # the overflow of a free page may be in use again
-            return None
-        return leaf if leaf.offset == candidate.offset else None
-
-    def _first_page_of_leaf(self, number: int) -> int | None:
-        """Return where the leaf that covers this page begins, or None. Only a leaf's first page has a header."""
-        size = self.meta.page_size
-        # Go back to the nearest header. The limit keeps a sample cheap, which may then miss the end of a large page.
-        lowest = max(META_PAGES, number - LARGE_PAGE_BYTES // size)
-        for first in reversed(range(lowest, number + 1)):
-            own_number, flags, _, overflow = PAGE.unpack(os.pread(self._file, PAGE.size, first * size))
-            if own_number == first:  # a header begins with its own page number
-                return first if flags == IS_LEAF and number <= first + overflow else None
-        return None
-
     def _top(self, bucket: bytes) -> Page:
         """Return the bucket's top page. A small bucket has that inline, after its header."""
         number, _ = BUCKET.unpack_from(bucket)

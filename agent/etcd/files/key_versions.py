@@ -5,18 +5,14 @@ A record's *name* is its key in that bucket: 8 bytes for the revision, `_`, and 
 revision. The name of a deletion has a further `t`. A record's *content* is a protobuf `KeyValue`; that of a deletion
 has only the key. A restore that bumps the revision adds a record without content.
 
-`KeyVersions` reads all records of a snapshot, for the commands that index its keys. `sample` reads a few pages of a
-running member's database, to estimate which keys fill it.
+`KeyVersions` reads all records of a snapshot, for the commands that index its keys.
 """
 
 from __future__ import annotations
 
 import os
-import random
 import re
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import suppress
-from pathlib import Path
 from typing import Final
 
 from agent.etcd.files import bolt
@@ -156,28 +152,3 @@ def _records_of(leaf: Page) -> Iterator[Record]:
             offset + begin,
             end - begin,
         )
-
-
-def sample(path: Path, count: int) -> Iterator[tuple[bytes, float]]:
-    """Yield the keys on `count` pages, each with the share of the file that it stands for. Raise OSError.
-
-    A key may be yielded several times. A page that is free, or is no leaf of the key bucket, yields nothing, so the
-    shares add up to less than 1. etcd may be running: each page is read in the transaction that is then the newest,
-    and a page that looks damaged is left out, because etcd may just have overwritten it.
-    """
-    # Take one page at random from each of `count` equal parts of the file.
-    chance = random.Random(0)  # evenly spaced pages could keep in step with a pattern of writes
-    with path.open("rb", buffering=0) as file:
-        for number in range(count):
-            for key, share in _keys_at(Tree(file.fileno()), (number + chance.random()) / count):
-                yield key, share / count
-
-
-def _keys_at(tree: Tree, position: float) -> list[tuple[bytes, float]]:
-    """Return the keys in the leaf at this position of the file (0 to 1), each with its share of that leaf's bytes."""
-    with suppress(Damage), errors_as_damage():
-        leaf = tree.leaf_at(tree.buckets()[KEYS], int(position * tree.meta.pages))
-        records = [] if leaf is None else list(_records_of(leaf))
-        total = sum(record[STORED_BYTES] for record in records)
-        return [(record[KEY], record[STORED_BYTES] / total) for record in records]
-    return []

@@ -17,14 +17,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from datetime import timedelta
 
 from agent.decide.upkeep.maintenance import HINT, ROOM, is_safe_to_defragment
 from agent.model.decision.advice import Advice, Step, repair, run
 from agent.model.decision.reasons import Reason
 from agent.model.etcd.cluster import MemberStatus
 from agent.model.host.space import FILLING
-from agent.model.units import duration
 from agent.summary import steps
 from agent.summary.evidence import Evidence
 from agent.summary.foreign_advice import unconfirmed
@@ -34,17 +32,10 @@ from agent.summary.values import EtcdState, Problem, Role, Row, Summary
 
 NEARLY_FULL = 0.9
 """The share of its quota from which a database degrades the cluster. It is independent of `ROOM`."""
-SAMPLE_EVERY = timedelta(minutes=5)
-"""How often an agent samples a nearly full database for its largest prefix. An estimate is shown for twice as long."""
 
 _ETCDCTL = "etcd-asg-agent etcdctl"
 _DISARM = f"{_ETCDCTL} alarm disarm"
 _RAISE_QUOTA = "raise etcd.quota_backend_bytes, then restart the agents and etcd"
-
-
-def is_nearly_full(db_bytes: int, quota_bytes: int) -> bool:
-    """Return whether the database is large enough for its agent to sample it for the largest prefix."""
-    return db_bytes >= NEARLY_FULL * quota_bytes
 
 
 def covers_alert_of(row: Row) -> bool:
@@ -57,7 +48,7 @@ def covers_alert_of(row: Row) -> bool:
     return alerts and row.etcd is EtcdState.ANSWERS
 
 
-def _of_alarm(summary: Summary, what: str, detail: str) -> Problem:
+def _of_alarm(summary: Summary, what: str, detail: str = "") -> Problem:
     """Return the problem of the alarm NOSPACE, without advice yet. It may be shown in place of an agent's alert."""
     covers = (str(Kind.AGENT_ALERTS.label),) if any(map(covers_alert_of, summary.members)) else ()
     return replace(Kind.DATABASE_FULL.problem(what, detail), covers=covers)
@@ -73,7 +64,6 @@ def of_full(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     too_large = _over(ROOM, summary)
     unmeasured = [row.instance for row in summary.members if row.member and None in (row.db_bytes, row.quota_bytes)]
     what = "the database is full"
-    detail = _largest_prefix(summary, evidence)
     if too_large:
         by_hand = _to_shrink(too_large, summary, evidence)
     elif any(kind != "NOSPACE" for row in summary.members for kind in row.alarms):
@@ -93,12 +83,12 @@ def of_full(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
             advice = alert.advice if name in recent else unconfirmed(alert.advice, name)
             # `decide/upkeep/maintenance.py` words the reason as "… the database is full …; <why no room is made>".
             why_no_room = alert.because.partition("; ")[2]
-            yield _of_alarm(summary, what, "; ".join(filter(None, (detail, why_no_room)))).advising(*advice)
+            yield _of_alarm(summary, what, why_no_room).advising(*advice)
             return
 
     # 3. If the agents will make room, advise to wait for them. An alert says that they will not.
     by_agents = () if alerts else _wait_for_agents(summary, evidence)
-    yield _of_alarm(summary, what, detail).advising(*(by_agents or by_hand))
+    yield _of_alarm(summary, what).advising(*(by_agents or by_hand))
 
 
 def of_nearly_full(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
@@ -111,7 +101,7 @@ def of_nearly_full(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     share = NEARLY_FULL if nearly_full else FILLING
     name = (nearly_full or filling)[0].instance
     what = f"the database on {name} is over {share:.0%} of its quota"
-    problem = Kind.DATABASE_NEARLY_FULL.problem(what, _largest_prefix(summary, evidence), degrades=bool(nearly_full))
+    problem = Kind.DATABASE_NEARLY_FULL.problem(what, degrades=bool(nearly_full))
     yield problem.advising(*_to_shrink(filling, summary, evidence))
 
 
@@ -197,16 +187,3 @@ def _defragment(voters: Sequence[Row], summary: Summary) -> Step:
         return repair("defragment one member at a time, once every voter works")
     effect = f"it frees the unused space on {voters[0].instance}. Then run `status` again"
     return run(f"{_ETCDCTL} defrag --member {voters[0].member}", effect=effect)
-
-
-def _largest_prefix(summary: Summary, evidence: Evidence) -> str:
-    """Return a remark on the prefix that takes most space, or "" if no recent estimate applies."""
-    estimate = evidence.facts.largest_prefix
-    if estimate is None or estimate.prefix is None or summary.at - estimate.read_at > 2 * SAMPLE_EVERY:
-        return ""
-    if not _has_too_much_data(summary):
-        return ""  # free pages fill the file, and the estimate may be from before a deletion
-
-    age = summary.at - estimate.read_at
-    when = f", {duration(age)} ago" if age >= timedelta(minutes=1) else ""
-    return f"its largest prefix is {estimate.prefix} with about {estimate.percent}% of it{when}"

@@ -17,10 +17,8 @@ import pytest
 
 from agent.etcd.client import EtcdClient
 from agent.etcd.files import bolt, btree
-from agent.etcd.files.largest_prefix import largest_prefix_in
 from agent.host.etcd_restore import NewMember, restore, restore_tool
-from tests.kit.background import in_background
-from tests.kit.etcd.cluster import raise_alarm, wait_until
+from tests.kit.etcd.cluster import raise_alarm
 from tests.kit.etcd.versions import EtcdVersion
 from tests.kit.keys_rig import ODD, KeysRig, encoded
 
@@ -40,10 +38,6 @@ def numbered(prefix: str, count: int, size: int) -> dict[bytes, bytes]:
     return {
         f"{prefix}{number:05}".encode(): chance.randbytes(chance.randint(size // 2, size)) for number in range(count)
     }
-
-
-def database_of(keys: KeysRig) -> Path:
-    return keys.server.data / "member" / "snap" / "db"
 
 
 def with_history(keys: KeysRig) -> int:
@@ -268,20 +262,3 @@ def test_a_missing_folder_for_temporary_files_is_named(keys: KeysRig, monkeypatc
     keys.snapshot()
     monkeypatch.setenv("TMPDIR", str(keys.config.with_name("absent")))
     assert "absent (TMPDIR names another folder): No such file" in keys.run("space").err
-
-
-def test_a_sample_finds_the_largest_prefix_while_etcd_writes(keys: KeysRig) -> None:
-    keys.put(numbered("/freed/", 8, 1_000_000))
-    keys.put(numbered("/app/few/", 8, 1_000_000))
-    keys.put(numbered("/app/many/", 10_000, 100))  # each write moves the last leaf, so that must be a small one
-    keys.delete(b"/freed/")
-    keys.compact(revision := keys.put({b"/busy": b""}))
-    wait_until(lambda: bolt.read(database_of(keys)).compact_revision == revision, "the compaction is not stored")
-    keys.snapshot()
-    exact = space(keys)
-    few = exact["tree"]["children"][0]["children"][0]
-    with in_background(lambda: keys.put({b"/busy": b""}), 0.01):
-        found = largest_prefix_in(database_of(keys))
-    assert found is not None
-    assert found[0] == b"/app/few/"
-    assert found[1] == pytest.approx(few["stored_bytes"] / exact["size_bytes"], abs=0.05)

@@ -1,16 +1,14 @@
-"""Keys add up by prefix, and a sample names the largest."""
+"""Keys add up by prefix."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.cli.keys.index import Sizes
 from agent.cli.space.usage import Node, Shape, Usage, tree
-from agent.etcd.files.largest_prefix import largest_prefix
 
 SIZES = st.dictionaries(st.lists(st.sampled_from(b"/:ab\0\xff"), min_size=1, max_size=6).map(bytes), st.integers(1, 99))
 
@@ -51,21 +49,3 @@ def test_history_is_all_but_the_current_version() -> None:
     rewritten, deleted = (b"a", 3, 140, 50, 11), (b"b", 2, 90, 0, 0)
     found = tree(b"", [rewritten, deleted], [], Shape(1, 1)).usage
     assert found == Usage(keys=1, versions=5, stored_bytes=230, history_bytes=180, data_bytes=11)
-
-
-@pytest.mark.parametrize(
-    ("sample", "expected"),
-    [
-        ({b"/r/events/a/1": 4, b"/r/events/b/1": 3, b"/r/pods/a/1": 2, b"/x/1": 1}, (b"/r/events/", 7)),
-        ({b"/r/a/1": 2, b"/r/b/1": 2, b"/x/1": 3}, (b"/r/", 4)),
-        ({b"/a/b/c/d/e": 1}, (b"/a/b/c/", 1)),
-        ({b"/tokens/secret/": 1}, (b"/tokens/", 1)),
-        ({b"/a/" + b"b" * 100 + b"/c": 1}, (b"/a/", 1)),
-        ({b"secret": 1, b"/secret": 1}, None),
-        ({b"plain": 0.9, b"/a/1": 0.02}, None),
-        ({b"/tokens/secret/1": 0.02}, (b"/tokens/", 0.02)),
-        ({}, None),
-    ],
-)
-def test_the_largest_prefix_is_short_and_never_a_key(sample: dict[bytes, float], expected: object) -> None:
-    assert largest_prefix(sample.items()) == expected

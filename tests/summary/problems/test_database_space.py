@@ -50,10 +50,8 @@ def test_the_next_step(scene, large_files, in_use, command):
 
 def test_one_member_that_has_noticed_the_compaction_is_enough(scene):
     with_alarm(scene).reports(C, db_size_bytes=FULL, db_size_in_use_bytes=SMALL)
-    scene.samples = [(b"/deleted/", 0.9)]
     scene.quiet_round(B, local=scene.answers[B])
     s = scene.summary()
-    assert scene.samples == []
     assert s.verdict == "Degraded: the database is full."
     assert "defrag" in s.todo
 
