@@ -456,7 +456,7 @@ def _about_the_ca_key(error: aws.ClientError, request: ApiCall) -> KeyRefused:
 def _about_the_owner(error: aws.ClientError, request: ApiCall) -> str:
     """Return a warning if the bucket may belong to another account, or else "".
 
-    The warning ends in "If it does, ", and the caller appends the text of `_remedy`. The warning comes first, because
+    The warning ends in "Otherwise, ", and the caller appends the text of `_remedy`. The warning comes first, because
     that remedy grants more rights, which is wrong for another account's bucket.
     """
     account = error.response.get(EXPECTED_OWNER)
@@ -468,8 +468,11 @@ def _about_the_owner(error: aws.ClientError, request: ApiCall) -> str:
     if not account or (DENIED_FOR.search(message) and "explicit deny in an identity-based" not in message):
         return ""
 
-    other = "; if another account of yours owns it, add --set storage.owner=ID" if request.by_a_person else ""
-    return f"the bucket may not belong to account {account} (storage.owner){other}. If it does, "
+    # `recover --from-copy` expects one owner of the copy and of this site's bucket. Only the empty value fits two.
+    by_flag = "add --set storage.owner=ID (without an ID if the command uses buckets of two accounts)"
+    how = by_flag if request.by_a_person else "set storage.owner to its ID"
+    doubt = f"the bucket may not belong to account {account} (storage.owner)"
+    return f"{doubt}; if another account of yours owns it, {how}. Otherwise, "
 
 
 def _remedy(error: aws.ClientError, request: ApiCall) -> tuple[str, Denial | None]:

@@ -79,6 +79,7 @@ IMAGE_CALLS = ("ec2:DescribeVolumes",)
 """Calls made by the machine image's programs. The agent makes all others."""
 
 UPLOAD_CALLS = ("s3:PutObject", "s3:CreateMultipartUpload", "s3:UploadPart", "s3:CompleteMultipartUpload")
+HOLDERS_ACCOUNT = "${aws:PrincipalAccount}"  # IAM puts the account of the policy's holder in its place
 VOLUME_CARE = ("ec2:CreateSnapshot", "ec2:ModifyVolume")  # an operator snapshots or enlarges a volume
 
 
@@ -726,7 +727,7 @@ class Scope:
     user_data_region: str = "*"
     """The region in which launch templates may be read, or "*". It counts only if `region` is "*"."""
     bucket_owner: str = ""
-    """The account that must own the bucket. Empty means any."""
+    """The account that must own the bucket, or `HOLDERS_ACCOUNT`. Empty means any."""
 
     @property
     def owner(self) -> Owner:

@@ -203,7 +203,7 @@ class Aws:
             for upload in ("PutObject", "CreateMultipartUpload"):
                 core.register(f"before-parameter-build.s3.{upload}", partial(_encrypt, s3_encryption))
 
-        self._owners: dict[str, str] = {}  # by bucket
+        self._owners: dict[str, str | Callable[[], str]] = {}  # by bucket
         core.register("before-parameter-build.s3", self._name_the_owner)
         core.register("after-call.s3", _note_the_owner)
         self.s3_clock = S3Clock()
@@ -247,17 +247,19 @@ class Aws:
         """
         self._silent.update(silent)
 
-    def expect_owner(self, bucket: str, account: str) -> None:
+    def expect_owner(self, bucket: str, account: str | Callable[[], str]) -> None:
         """Let all later requests to the bucket fail unless this account owns it. "" changes nothing.
 
+        A function is called before each such request. If it raises `Refused`, the request is not sent.
         The copies from `with_on_call` and the clients of `bulk_s3` share this setting.
         """
         if account:
             self._owners[bucket] = account
 
     def expected_owner(self, bucket: str) -> str:
-        """Return the account that must own the bucket, or "" if any may."""
-        return self._owners.get(bucket, "")
+        """Return the account that must own the bucket, or "" if any may. Raise `Refused` if that is unknown."""
+        account = self._owners.get(bucket, "")
+        return account if isinstance(account, str) else account()
 
     def _name_the_owner(self, **event: Any) -> None:
         """Add the bucket's expected owner to a request, and to its context for `_note_the_owner`."""

@@ -22,7 +22,7 @@ from agent.settings import toml as settings_toml
 from agent.settings.declaration import ENVIRONMENT_PREFIX, Declaration
 from agent.settings.kinds import InvalidValue
 from agent.settings.problems import Doubt, Problem, SettingsError
-from agent.settings.schema import DECLARED, SECTIONS, Settings
+from agent.settings.schema import DECLARED, OWN_ACCOUNT, SECTIONS, Settings
 from agent.settings.table import InvalidEntries
 from agent.settings.validation import conflicts
 
@@ -64,6 +64,8 @@ def load(
         loader.publication(named)
     loader.own(path, env, flags)
     loader.missing()
+    if named is not None and loader.values.get("storage.owner") == OWN_ACCOUNT:
+        loader.values["storage.owner"] = named.tagged.bucket_owner  # the search for the cluster has found that account
 
     # 2. Build the settings even if there are problems, so that their conflicts are reported in the same run.
     sections: dict[str, Any] = {name: section(**loader.section(name)) for name, section in SECTIONS.items()}
@@ -92,7 +94,7 @@ def optional_file(beside: Path) -> Path:
 
 
 def own_bucket_owner(path: Path | None, env: Mapping[str, str], flags: Mapping[str, str]) -> str | None:
-    """Return the `storage.owner` that is given on this machine, or None. Raise SettingsError if it is invalid.
+    """Return the `storage.owner` that is given on this machine, or None for "auto". Raise SettingsError if invalid.
 
     `--cluster` needs it before the full load, to check who owns the bucket from which it reads the published settings.
     Problems with other keys are left for that load to report.
@@ -101,7 +103,8 @@ def own_bucket_owner(path: Path | None, env: Mapping[str, str], flags: Mapping[s
     loader.own(path, env, flags)
     if problems := tuple(problem for problem in loader.problems if problem.key == "storage.owner"):
         raise SettingsError(problems)
-    return str(loader.values["storage.owner"]) if "storage.owner" in loader.values else None
+    owner = str(loader.values.get("storage.owner", OWN_ACCOUNT))
+    return None if owner == OWN_ACCOUNT else owner
 
 
 def load_place(tagged: TaggedCluster) -> Settings:

@@ -69,7 +69,12 @@ _PREFIX = kinds.Text(
     normal=spellings.prefix,
     causes=((r"(?i:s3)://.*", "give only the path here, and the bucket as storage.bucket"),),
 )
-_ACCOUNT = kinds.Text('an AWS account\'s ID of 12 digits, such as "123456789012", or nothing', r"([0-9]{12})?")
+OWN_ACCOUNT = "auto"
+"""The value of `storage.owner` that stands for the account in which the process acts."""
+_ACCOUNT = kinds.Text(
+    f'an AWS account\'s ID of 12 digits, such as "123456789012", "{OWN_ACCOUNT}", or nothing',
+    rf"([0-9]{{12}}|{OWN_ACCOUNT})?",
+)
 _KMS_KEY = kinds.Text("a KMS key's ID, ARN or alias, or nothing", r"([A-Za-z0-9:/_-]+)?", refuse=r"^https?:")
 _BINARY = kinds.Text(
     'a command\'s name or absolute path, such as "etcd"',
@@ -155,7 +160,9 @@ class Storage:
     bucket: str = required(_BUCKET, "acme-etcd", "the S3 bucket; it must support conditional writes (If-None-Match)")
     prefix: str = setting(_PREFIX, "", "the key prefix in the bucket; the agents write only below PREFIX/CLUSTER/")
     owner: str = setting(
-        _ACCOUNT, "", "the AWS account that must own the bucket; empty: any, even one that took a deleted bucket's name"
+        _ACCOUNT,
+        OWN_ACCOUNT,
+        "the AWS account that must own the bucket; auto: that of the instance, or of an operator; empty: any account",
     )
     kms_key_id: str = setting(_KMS_KEY, "", "the KMS key that encrypts uploads; empty: the bucket's default encryption")
     encryption: str = setting(

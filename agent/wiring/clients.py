@@ -1,7 +1,7 @@
 """Builds the clients from the settings, on an instance or on an operator's machine.
 
 A client is built when it is first used, and IMDS is asked only for what that client needs. So a command that uses only
-the bucket works without IMDS, if the environment names the region.
+the bucket works without IMDS, if the environment names the region. STS then names the bucket's default owner.
 
 `settings.named` is set if the command has found its cluster by `--cluster`. This machine then counts as no instance of
 that cluster. `InstanceWiring` adds what only an agent has.
@@ -39,12 +39,12 @@ from agent.model.addresses import Family, family_of, url_of, wanted
 from agent.model.aws.fleet import GROUP_TAG
 from agent.model.aws.location import Location
 from agent.model.bucket.client_record import ClientRecords
-from agent.model.faults import CallError, Refused
+from agent.model.faults import CallError, Refused, Unavailable, try_read
 from agent.model.ids import PeerUrl
-from agent.model.known import UnknownReason
+from agent.model.known import Unknown, UnknownReason
 from agent.model.observation import OPERATOR, Me
 from agent.settings.policy import policy
-from agent.settings.schema import AwsOptions, Settings
+from agent.settings.schema import OWN_ACCOUNT, AwsOptions, Settings
 from agent.system.clock import SystemClock
 from agent.tasks.replay import ArchiveTasks
 from agent.wiring import local_etcd
@@ -132,7 +132,7 @@ class Wiring:
     def _new_session(self, region: str, family: Family) -> Aws:
         settings = self.settings
         on_call = self._counter.aws_call
-        return open_session(
+        aws = open_session(
             settings.aws,
             region,
             settings.timing,
@@ -142,6 +142,29 @@ class Wiring:
             by_a_person=self._by_a_person(),
             retries=self._retries,
         )
+
+        # Any account can take the name of a deleted bucket. The own account is found only at the first request to the
+        # bucket, so that a command that makes none needs neither IMDS nor STS for it.
+        owner = settings.storage.owner
+        aws.expect_owner(settings.storage.bucket, (lambda: self._default_owner) if owner == OWN_ACCOUNT else owner)
+        return aws
+
+    @cached_property
+    def _default_owner(self) -> str:
+        """The account that must own the bucket if `storage.owner` names none. Raises Refused if it is unknown."""
+        account = try_read(self.account)
+        if not isinstance(account, Unknown):
+            return account
+
+        # An operator may bring credentials to an instance that has no route to STS. That must not hold up a recovery.
+        if self.me.location is not None:
+            return self.me.location.account
+
+        # Missing or expired credentials would fail at S3 too, so the setting is no remedy for them.
+        if account.why is UnknownReason.OURS:
+            raise Refused(account.detail, account.why)
+        unknown = f"cannot tell which account must own the bucket {self.settings.storage.bucket}"
+        raise Refused(f"{unknown}: add --set storage.owner=ID ({account.detail})", UnknownReason.OURS)
 
     def session_elsewhere(self, options: AwsOptions) -> Aws:
         """Return an operator's session in another site's region or account."""
@@ -159,9 +182,11 @@ class Wiring:
         named = self.settings.named
         if named is not None and named.tagged.account:
             return named.tagged.account
-        if self.me.location is not None and not self._by_a_person():
+        if not self._by_a_person() and self.me.location is not None:
             return self.me.location.account
-        return str(self._identity.get("Account", ""))
+        if account := self._identity.get("Account"):
+            return str(account)
+        raise Unavailable(UnknownReason.MALFORMED, "the answer to sts:GetCallerIdentity names no account")
 
     def persons_arn(self) -> str:
         """Return the ARN of the credentials, or "" for the instance role's. Raise CallError if it cannot be read."""

@@ -3,9 +3,9 @@
 from dataclasses import replace
 from datetime import timedelta
 
-from agent.aws.permissions import Scope
+from agent.aws.permissions import HOLDERS_ACCOUNT, Scope
 from agent.model.aws.ebs import Owner
-from agent.settings.schema import Settings
+from agent.settings.schema import OWN_ACCOUNT, Settings
 
 
 def iam_scope(settings: Settings, groups: tuple[str, ...] = (), partition: str = "aws") -> Scope:
@@ -29,7 +29,7 @@ def iam_scope(settings: Settings, groups: tuple[str, ...] = (), partition: str =
         volumes=volume_owner(settings) if settings.volumes.kept else None,
         volumes_key_id=settings.volumes.kms_key_id,
         user_data_region=settings.aws.region or "*",
-        bucket_owner=storage.owner,
+        bucket_owner=HOLDERS_ACCOUNT if storage.owner == OWN_ACCOUNT else storage.owner,
     )
 
 

@@ -61,13 +61,13 @@ def open_session(
     `family` is that of the instance's own address. With IPV4 the session never uses IPv6. IPV6, the default, only
     permits it: the session then uses IPv6 if the routing table has only such routes.
 
-    `on_call` is told of each call, for the metrics. `storage` gives the encryption of uploads, and the account that
-    must own the bucket. `by_a_person` says that the credentials are an operator's, and not the instance role's.
+    `on_call` is told of each call, for the metrics. `storage` gives the encryption of uploads.
+    `by_a_person` says that the credentials are an operator's, and not the instance role's.
     `retries` is a command's kind by default, which also repeats a read that timed out.
     """
     os.environ.update(botocore_environment(os.environ, routes(), family) | imds_without_proxy(os.environ))
     with _explaining_configuration():
-        aws = Aws(
+        return Aws(
             region,
             timing.aws_connect_timeout,
             timing.aws_read_timeout,
@@ -77,9 +77,6 @@ def open_session(
             profile=options.profile,
             by_a_person=by_a_person,
         )
-    if storage is not None:
-        aws.expect_owner(storage.bucket, storage.owner)
-    return aws
 
 
 def new_retries(kind: type[Retries] = Retries) -> Retries:

@@ -25,7 +25,6 @@ FIRST_TAG = "ResourceType=auto-scaling-group,ResourceId=prod,Key=etcd-cluster,Va
 LEFT_OUT = {
     "aws s3api put-bucket-versioning": ":",
     "aws s3api put-bucket-lifecycle-configuration": ":",
-    'owner = "$account"\n': "",
     'mode = "ca"\nkms_key_id = "$key"\nnames = "$endpoint"\n': 'mode = "ca"\n',
     POLICY: "",
     "aws autoscaling create-or-update-tags": ":",
@@ -65,7 +64,6 @@ def test_doctor_names_each_step_that_was_left_out(tmp_path: Path) -> None:
 
         advice = fixes(reader, first=AS_OPERATOR)  # the instance role may not read the bucket's versioning
         assert "set the desired capacity to 3 or 5" in advice["capacity"]
-        assert "set storage.owner" in advice["bucket-owner"]
         assert "set tls.kms_key_id" in advice["tls-authority-key"]
         assert "install.md#5-create-the-client-endpoint" in advice["client-endpoint"]
         for check in WITH_A_COMMAND:

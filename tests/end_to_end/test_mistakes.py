@@ -184,7 +184,8 @@ IDENTITY = "dynamic/instance-identity/document"
 
 @pytest.fixture
 def lab(make_lab: MakeLab) -> Lab:
-    return make_lab(pace=PACE, settings={**UNDER_LOAD, "etcd": {}})
+    """The settings name the bucket's owner, so that an instance of another account can read the bucket too."""
+    return make_lab(pace=PACE, settings={**UNDER_LOAD, "etcd": {}, "storage": {"owner": "123456789012"}})
 
 
 def alerts(instance: Instance) -> set[str]:

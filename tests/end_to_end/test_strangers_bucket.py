@@ -55,14 +55,14 @@ def requests_of_agents(lab: Lab, since: int) -> list[dict]:
 
 @pytest.mark.parametrize("protection", ["the setting", "the policy"])
 def test_a_strangers_bucket_fences_no_member_and_receives_nothing(make_lab: MakeLab, protection: str) -> None:
-    """Each protection is alone. The policy is all that an agent without the setting has."""
+    """Each protection is alone, and as it is by default. The policy is all that an agent of the last release has."""
     by_setting = protection == "the setting"
-    lab = make_lab(settings={**QUICK, "storage": {"owner": ACCOUNT * by_setting}}, pace=PACE, enforces_iam=True)
+    lab = make_lab(settings={**QUICK, "storage": {} if by_setting else {"owner": ""}}, pace=PACE, enforces_iam=True)
     wait_whole(lab, 3)
     if by_setting:
         RolePolicy(lab).without("OnlyTheOwnersBucket")
     else:
-        printed = on_machine(lab, lab.instances()[0], "iam-policy", "--set", f"storage.owner={ACCOUNT}").stdout
+        printed = on_machine(lab, lab.instances()[0], "iam-policy", "--set", "storage.owner=auto").stdout
         RolePolicy(lab).put(json.loads(printed)["Statement"])
     wait_snapshot(lab, 1)
     before = cluster_ids(lab), etcd_processes(lab)

@@ -25,7 +25,7 @@ def test_it_is_read_and_the_settings_file_wins(load):
 
 
 def test_that_of_another_settings_file_is_not_read(load):
-    assert load('[storage]\nowner = "123456789012"\n', "staging.optional.toml").storage.owner == ""
+    assert load('[storage]\nowner = "123456789012"\n', "staging.optional.toml").storage.owner == "auto"
 
 
 def test_a_setting_of_a_later_release_gets_a_warning(load):
@@ -46,4 +46,4 @@ def test_that_of_another_user_is_ignored_with_a_warning(tmp_path):
     optional.write_text('[storage]\nowner = "123456789012"\n')
     os.chown(optional, os.geteuid() or 12345, -1)
     settings = loading.load(tmp_path / "config.toml", flags={"cluster.name": "prod", "storage.bucket": "acme"})
-    assert (settings.storage.owner, [each.found for each in settings.doubts]) == ("", [f"{optional} is ignored"])
+    assert (settings.storage.owner, [each.found for each in settings.doubts]) == ("auto", [f"{optional} is ignored"])

@@ -93,7 +93,9 @@ def test_what_a_release_accepts_keeps_its_value_and_the_release_reads_the_normal
     wanted = [*now, *(form for _, form in printed)]
     compared = [each for each in zip(asked + again, then, wanted, strict=True) if each[1] != "no such setting"]
     assert [(case, old, new) for case, old, new in compared if old is not None and old != new] == []
-    assert [case for case, old in zip(again, then[len(asked) :], strict=True) if old is None] == []
+    # "auto" is the new default, so no file needs it. The changelog says to leave it out while a return is possible.
+    refused = [case for case, old in zip(again, then[len(asked) :], strict=True) if old is None]
+    assert refused == [("storage.owner", "read", "auto")]
     assert sum(old is not None for _, old, _ in compared) > 1000, "the release accepts enough of the cases"
 
 

@@ -15,14 +15,17 @@ from agent.lab.aws.iam.policies import Request, allowed
 from agent.model.faults import Refused
 from agent.settings import loading, published
 from agent.wiring.clients import Wiring
+from agent.wiring.instance import InstanceWiring
 from tests.cli import operators_machine
 from tests.kit.aws.bucket_contents import NAME
+from tests.kit.aws.imds_server import IDENTITY, lab_imds
 from tests.kit.aws.moto_server import REAL, REGION, client, s3_error
 
 pytestmark = pytest.mark.tier("push")
 
 gateway, desk = operators_machine.gateway, operators_machine.desk
 OURS, OTHER = "123456789012", "210987654321"
+OF_THE_INSTANCE = IDENTITY["accountId"]
 
 
 def clients(desk, owner=OURS):
@@ -49,7 +52,71 @@ def test_documents_listings_parts_and_ranges_name_the_owner(desk, gateway):
     assert set(gateway.owners) == {OURS}
 
 
-def test_without_the_setting_and_in_another_bucket_no_owner_is_named(desk, gateway):
+@pytest.fixture
+def on_an_instance(monkeypatch):
+    """IMDS answers, for an instance of the account `OF_THE_INSTANCE`. The credentials are still an operator's."""
+    with lab_imds() as imds:
+        monkeypatch.setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", imds.gateway.url)
+        monkeypatch.delenv("AWS_EC2_METADATA_DISABLED")
+        yield
+
+
+@pytest.mark.usefixtures("on_an_instance")
+def test_by_default_an_agent_expects_its_instances_account_and_needs_no_sts(desk, gateway):
+    agent = InstanceWiring(loading.load(desk.config))
+    assert expected_by(gateway, lambda: agent.background_clients().bucket.head(None)) == {OF_THE_INSTANCE}
+    assert expected_by(gateway, lambda: agent.bucket.head(None)) == {OF_THE_INSTANCE}
+    assert not gateway.requests("GetCallerIdentity")
+
+
+def test_by_default_a_command_expects_the_account_of_its_credentials(desk, gateway):
+    assert expected_by(gateway, lambda: desk.run("snapshot", "list")) == {OURS}
+    assert len(gateway.requests("GetCallerIdentity")) == 1
+
+
+@pytest.mark.usefixtures("on_an_instance")
+def test_an_operator_on_an_instance_needs_no_route_to_sts(desk, gateway):
+    assert expected_by(gateway, lambda: desk.side.bucket.head(None)) == {OURS}
+
+    def without_sts():
+        gateway.spoil("GetCallerIdentity", 500, times=99)
+        desk.side.bucket.head(None)
+
+    assert expected_by(gateway, without_sts) == {OF_THE_INSTANCE}
+
+
+def test_without_a_known_account_nothing_is_sent_to_the_bucket(desk, gateway):
+    gateway.spoil("GetCallerIdentity", 500, times=99)
+    side = desk.side
+    for request in (side.bucket.handover, lambda: side.store.upload(NAME, [b"x" * 512, sha256(b"x" * 512).digest()])):
+        with pytest.raises(Refused, match=r"add --set storage\.owner=ID"):
+            request()
+    assert not gateway.requests(f" /{REAL}")
+
+
+def test_by_default_a_bucket_copy_must_have_the_same_owner(desk, gateway):
+    client("s3").create_bucket(Bucket="the-copy", CreateBucketConfiguration={"LocationConstraint": REGION})
+    desk.instances(0)
+    gateway.clear()
+    desk.run("recover", "--from-copy", "s3://the-copy/etcd/old", "--dry-run")
+    sent = zip(gateway.heard, gateway.owners, strict=True)
+    assert {owner for line, owner in sent if " /the-copy" in line} == {OURS}
+
+
+@pytest.mark.parametrize("holder", Holder)
+def test_by_default_a_printed_policy_allows_only_a_bucket_of_the_holders_account(desk, capsys, holder):
+    def may_list(owner, *settings):
+        assert desk.run("iam-policy", "--for", holder, "--set=tls.mode=ca", *settings) == 0
+        context = {"s3:resourceaccount": [owner], "aws:principalaccount": [OURS]}
+        statements = json.loads(capsys.readouterr().out)["Statement"]
+        return allowed(Request("s3:ListBucket", f"arn:aws:s3:::{REAL}", context), statements)
+
+    assert may_list(OURS)
+    assert not may_list(OTHER)
+    assert may_list(OTHER, "--set=storage.owner=")
+
+
+def test_with_an_empty_setting_and_in_another_bucket_no_owner_is_named(desk, gateway):
     assert expected_by(gateway, lambda: clients(desk, "").bucket.head(None)) == {""}
     client("s3").create_bucket(Bucket="imports", CreateBucketConfiguration={"LocationConstraint": REGION})
     client("s3").put_object(Bucket="imports", Key="old.db", Body=b"data")
@@ -100,6 +167,7 @@ def test_by_name_the_owner_is_never_what_the_bucket_says(desk, gateway, capsys):
     assert expected_by(gateway, lambda: cli.main(["clusters"])) == {OTHER}
     capsys.readouterr()
     assert shown("--set", f"storage.owner={OURS}") == OURS
+    assert shown("--set", "storage.owner=auto") == OTHER
     assert shown("--set", "storage.owner=") == ""
     assert expected_by(gateway, lambda: desk.by_name("iam-policy", "--set", "storage.owner=me")) == set()
     assert "12 digits" in capsys.readouterr().err

@@ -51,8 +51,8 @@ class BucketFacts:
     """The algorithms of the bucket's default encryption."""
     blocks: Mapping[str, bool] | Unknown
     """The bucket's four Block Public Access settings, by name."""
-    owner: str
-    """`storage.owner`: the account that every request has named as the bucket's owner. Empty if it is not set."""
+    owner: str | Unknown
+    """The account that every request has named as the bucket's owner. Empty if `storage.owner` accepts any."""
     copies: Sequence[str] | Unknown = ()
     """The buckets that S3 replicates the cluster's objects to."""
 
@@ -69,7 +69,7 @@ def read(objects: Objects) -> BucketFacts:
         versioning=known(lambda: str(_bucket_setting(objects, "GetBucketVersioning").get("Status", ""))),
         encryption=known(lambda: tuple(_algorithms(objects))),
         blocks=known(lambda: _blocks(objects)),
-        owner=objects.aws.expected_owner(objects.bucket),
+        owner=known(lambda: objects.aws.expected_owner(objects.bucket)),
         copies=known(S3Replication(objects).destinations),
     )
 
@@ -157,20 +157,19 @@ def _replication(facts: BucketFacts) -> Iterator[Finding]:
 
 
 def _owner(facts: BucketFacts) -> Iterator[Finding]:
-    """Check that `storage.owner` is set, and is right.
+    """Check that the bucket must have a certain owner, and has it.
 
     Each request names that account, and S3 denies it if another account owns the bucket. So one read that has
     succeeded confirms the owner.
     """
     check = "bucket-owner"
     reads = (facts.precondition, facts.lifecycle, facts.versioning, facts.encryption, facts.blocks)
-    if not facts.owner:
-        impact = "if the bucket is deleted, any account can take its name, receive the backups and stop the cluster"
-        fix = (
-            "set storage.owner to the ID of the account that owns the bucket, in config.optional.toml beside "
-            "config.toml, and renew the policies of `iam-policy`"
-        )
-        yield warning(check, "storage.owner is not set", impact, fix)
+    exposed = "if the bucket is deleted, any account can take its name, receive the backups and stop the cluster"
+    if isinstance(facts.owner, Unknown):
+        yield unknown(check, facts.owner, "no request was sent to the bucket", remedy_for(facts.owner, "sts"))
+    elif not facts.owner:
+        fix = "set storage.owner to the ID of the account that owns the bucket, and renew the policies of `iam-policy`"
+        yield warning(check, "storage.owner is empty, which accepts any owner", exposed, fix)
     elif all(isinstance(result, Unknown) for result in reads):
         found = f"no request to {facts.bucket} as a bucket of account {facts.owner} succeeded"
         impact = "if another account owns the bucket, S3 refuses all requests of the agent"

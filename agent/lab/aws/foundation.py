@@ -14,13 +14,14 @@ from typing import Any
 import boto3
 from botocore.config import Config
 
-from agent.aws.permissions import Scope, policy
+from agent.aws.permissions import HOLDERS_ACCOUNT, Scope, policy
 from agent.lab.addresses import Block
 from agent.lab.aws.ec2.launch_volumes import TWO_VOLUMES
 from agent.lab.aws.ec2.user_data import user_data_with
 from agent.lab.spec import OPERATOR_KEY, REGION, ROLE, ZONES, LabSpec, shares
 from agent.model.aws.ebs import Owner
 from agent.model.hold import HOLD_TAG
+from agent.settings.schema import OWN_ACCOUNT
 
 IMAGE = "ami-0000000000000001a"
 HOOKS = (("launching", "EC2_INSTANCE_LAUNCHING", "ABANDON"), ("terminating", "EC2_INSTANCE_TERMINATING", "ABANDON"))
@@ -122,6 +123,7 @@ def grant(endpoint: str, spec: LabSpec, role: str = ROLE) -> None:
     autoscaling = spec.settings.get("autoscaling", {})
     volumes = spec.settings.get("volumes", {})
     is_kept = spec.kept_volumes or volumes.get("kept") is True
+    owner = storage.get("owner", OWN_ACCOUNT)
     scope = Scope(
         storage["bucket"],
         f"{storage['prefix']}/{cluster}/".lstrip("/"),
@@ -135,7 +137,7 @@ def grant(endpoint: str, spec: LabSpec, role: str = ROLE) -> None:
         target_groups=tuple(spec.settings.get("load_balancer", {}).get("target_groups", ())),
         volumes=_owner(spec) if is_kept else None,
         volumes_key_id=volumes.get("kms_key_id", ""),
-        bucket_owner=storage.get("owner", ""),
+        bucket_owner=HOLDERS_ACCOUNT if owner == OWN_ACCOUNT else owner,
     )
     document = json.dumps(policy(scope))
     client("iam", endpoint).put_role_policy(RoleName=role, PolicyName=ROLE, PolicyDocument=document)

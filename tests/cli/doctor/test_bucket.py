@@ -52,6 +52,7 @@ NO_BUCKET = Unknown(UnknownReason.OURS, "there is no such bucket")
     [
         (BUCKET, {}),
         (replace(BUCKET, owner=""), {"bucket-owner": Level.WARNING}),
+        (replace(BUCKET, owner=DENIED), {"bucket-owner": Level.UNKNOWN}),
         (replace(BUCKET, precondition=Precondition.IGNORED), {"bucket-preconditions": Level.FAILURE}),
         (replace(BUCKET, precondition=Precondition.UNTRIED), {"bucket-preconditions": Level.UNKNOWN}),
         (replace(BUCKET, precondition=DENIED), {"bucket-preconditions": Level.UNKNOWN}),

@@ -97,7 +97,7 @@ class TwoSites:
         bucket, _, rest = self.args.from_copy.removeprefix("s3://").partition("/")
         prefix, _, name = rest.rpartition("/")
         # The copy must have the same owner as this site's bucket, or a stranger could have taken its name.
-        clients.aws.expect_owner(bucket, clients.settings.storage.owner)
+        clients.aws.expect_owner(bucket, clients.aws.expected_owner(clients.objects.bucket))
         return ReadOnlyObjects(Objects(clients.aws, bucket, prefix, name))
 
     def old_bucket(self) -> OldBucket | None:

@@ -257,7 +257,7 @@ def _not_authorized(request: Request) -> str:
 
 def _common_context() -> dict[str, Sequence[str]]:
     """Return the condition keys that every request carries."""
-    return {"aws:securetransport": ["true"], "aws:requestedregion": [REGION]}
+    return {"aws:securetransport": ["true"], "aws:requestedregion": [REGION], "aws:principalaccount": [ACCOUNT]}
 
 
 def _bucket_context(call: Call) -> dict[str, Sequence[str]]:
