@@ -72,12 +72,22 @@ from agent.lab.machines.volume_units import Devices
 from agent.lab.routing import page
 from agent.lab.routing.endpoints import Endpoints, with_certificate_names
 from agent.lab.spec import ACCOUNT, CLOUD_PORT, OPERATOR_KEY, REGION, ROLE, LabError, LabSpec, Pace
+from agent.model.aws.kms import SSM_KEY
 from agent.system import signals
 
 log = logging.getLogger(__name__)
 
 TICK_S = 0.1
 TARGET = "meta-data/autoscaling/target-lifecycle-state"
+
+
+def _as_launched(spec: LabSpec) -> LabSpec:
+    """Return the spec with the TLS settings that the Terraform module would add: the balancer's name, and a KMS key."""
+    tls = spec.settings.get("tls", {})
+    if "ca" in (tls.get("mode"), tls.get("also")):
+        # The agents create no CA unless a key is named. An emulated account has no other reader, so SSM's key will do.
+        spec = replace(spec, settings={**spec.settings, "tls": {"kms_key_id": SSM_KEY, **tls}})
+    return with_certificate_names(spec)
 
 
 class Cloud:
@@ -111,7 +121,7 @@ class Cloud:
         self.ebs = Ebs(self.ec2, lambda: self.spec, self.folders)
         self.ebs.install()
         devices = Devices(self.folders, self.ebs.attached_to)
-        self.fleet = Fleet(block, with_certificate_names(spec), folder, self.endpoint, devices)
+        self.fleet = Fleet(block, _as_launched(spec), folder, self.endpoint, devices)
         self._has_kept_volumes = spec.kept_volumes
         self.groups = cast("autoscaling_api.Backend", autoscaling_backends[ACCOUNT][REGION])
         self.keys = metadata.RoleKeys(sts_backends[ACCOUNT]["aws"])
@@ -340,7 +350,7 @@ class Cloud:
             changes = {name: wanted[name] for name in named if name in wanted}
             changes |= {name: tuple(value) for name, value in changes.items() if isinstance(value, list)}
             self.spec = replace(self.spec, pace=pace, **changes)
-            self.fleet.change(with_certificate_names(self.spec))
+            self.fleet.change(_as_launched(self.spec))
             self._has_kept_volumes |= self.spec.kept_volumes  # instances of an earlier template still need the policy
             if "refusals" in wanted:
                 self._switch_s3_denial()

@@ -456,7 +456,7 @@ class Tls:
     kms_key_id: str = setting(
         _KMS_KEY,
         "",
-        'mode "ca": the KMS key that encrypts the CA\'s parameter; empty: the AWS managed key aws/ssm',
+        'mode "ca": the KMS key that encrypts a new CA; alias/aws/ssm names AWS\'s key; empty: no first CA is created',
     )
     life: timedelta = setting(
         _duration("30s", "90d"),

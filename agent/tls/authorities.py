@@ -35,6 +35,7 @@ from typing import Any
 
 from agent.aws.errors import AlreadyExists, ApiCall
 from agent.aws.session import Aws
+from agent.model.aws.kms import NAME_A_KEY
 from agent.model.bucket.client_record import Issuer
 from agent.model.documents import Document
 from agent.model.faults import Refused, Unavailable
@@ -135,6 +136,14 @@ class AuthorityStore:
         with_that_key = [{"Key": "KeyId", "Option": "Equals", "Values": [kms_key_id]}]
         names = {name for name, _ in self._parameters(decrypted=False, ParameterFilters=with_that_key)}
         return frozenset(number for number in numbers if f"{number:06d}/{AUTHORITY}" in names)
+
+    def create_first(self, number: int, who: str) -> bool:
+        """Create a CA where Parameter Store has none, as `create` does. Raise Refused if no KMS key is named."""
+        # SSM would choose its own key, with which every reader of parameters could sign as the CA. A rotation may omit
+        # the key, because it can see that the trusted CAs have SSM's key already.
+        if not self._kms:
+            raise Refused(f"no CA is created while tls.kms_key_id is empty: {NAME_A_KEY}", UnknownReason.OURS)
+        return self.create(number, who)
 
     def create(self, number: int, who: str) -> bool:
         """Create a CA, which is the step `AUTHORITY`. Return False if one with this number exists."""

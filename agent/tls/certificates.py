@@ -127,7 +127,7 @@ class InstanceCertificates:
 
     def create_authority(self) -> bool:
         """Create the cluster's first CA. Return False if it exists. Only an operator creates the later ones."""
-        return self._store.create(FIRST, self._here.instance)
+        return self._store.create_first(FIRST, self._here.instance)
 
     def issue(self, authorities: Authorities) -> None:
         """Create this instance's three keys and certificates, and make them the current set."""

@@ -298,7 +298,7 @@ def test_the_keys_are_on_the_root_disk_and_roots_commands_use_them_but_follow_no
     way = (f"AWS_ENDPOINT_URL={site.lab.endpoint}", f"AWS_REGION={REGION}")
     way += (f"AWS_EC2_METADATA_SERVICE_ENDPOINT=http://{instance.address}:{IMDS_PORT}",)
     with site.machine(instance) as machine:
-        site.run_user_data(machine, instance, more='[tls]\nmode = "ca"\n')
+        site.run_user_data(machine, instance, more='[tls]\nmode = "ca"\nkms_key_id = "alias/aws/ssm"\n')
         wait_serving(machine)
         assert machine.run("find", "/var/lib/etcd", "-name", "*.key").stdout == ""
         assert machine.run("find", "/var/lib/etcd-asg-agent-tls", "-name", "agent.key", "-user", "etcd").stdout

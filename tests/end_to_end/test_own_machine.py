@@ -125,7 +125,11 @@ def shared_staging(administrator):
 @pytest.fixture(scope="module")
 def shared_prod(administrator):
     lab = add_cluster(
-        administrator.lab, "prod", {"tls": {"mode": "ca"}, "http": {"tls": True}}, instances=3, terminate_hook_s=600
+        administrator.lab,
+        "prod",
+        {"tls": {"mode": "ca", "kms_key_id": "alias/aws/ssm"}, "http": {"tls": True}},
+        instances=3,
+        terminate_hook_s=600,
     )
     cluster = Cluster.of(lab, administrator)
     cluster.wait_healthy()

@@ -18,7 +18,7 @@ pytestmark = pytest.mark.lab
 def test_a_further_cluster_has_its_own_instances_settings_and_role(tmp_path):
     spec = LabSpec(instances=1, agent_command=STAND_IN, etcd=sys.executable, enforces_iam=True)
     with running_lab(spec, tmp_path / "lab") as lab:
-        other = add_cluster(lab, "other", {"tls": {"mode": "ca"}}, instances=2)
+        other = add_cluster(lab, "other", {"tls": {"mode": "ca", "kms_key_id": "alias/aws/ssm"}}, instances=2)
         lab.wait_agents(3)
         assert [each.group for each in other.instances()] == ["other"] * 2
         settings = tomllib.loads((other.instance("any").folder / "config.toml").read_text())

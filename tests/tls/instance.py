@@ -36,7 +36,9 @@ def aws_at(endpoint: str) -> Aws:
 def two_authorities() -> AuthorityStore:
     """Return a new path in moto's Parameter Store, with the authorities 1 and 2."""
     aws = aws_at(os.environ["AWS_ENDPOINT_URL"])
-    store = AuthorityStore(aws, f"/etcd-asg-agent/{uuid4().hex}", "", "s3://acme-etcd/etcd/prod", lambda: NOW)
+    store = AuthorityStore(
+        aws, f"/etcd-asg-agent/{uuid4().hex}", "alias/aws/ssm", "s3://acme-etcd/etcd/prod", lambda: NOW
+    )
     for number in (1, 2):
         store.create(number, "i-a")
     return store

@@ -146,7 +146,9 @@ def test_tls_init_and_tls_bundle(
     assert "there is no CA in Parameter Store" in capsys.readouterr().err
     assert main(["tls", "init", "--number", "0", *given]) == 2
     assert main(["tls", "init", *given]) == 1, "the earlier numbers are unknown"
-    assert main(["tls", "init", "--number", "7", *given]) == 0
+    assert main(["tls", "init", "--number", "7", *given]) == 1, "no key is named"
+    assert "tls.kms_key_id is empty" in capsys.readouterr().err
+    assert main(["tls", "init", "--number", "7", *given, "--set", "tls.kms_key_id=alias/aws/ssm"]) == 0
     assert main(["tls", "init", "--number", "8", *given]) == 1, "one exists"
     assert "tls rotate creates the next one" in capsys.readouterr().err
     assert main(["tls", "bundle", *given]) == 0

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from datetime import timedelta
 
 import pytest
 
@@ -11,8 +12,10 @@ from agent.aws.session import Aws
 from agent.cli.doctor import authority_key
 from agent.cli.doctor.finding import Level
 from agent.cli.doctor.known import known
+from agent.model.faults import Refused
 from agent.model.known import UnknownReason
 from agent.tls.authorities import ALONE, ISSUES, AuthorityStore
+from agent.tls.certificates import CertifiedInstance, InstanceCertificates
 from tests.kit.aws.moto_server import PATIENT, REGION, client
 from tests.tls import parameter_store
 from tests.tls.parameter_store import CLUSTER, NOW
@@ -28,6 +31,23 @@ def with_key(aws, path, key=KEY):
 def finding(store, key, *, by_a_person=False):
     found = authority_key.check(key, known(lambda: authority_key.read(store, key)), by_a_person=by_a_person)
     return found.level, found.found
+
+
+@pytest.mark.parametrize("key", [KEY, "alias/aws/ssm"])
+def test_an_agent_creates_the_first_authority_only_under_a_key_that_is_named(aws, path, store, key):
+    def agent(authorities):
+        here = CertifiedInstance("i-a", "10.0.0.1")
+        return InstanceCertificates(None, authorities, here, timedelta(days=7), lambda: NOW, str, PATIENT)
+
+    with pytest.raises(Refused, match=r"tls\.kms_key_id is empty") as refused:
+        agent(store).create_authority()
+    assert refused.value.unknown.why is UnknownReason.OURS
+    assert store.authorities() is None
+    assert finding(store, "")[0] is Level.FAILURE
+
+    assert agent(with_key(aws, path, key)).create_authority()
+    assert store.encrypted_with(key, [1]) == {1}
+    assert finding(store, "")[0] is Level.WARNING, "an existing CA needs no setting"
 
 
 def test_doctor_warns_until_no_trusted_authority_has_another_key(store, aws, path):

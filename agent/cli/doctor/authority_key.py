@@ -17,7 +17,7 @@ from agent.aws.errors import KeyRefused
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.cli.doctor.known import known
 from agent.cli.doctor.remedies import remedy_for
-from agent.model.aws.kms import SSM_KEY, is_ssm_key
+from agent.model.aws.kms import NAME_A_KEY, SSM_KEY, is_ssm_key
 from agent.model.known import Unknown
 
 if TYPE_CHECKING:
@@ -36,6 +36,7 @@ class KeyFacts:
     with_ssm_key: frozenset[int] = frozenset()  # encrypted with aws/ssm
     with_another: frozenset[int] = frozenset()  # listed neither under aws/ssm nor under `tls.kms_key_id`
     refusal: str = ""  # why KMS refuses to decrypt a trusted CA, or "" if it decrypts all
+    has_authority: bool = True
 
 
 def examine(clients: Wiring) -> Iterator[Finding]:
@@ -48,8 +49,8 @@ def examine(clients: Wiring) -> Iterator[Finding]:
 def read(store: AuthorityStore, kms_key_id: str) -> KeyFacts:
     """Return with which KMS keys the trusted CAs are stored, and whether these credentials may decrypt them."""
     authorities = store.authorities()
-    if authorities is None:  # no CA has been created yet
-        return KeyFacts()
+    if authorities is None:
+        return KeyFacts(has_authority=False)
 
     # The keys are compared by name: SSM is asked which parameters it lists under aws/ssm, and which under `kms_key_id`.
     # A CA that was stored under another name of the right key, such as its alias, is in neither list.
@@ -72,6 +73,10 @@ def check(kms_key_id: str, facts: KeyFacts | Unknown, *, by_a_person: bool) -> F
     if isinstance(facts, KeyFacts) and facts.refusal and not by_a_person:
         impact = "no certificate is renewed, and a new instance gets none"
         return failure(CHECK, facts.refusal, impact, "let the role use the key, and run doctor again")
+
+    if isinstance(facts, KeyFacts) and not facts.has_authority and not kms_key_id:
+        impact = "no CA is created, so a new instance gets no certificate"
+        return failure(CHECK, "Parameter Store has no CA, and tls.kms_key_id is empty", impact, NAME_A_KEY)
 
     # The setting alone shows this risk, also if it is empty. So report it even if the facts could not be read.
     if is_ssm_key(kms_key_id):

@@ -548,7 +548,7 @@ def _init(args: argparse.Namespace) -> int:
     root = clients.data_root  # where an instance keeps its certificates
     number = first_unused(None if root is None else read_issued(root), args.number)
     name_subject(settings)
-    written = store.create(number, whoami())
+    written = store.create_first(number, whoami())
     if written:
         console.say(f"The new CA is encrypted with {plan.key_text(settings.tls.kms_key_id)}.")
 

@@ -60,7 +60,7 @@ def test_init_replaces_an_expired_authority_and_no_valid_one(days_left: tuple[in
 def test_init_names_the_remaining_steps_whenever_it_replaces_an_authority(
     days_left: tuple[int, ...], number: int, replaces_one: bool, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert Cluster(*days_left).tls("init", f"--number={number}") == 0
+    assert Cluster(*days_left).tls("init", f"--number={number}", "--set=tls.kms_key_id=alias/aws/ssm") == 0
     said = capsys.readouterr().out
     steps = [line for line in said.splitlines() if line.startswith((" 1. ", " 2. "))]
     assert [("systemctl stop etcd" in step, "tls issue" in step) for step in steps] == (
@@ -72,5 +72,8 @@ def test_init_names_the_remaining_steps_whenever_it_replaces_an_authority(
 def test_init_orders_no_stop_of_members_that_use_their_own_files(capsys: pytest.CaptureFixture[str]) -> None:
     """During a change of mode, such members also trust the CA. They keep their quorum, so their agents restart them."""
     files = [f"tls.{each}=/etc/etcd/{each}.pem" for each in ("ca", "cert", "key", "peer_ca", "peer_cert", "peer_key")]
-    assert Cluster().tls("init", "--number=2", settings=("tls.mode=files", "tls.also=ca", *files)) == 0
+    assert (
+        Cluster().tls("init", "--number=2", settings=("tls.mode=files", "tls.also=ca", "tls.kms_key_id=abc", *files))
+        == 0
+    )
     assert "systemctl stop etcd" not in capsys.readouterr().out
