@@ -33,7 +33,10 @@ WITH_AN_AUTHORITY = replace(SCOPE, parameters="/etcd-asg-agent/${cluster}", para
 
 
 def rendered() -> str:
-    """The policy with Terraform's variables in it. The module always has a key, and restore tests are on by default."""
+    """The policy with Terraform's variables in it. The module always has a key, and restore tests are on by default.
+
+    The module leaves out the statement ReadTemplates unless it has `see_launches`.
+    """
     return _as_template(policy(SCOPE))
 
 

@@ -5,6 +5,8 @@ That would show only when a member needs a replacement. So this module reads eac
 state of everything that they refer to. A part that cannot be read is `Unknown`, and the other parts are still returned.
 
 - The image is taken from the launch template. A running instance may have been launched from an earlier image.
+- By default the instance role may not read launch templates, because they show user data. Only the image is then
+  checked, and only if the group's `IMAGE_TAG` names it.
 - EC2 sends a template's user data too, which may have secrets. The agent's description of EC2's API (`loader.py`) lacks
   that field, so botocore drops it.
 - A dry run of RunInstances would show more, but the role would need the right to launch instances.
@@ -16,6 +18,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import cache, partial
 from typing import Any, NamedTuple, TypeVar
 
+from agent.aws.ec2_instances import tags_of
 from agent.aws.errors import ApiCall, NotFound
 from agent.aws.hazards import described_groups, if_permitted, own_hooks_of, refreshes_in_progress
 from agent.aws.pages import items
@@ -23,7 +26,7 @@ from agent.aws.session import Aws
 from agent.model.aws.fleet import LIVE, UP, Transition
 from agent.model.aws.healing import faults_of
 from agent.model.aws.prerequisites import GONE, GroupLaunch, Hook, Subnet, Tags, Template
-from agent.model.faults import try_read
+from agent.model.faults import Refused, try_read
 from agent.model.known import Unknown, UnknownReason, known_or
 
 T = TypeVar("T")
@@ -35,6 +38,12 @@ NOT_PERMITTED = Unknown(
 )
 PARAMETER = "resolve:ssm:"
 """The start of an image ID that names a parameter in SSM."""
+
+IMAGE_TAG = "etcd-asg-agent:image"
+"""The tag of a group that names the image of its launch template, as TEMPLATE-ID:VERSION=IMAGE-ID.
+
+A numbered version never changes. So the tag cannot mislead after the group has been given another version by hand.
+"""
 
 
 def launches_of(aws: Aws, names: Collection[str], own_hooks: Collection[str]) -> tuple[GroupLaunch, ...]:
@@ -120,11 +129,13 @@ class _Choice(NamedTuple):
     name: str
     version: str
     image: str  # an image that overrides the template's; "": none
+    tagged_image: str  # the image of this version, as `IMAGE_TAG` names it; "": the tag is missing, or about another
 
 
 def _templates(aws: Aws, group: Raw, read: Callable[[_Choice], Template]) -> tuple[Template, ...] | Unknown:
     """Return the templates from which the group would launch its next instance."""
-    templates = tuple(map(read, _choices(group)))
+    image_tag = tags_of(group).get(IMAGE_TAG, "")
+    templates = tuple(map(read, _choices(group, image_tag)))
     if not templates:
         return Unknown(UnknownReason.OURS, "the group has a launch configuration, which is not checked")
 
@@ -135,11 +146,11 @@ def _templates(aws: Aws, group: Raw, read: Callable[[_Choice], Template]) -> tup
     if any(fault for template in templates for fault in faults_of(template)):
         for refresh in refreshes_in_progress(aws, group["AutoScalingGroupName"]):
             if refresh.get("DesiredConfiguration") and refresh["Status"] != "RollbackInProgress":
-                return tuple(map(read, _choices(refresh["DesiredConfiguration"])))
+                return tuple(map(read, _choices(refresh["DesiredConfiguration"], image_tag)))
     return templates
 
 
-def _choices(configuration: Raw) -> list[_Choice]:
+def _choices(configuration: Raw, image_tag: str) -> list[_Choice]:
     """Return each template from which a group, or a refresh's desired configuration, may launch, without duplicates.
 
     The list is empty for a group that has a launch configuration, the predecessor of launch templates.
@@ -147,19 +158,35 @@ def _choices(configuration: Raw) -> list[_Choice]:
     mixed = (configuration.get("MixedInstancesPolicy") or {}).get("LaunchTemplate") or {}
     default = mixed.get("LaunchTemplateSpecification") or configuration.get("LaunchTemplate")
 
+    tagged_version, _, tagged_image = image_tag.partition("=")
+
     choices = set()
     # Each override may name its own template or image. Without overrides, one empty override gives the default.
     for override in mixed.get("Overrides") or [{}]:
         if named := override.get("LaunchTemplateSpecification") or default:
-            id_and_name = named.get("LaunchTemplateId", ""), named.get("LaunchTemplateName", "")
-            choices.add(_Choice(*id_and_name, named.get("Version") or "$Default", override.get("ImageId", "")))
+            template_id = named.get("LaunchTemplateId", "")
+            name = named.get("LaunchTemplateName", "")
+            version = named.get("Version") or "$Default"
+            # `$Latest` and `$Default` can come to mean a version with another image.
+            is_tagged = version.isdecimal() and tagged_version == f"{template_id}:{version}"
+            overriding_image = override.get("ImageId", "")
+            choices.add(_Choice(template_id, name, version, overriding_image, tagged_image if is_tagged else ""))
     return sorted(choices)
 
 
 def _template(aws: Aws, choice: _Choice) -> Template:
     """Return the template, with the state of what it refers to."""
     name = f"{choice.name or choice.id} (version {choice.version})"
-    data = _template_data(aws, choice)
+
+    # The tag stands in for a right that the role lacks. Asking anyway would put a denial into CloudTrail every hour.
+    if choice.tagged_image and not aws.by_a_person:
+        return _unread_template(aws, name, choice)
+    try:
+        data = _template_data(aws, choice)
+    except Refused as refused:
+        if refused.unknown.why is not UnknownReason.DENIED:
+            raise
+        return _unread_template(aws, name, choice)
     if data is None:
         return Template(name, exists=False)
 
@@ -181,6 +208,14 @@ def _template(aws: Aws, choice: _Choice) -> Template:
         serves_metadata=data.get("MetadataOptions", {}).get("HttpEndpoint") != "disabled",  # the agent needs IMDS
         tags=_tags(tag for instance in for_instances for tag in instance.get("Tags", ())),
     )
+
+
+def _unread_template(aws: Aws, name: str, choice: _Choice) -> Template:
+    """Return a template that may not be read, with the state of its image if the group names that."""
+    image = choice.image or choice.tagged_image
+    if not image:
+        return Template(name, is_read=False)
+    return Template(name, is_read=False, image=image, image_state=_if_permitted(partial(_image_state, aws, image)))
 
 
 def _template_data(aws: Aws, choice: _Choice, **options: bool) -> Raw | None:

@@ -37,9 +37,8 @@ EC2:
   creation. That includes further keys of the agent's own prefix, which CopyUserTags may not add to an existing volume.
 - IAM checks CreateSnapshot for the volume and for the new snapshot. The snapshot has no tags yet, so only the volume's
   tags can confine the call to the cluster.
-- DescribeLaunchTemplateVersions shows the user data of every template. So SeeLaunches is apart from SeeHazards: a role
-  can do without it and lose only a warning, and a viewer does not get it. It is the instance role's only statement that
-  is confined to a region, because the role's inline policies have no room for that condition in every statement.
+- DescribeLaunchTemplateVersions shows the user data of every template, and IAM can confine it only to a region. So by
+  default only an operator has ReadTemplates. The Terraform module gives it to the role if its user asks for that.
 """
 
 from __future__ import annotations
@@ -140,6 +139,7 @@ class Feature(StrEnum):
     LOAD_BALANCER = "with load_balancer.target_groups"
     KEPT_VOLUMES = "with volumes.kept"
     VOLUMES_KMS_KEY = "with volumes.kms_key_id"
+    LAUNCH_TEMPLATES = "with see_launches"  # a variable of the Terraform module
 
 
 @dataclass(frozen=True, slots=True)
@@ -231,15 +231,18 @@ TABLE = (
     ),
     Permission(
         "SeeLaunches",
-        "check that the launch template's image and other parts still exist",
+        "check that a new instance's image, subnets and other parts still exist",
         Resource.EVERYTHING,
-        (
-            "ec2:DescribeImages",
-            "ec2:DescribeKeyPairs",
-            "ec2:DescribeLaunchTemplateVersions",
-            "ec2:DescribeSecurityGroups",
-            "ec2:DescribeSubnets",
-        ),
+        ("ec2:DescribeImages", "ec2:DescribeKeyPairs", "ec2:DescribeSecurityGroups", "ec2:DescribeSubnets"),
+        informational=True,
+        holders=WRITERS,
+    ),
+    Permission(
+        "ReadTemplates",
+        "read which of those parts the launch template names",
+        Resource.EVERYTHING,
+        ("ec2:DescribeLaunchTemplateVersions",),
+        only=Feature.LAUNCH_TEMPLATES,
         informational=True,
         holders=WRITERS,
     ),
@@ -724,8 +727,8 @@ class Scope:
     volumes_key_id: str = ""
     region: str = "*"
     """The cluster's region, or "*". Another region may have a cluster with the same name, tags and parameters."""
-    user_data_region: str = "*"
-    """The region in which launch templates may be read, or "*". It counts only if `region` is "*"."""
+    user_data_region: str = ""
+    """The region in which the role may read launch templates, or "*" for all. Empty means that it may not."""
     bucket_owner: str = ""
     """The account that must own the bucket, or `HOLDERS_ACCOUNT`. Empty means any."""
 
@@ -752,6 +755,7 @@ class Scope:
             Feature.LOAD_BALANCER: bool(self.target_groups),
             Feature.KEPT_VOLUMES: self.volumes is not None,
             Feature.VOLUMES_KMS_KEY: self.volumes is not None and bool(self.volumes_key_id),
+            Feature.LAUNCH_TEMPLATES: bool(self.user_data_region),
         }
         return only is None or needed[only]
 
@@ -768,7 +772,7 @@ class Scope:
 def policy(scope: Scope, holder: Holder = Holder.INSTANCE) -> dict[str, Any]:
     """Return the holder's policy: the statements that these settings need, in the order of `TABLE`."""
     if holder is Holder.OPERATOR:  # `snapshot drill` and `snapshot prune` also work where the agents do neither
-        scope = replace(scope, restore_tests=True, archives=True)
+        scope = replace(scope, restore_tests=True, archives=True, user_data_region=scope.region)
     needs = [permission for permission in permissions_of(holder) if scope.has(permission.only)]
 
     if holder is Holder.INSTANCE:
@@ -914,7 +918,7 @@ def _conditions(need: Permission, scope: Scope) -> Mapping[str, Any]:
     # Confine the call to this cluster, or at least to its region.
     if need.on is Resource.EVERYTHING and scope.region != "*":
         return {"StringEquals": {"aws:RequestedRegion": scope.region}}
-    if "ec2:DescribeLaunchTemplateVersions" in need.calls and scope.user_data_region != "*":
+    if need.only is Feature.LAUNCH_TEMPLATES and scope.user_data_region != "*":
         return {"StringEquals": {"aws:RequestedRegion": scope.user_data_region}}
     if need.on is Resource.METRICS:
         return {"StringEquals": {"cloudwatch:namespace": NAMESPACE}}

@@ -35,9 +35,7 @@ Prints the policy that these settings need, as JSON for
 
 The policy finds the cluster's groups by discovery.tags. If the groups lack
 these tags, name them with --group. With --cluster or --region, every policy but
-the instance's holds only in that region. Of the instance's, only the statement
-SeeLaunches does, which otherwise reads the user data of launch templates in all
-regions."""
+the instance's holds only in that region."""
 
 NEEDS = {
     Holder.VIEWER: (),

@@ -28,7 +28,6 @@ def iam_scope(settings: Settings, groups: tuple[str, ...] = (), partition: str =
         partition=partition,
         volumes=volume_owner(settings) if settings.volumes.kept else None,
         volumes_key_id=settings.volumes.kms_key_id,
-        user_data_region=settings.aws.region or "*",
         bucket_owner=HOLDERS_ACCOUNT if storage.owner == OWN_ACCOUNT else storage.owner,
     )
 

@@ -102,7 +102,8 @@ run "a_prefix_too_long_for_a_tag_only_warns" {
   }
 
   variables {
-    prefix = format("%0234d", 0) # with the bucket and a slash, 257 characters
+    prefix       = format("%0234d", 0) # with the bucket and a slash, 257 characters
+    see_launches = true                # so the group has no tag for its image, which a plan does not know
   }
 
   expect_failures = [check.found_by_name]
@@ -163,7 +164,7 @@ run "a_companys_rules" {
     kms_key_arn                   = "arn:aws:kms:eu-west-1:123456789012:key/11111111-2222-3333-4444-555555555555"
     iam_role_path                 = "/platform/etcd/"
     iam_role_permissions_boundary = "arn:aws:iam::123456789012:policy/boundary"
-    see_launches                  = false
+    see_launches                  = true
     attach_public_policy          = false
     enable_deletion_protection    = true
   }
@@ -179,8 +180,8 @@ run "a_companys_rules" {
   }
 
   assert {
-    condition     = !strcontains(aws_iam_role_policy.agent.policy, "DescribeLaunchTemplateVersions") && strcontains(aws_iam_role_policy.agent.policy, "SeeHazards")
-    error_message = "only SeeLaunches is left out"
+    condition     = one([for each in jsondecode(aws_iam_role_policy.agent.policy).Statement : each.Condition if each.Sid == "ReadTemplates"]).StringEquals["aws:RequestedRegion"] == "eu-west-1"
+    error_message = "with see_launches, the role may read user data, but only in its region"
   }
 
   assert {
@@ -438,6 +439,7 @@ run "found_by_name" {
       "etcd-asg-agent:alarm"   = "on false"
       "etcd-asg-agent:cluster" = "prod false"
       "etcd-asg-agent:bucket"  = "prod-etcd-123456789012/etcd false"
+      "etcd-asg-agent:image"   = "lt-0123456789abcdef0:1=${var.image_id} false"
     }
     error_message = "the group must name its cluster and bucket, and its instances must not inherit that"
   }
@@ -631,8 +633,8 @@ run "role" {
   }
 
   assert {
-    condition     = one([for each in jsondecode(aws_iam_role_policy.agent.policy).Statement : each.Condition if each.Sid == "SeeLaunches"]).StringEquals["aws:RequestedRegion"] == "eu-west-1"
-    error_message = "the role may read user data only in its region"
+    condition     = !strcontains(aws_iam_role_policy.agent.policy, "DescribeLaunchTemplateVersions") && strcontains(aws_iam_role_policy.agent.policy, "DescribeImages")
+    error_message = "by default the role may read no user data, but may check the image"
   }
 
   assert {

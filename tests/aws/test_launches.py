@@ -108,6 +108,52 @@ def test_a_parameters_image_is_unknown_unless_ec2_resolves_it(account):
     assert account.read(LaunchTemplate=by_parameter).templates[0].image_state == AVAILABLE
 
 
+def by_id(account):
+    """Return the group's template as the Terraform module names it, and the tag that the module then sets."""
+    (listed,) = account.ec2.describe_launch_templates(LaunchTemplateNames=[account.tag])["LaunchTemplates"]
+    template = {"LaunchTemplateId": listed["LaunchTemplateId"], "Version": account.template["Version"]}
+    value = f"{listed['LaunchTemplateId']}:{template['Version']}={account.image}"
+    return template, [{"Key": "etcd-asg-agent:image", "Value": value}]
+
+
+def deny_templates(account):
+    account.gateway.spoil("Action=DescribeLaunchTemplateVersions", 403, ec2_error("UnauthorizedOperation"))
+
+
+def test_a_role_that_may_not_read_templates_gives_no_warning(account):
+    deny_templates(account)
+    seen = Prerequisites((account.read(),), discovery_tags=frozenset({("only-in", "the template")}))
+    assert findings(seen) == ()
+    assert seen.unread == {}
+
+
+def test_the_groups_tag_shows_a_deleted_image_without_a_read_of_the_template(account):
+    template, tags = by_id(account)
+    account.ec2.deregister_image(ImageId=account.image)
+    account.gateway.clear()
+    (finding,) = findings(Prerequisites((account.read(LaunchTemplate=template, Tags=tags),)))
+    assert not account.gateway.requests("DescribeLaunchTemplateVersions"), "CloudTrail would show a denial each hour"
+    assert account.image in finding.fact
+    assert finding.bars_successors
+
+
+@pytest.mark.parametrize("version", ["7", "$Latest"])
+def test_a_tag_about_another_version_of_the_template_says_nothing(account, version):
+    template, tags = by_id(account)
+    account.ec2.deregister_image(ImageId=account.image)
+    deny_templates(account)
+    seen = Prerequisites((account.read(LaunchTemplate=template | {"Version": version}, Tags=tags),))
+    assert findings(seen) == ()
+    assert seen.unread == {}
+
+
+def test_an_operator_reads_the_whole_template_in_spite_of_the_tag(gateway):
+    account = Account(Aws(REGION, PATIENT, PATIENT, by_a_person=True), gateway)
+    template, tags = by_id(account)
+    account.ec2.delete_key_pair(KeyName=account.tag)
+    assert account.read(LaunchTemplate=template, Tags=tags).templates[0].missing_key_pairs == (account.tag,)
+
+
 def test_a_denied_read_is_not_a_missing_image(account):
     account.gateway.spoil("Action=DescribeImages", 403, ec2_error("UnauthorizedOperation"))
     assert account.read().templates[0].image_state == NOT_PERMITTED

@@ -25,6 +25,7 @@ BY_TAGS = Scope(
     target_groups=("arn:aws:elasticloadbalancing:eu-west-1:123456789012:targetgroup/prod/0a",),
     volumes=Owner("prod", "acme/etcd"),
     region="eu-west-1",
+    user_data_region="eu-west-1",
     bucket_owner="123456789012",
     **dict.fromkeys(KEYS, "arn:aws:kms:eu-west-1:123456789012:key/0a"),
 )

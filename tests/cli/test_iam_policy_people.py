@@ -175,6 +175,7 @@ def test_an_operator_enlarges_and_snapshots_only_the_clusters_volumes(scope, tag
 @pytest.mark.tier("push")
 @pytest.mark.parametrize("scope", [SCOPE, replace(SCOPE, tags=(), groups=("prod",))])
 def test_joining_an_operators_statements_changes_no_right(scope):
+    scope = replace(scope, user_data_region="*")  # an operator always has ReadTemplates
     apart = [statement(each, scope) for each in permissions_of(Holder.OPERATOR) if scope.has(each.only)]
     assert iam_reference.grants(policy(scope, Holder.OPERATOR)["Statement"]) == iam_reference.grants(apart)
 
@@ -212,12 +213,16 @@ def test_the_default_is_the_instance(printed):
 
 
 @pytest.mark.parametrize(("region", "partition"), [("eu-west-1", "aws"), ("cn-north-1", "aws-cn")])
-def test_a_region_gives_the_partition_and_confines_only_the_roles_reads_of_user_data(printed, region, partition):
+def test_a_region_gives_the_role_only_its_partition(printed, region, partition):
     expected = json.loads(printed("--partition", partition)[1])
-    (reads_user_data,) = (each for each in expected["Statement"] if each["Sid"] == "SeeLaunches")
-    reads_user_data["Condition"] = {"StringEquals": {"aws:RequestedRegion": region}}
     assert json.loads(printed("--region", region)[1]) == expected
     assert f"arn:{partition}:s3:::" in str(expected)
+
+
+@pytest.mark.parametrize("holder", Holder)
+def test_only_an_operator_may_read_user_data(printed, holder):
+    _, document, _ = printed("--for", holder, "--group", "prod", "--set", "tls.mode=ca")
+    assert ("ec2:DescribeLaunchTemplateVersions" in document) == (holder is Holder.OPERATOR)
 
 
 def test_no_policy_lets_an_operator_end_every_instance_of_the_account(printed):

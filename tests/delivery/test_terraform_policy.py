@@ -67,6 +67,11 @@ def settings_with(folder: Path, *conditions: str, **given: str) -> Settings:
     return replace(settings, aws=AwsOptions(region=GIVEN["region"]))
 
 
+def role_with_see_launches(settings: Settings) -> dict:
+    """Return what `iam-policy` prints, and the statement that the module keeps only with `see_launches`."""
+    return policy(replace(iam_scope(settings), user_data_region=GIVEN["region"]))
+
+
 def test_the_template_matches_the_permission_table() -> None:
     assert REPLACE.read_text() == rendered_for_replacements(), "python -m tests.render_policy writes it anew"
     assert TEMPLATE.read_text() == rendered(), "python -m tests.render_policy writes it anew"
@@ -74,7 +79,7 @@ def test_the_template_matches_the_permission_table() -> None:
 
 def test_the_roles_policy_equals_iam_policy(tmp_path: Path) -> None:
     settings = settings_with(tmp_path)
-    assert json.loads(filled(TEMPLATE.read_text())) == policy(iam_scope(settings))
+    assert json.loads(filled(TEMPLATE.read_text())) == role_with_see_launches(settings)
     assert dict(settings.discovery.tags) == {"etcd-cluster": "prod"}
 
 
@@ -90,20 +95,20 @@ def test_with_an_authority_both_policies_equal_iam_policy(tmp_path: Path) -> Non
     settings = settings_with(tmp_path, 'tls != "off"', "authority")
     assert settings.tls.mode == "ca"
     both = [json.loads(filled(each.read_text()))["Statement"] for each in (TEMPLATE, AUTHORITY)]
-    assert sorted([*both[0], *both[1]], key=str) == sorted(policy(iam_scope(settings))["Statement"], key=str)
+    assert sorted([*both[0], *both[1]], key=str) == sorted(role_with_see_launches(settings)["Statement"], key=str)
 
 
 def test_the_authority_as_the_other_mode_needs_the_same_policies(tmp_path: Path) -> None:
     conditions = ('tls != "off"', 'tls_also != ""', "authority", "files")
     settings = settings_with(tmp_path, *conditions, tls="files", tls_also="ca")
     both = [json.loads(filled(each.read_text()))["Statement"] for each in (TEMPLATE, AUTHORITY)]
-    assert sorted([*both[0], *both[1]], key=str) == sorted(policy(iam_scope(settings))["Statement"], key=str)
+    assert sorted([*both[0], *both[1]], key=str) == sorted(role_with_see_launches(settings)["Statement"], key=str)
 
 
 def test_own_certificates_need_no_further_policy(tmp_path: Path) -> None:
     settings = settings_with(tmp_path, 'tls != "off"', "files", tls="files")
     assert settings.tls.mode == "files"
-    assert json.loads(filled(TEMPLATE.read_text())) == policy(iam_scope(settings))
+    assert json.loads(filled(TEMPLATE.read_text())) == role_with_see_launches(settings)
 
 
 def test_with_kept_volumes_both_policies_equal_iam_policy(tmp_path: Path) -> None:
@@ -111,7 +116,7 @@ def test_with_kept_volumes_both_policies_equal_iam_policy(tmp_path: Path) -> Non
     settings = settings_with(tmp_path, "kept")
     assert settings.volumes.kept
     both = [each for file in (TEMPLATE, VOLUMES) for each in json.loads(filled(file.read_text()))["Statement"]]
-    assert sorted(both, key=str) == sorted(policy(iam_scope(settings))["Statement"], key=str)
+    assert sorted(both, key=str) == sorted(role_with_see_launches(settings)["Statement"], key=str)
 
 
 @pytest.mark.parametrize("holder", PEOPLE)

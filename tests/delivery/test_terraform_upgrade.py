@@ -106,13 +106,16 @@ def test_the_last_release_keeps_its_instances_and_its_copy(tmp_path: Path) -> No
         planned = {each["address"]: each["change"]["actions"] for each in new.plan()}
         with pytest.raises(TerraformFailed, match="iam_role_path cannot be changed"):
             new.plan("-var=iam_role_path=/platform/")
+        before = lab.last_call()
         applied = new("apply", "-input=false", "-no-color", "-auto-approve")
+        calls = calls_since(lab, before)
 
     assert ", 0 destroyed" in applied
     assert [address for address, actions in planned.items() if "delete" in actions] == []
     assert planned["module.etcd.aws_launch_template.this"] == ["no-op"], "a refresh would replace every volume"
     assert planned["module.etcd.aws_iam_role.this"] == planned["module.copy.aws_iam_role.this"] == ["no-op"]
-    assert planned['module.etcd.aws_autoscaling_group.this["prod"]'] == ["no-op"]
+    assert planned['module.etcd.aws_autoscaling_group.this["prod"]'] == ["update"], "it gets the tag of its image"
+    assert ("autoscaling", "StartInstanceRefresh") not in calls
     assert planned["module.copy.aws_s3_bucket.this"] == planned["module.copy.aws_kms_key.this"] == ["no-op"]
 
 

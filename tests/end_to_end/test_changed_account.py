@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from agent.aws.launches import IMAGE_TAG
 from agent.lab.aws.foundation import IMAGE
 from tests.kit.lab.evidence import events
 from tests.kit.lab.harness import fetch, restart_agents, summary_of, wait_until
@@ -170,18 +171,29 @@ def test_an_older_role_raises_no_warning(production: Production) -> None:
     statements = role.statements()
     denied_before = sample(lab, "aws_requests_total", result="denied")
     role.without("SeeLaunches")
-    assert unknown_of(production, "the launch template").startswith("Healthy: ")
+    assert unknown_of(production, "the subnets").startswith("Healthy: ")
     assert doctors_levels(production)["healing-unknown"] == "unknown"
-    assert sample(lab, "aws_requests_total", result="could-not-look", operation="DescribeLaunchTemplateVersions")
+    assert sample(lab, "aws_requests_total", result="could-not-look", operation="DescribeSubnets")
     assert sample(lab, "aws_requests_total", result="denied") == denied_before
     assert [line for instance in lab.instances() for line in events(instance) if "SeeLaunches" in str(line)] == []
     role.put(statements)
+
+
+def launch_as_the_module_does(production: Production, image: str) -> None:
+    """Give the group the template's latest version by its number, and the tag that names this version's image."""
+    groups = production.lab.aws("autoscaling")
+    (template,) = production.lab.aws("ec2").describe_launch_templates(LaunchTemplateNames=[CLUSTER])["LaunchTemplates"]
+    template_id, version = template["LaunchTemplateId"], str(template["LatestVersionNumber"])
+    groups.update_auto_scaling_group(**GROUP, LaunchTemplate={"LaunchTemplateId": template_id, "Version": version})
+    tag = {"ResourceId": CLUSTER, "ResourceType": "auto-scaling-group", "PropagateAtLaunch": False}
+    groups.create_or_update_tags(Tags=[{**tag, "Key": IMAGE_TAG, "Value": f"{template_id}:{version}={image}"}])
 
 
 def test_a_deregistered_image(production: Production) -> None:
     lab = production.lab
     ec2 = lab.aws("ec2")
     survivor, lost, _ = lab.instances()
+    launch_as_the_module_does(production, IMAGE)
     ec2.deregister_image(ImageId=IMAGE)
     warning_of(production, f"image {IMAGE}")
     assert doctors_levels(production)["launch-template"] == "failure"
@@ -200,6 +212,7 @@ def test_a_deregistered_image(production: Production) -> None:
     (version,) = latest["LaunchTemplateVersions"]
     data = version["LaunchTemplateData"] | {"ImageId": ec2.register_image(Name="next")["ImageId"]}
     ec2.create_launch_template_version(LaunchTemplateName=CLUSTER, LaunchTemplateData=data)
+    launch_as_the_module_does(production, data["ImageId"])
     production.wait_healthy()
 
 

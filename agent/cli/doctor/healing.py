@@ -42,7 +42,17 @@ def check(prerequisites: Prerequisites, status: Mapping[str, Any]) -> Iterator[F
         yield unknown("healing-unknown", fact, "a replacement may fail without a warning", fix)
 
     if not obstacles and not prerequisites.unread:
-        yield ok("healing", f"no read shows an obstacle to a new instance; none can show {UNSEEN}")
+        found = f"no read shows an obstacle to a new instance; none can show {UNSEEN}"
+        yield ok("healing", found + _about_unread_templates(prerequisites))
+
+
+def _about_unread_templates(prerequisites: Prerequisites) -> str:
+    """Return a sentence on what was not checked of the launch templates, or "" if they were read."""
+    templates = prerequisites.unread_templates
+    if not templates:
+        return ""
+    checked = "only the image was" if all(template.image for template in templates) else "nothing was"
+    return f". Of the launch template, {checked} checked: run doctor with an operator's credentials for all of it"
 
 
 def as_finding(obstacle: HealingFinding) -> Finding:

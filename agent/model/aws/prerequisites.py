@@ -30,6 +30,8 @@ class Template:
 
     name: str  # with its version
     exists: bool = True
+    # False: the credentials may not read launch templates, as is the role's default. At most the image is then known.
+    is_read: bool = True
     image: str = ""
     image_state: str | Unknown = AVAILABLE
     missing_security_groups: tuple[str, ...] | Unknown = ()
@@ -138,6 +140,12 @@ class Prerequisites:
     @property
     def known_groups(self) -> tuple[GroupLaunch, ...]:
         return known_or(self.groups, ())
+
+    @property
+    def unread_templates(self) -> tuple[Template, ...]:
+        """The templates that may not be read. That is no fault of the setup, so `unread` leaves them out."""
+        templates = (template for group in self.known_groups for template in known_or(group.templates, ()))
+        return tuple(template for template in templates if not template.is_read)
 
     def after(self, earlier: Mapping[str, Attachments]) -> Prerequisites:
         """Return these facts with `lost` set in each group. `earlier` is the `attachments` of the previous read."""

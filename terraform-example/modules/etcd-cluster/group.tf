@@ -247,6 +247,17 @@ resource "aws_autoscaling_group" "this" {
     propagate_at_launch = false
   }
 
+  # It names the image to agents that may not read the launch template, so that they can warn if it is deleted.
+  # A parameter's image can change without an apply, so it has no such tag.
+  dynamic "tag" {
+    for_each = var.see_launches || local.image_is_a_parameter ? [] : [var.image_id]
+    content {
+      key                 = "etcd-asg-agent:image"
+      value               = "${aws_launch_template.this.id}:${aws_launch_template.this.latest_version}=${tag.value}"
+      propagate_at_launch = false
+    }
+  }
+
   # This hold lapses once the cluster is adopted. On an instance, the same tag would hold that instance for good.
   dynamic "tag" {
     for_each = var.adopt ? ["adopt"] : []

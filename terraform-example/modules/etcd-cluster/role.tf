@@ -1,5 +1,5 @@
 # The instances' role. Its policy is what `etcd-asg-agent iam-policy` prints for config.toml: the template is rendered
-# from the same table in the agent, and a test keeps the two equal.
+# from the same table in the agent, and a test keeps the two equal. Only see_launches adds a statement.
 
 data "aws_iam_policy_document" "trust" {
   statement {
@@ -48,7 +48,7 @@ resource "aws_iam_role_policy" "agent" {
 
   policy = jsonencode({
     Version   = local.agent_policy.Version
-    Statement = [for each in local.agent_policy.Statement : each if var.see_launches || each.Sid != "SeeLaunches"]
+    Statement = [for each in local.agent_policy.Statement : each if var.see_launches || each.Sid != "ReadTemplates"]
   })
 
   depends_on = [terraform_data.first_key] # the role keeps its key if a change is refused only during the apply

@@ -317,9 +317,9 @@ variable "iam_role_path" {
 }
 
 variable "see_launches" {
-  description = "Give the instance role the statement SeeLaunches, which reads every launch template in the region, with its user data. Without it, the agents cannot warn that a replacement would fail to launch."
+  description = "Let the instance role read every launch template in the region, with its user data (the statement ReadTemplates). The agents then also warn of a deleted template, security group or key pair, and not only of a deleted image."
   type        = bool
-  default     = true
+  default     = false
 }
 
 variable "attach_public_policy" {

@@ -114,3 +114,10 @@ def test_a_shared_template_is_named_once_and_before_a_milder_finding():
     (broken,) = WITHOUT_IMAGE.known_groups
     groups = (replace(GROUP, suspended=frozenset({"Launch"})), replace(broken, name="b"), replace(broken, name="c"))
     assert [each.need for each in findings(Prerequisites(groups))] == [Need.TEMPLATE, Need.PROCESSES]
+
+
+def test_a_template_that_was_not_read_may_set_any_tag():
+    unread = Template("prod", is_read=False)
+    seen = replace(with_group(templates=(unread,)), discovery_tags=frozenset({("team", "db")}))
+    assert findings(seen) == ()
+    assert seen.unread_templates == (unread,)
