@@ -9,6 +9,7 @@ import pytest
 from agent.model.etcd.cluster import Alarm, AlarmKind
 from agent.summary.values import Health
 from agent.summary.wording import impact
+from tests.simulation.scenes.archive_scenarios import the_shipper
 from tests.simulation.scenes.scenarios import a_follower, backed_up, recovers, replace_the_lost, the_leader
 from tests.simulation.simulator import rollbacks
 from tests.simulation.simulator.machines import Broken
@@ -201,6 +202,7 @@ def test_a_damaged_snapshot_is_excused_until_it_is_marked(watched):
     sim, claims = watched(archive_interval=1)
     (name,) = sim.snapshot_names()
     sim.objects[name.data_key] = ("rotten", sim.now)
+    del sim.archive.of(1)[1]  # it has expired, so the generation's start cannot stand in for the snapshot
     summary = claims.look(the_leader(sim))
     assert "a snapshot is damaged, and no restore test has read it" in allowed(claims)
     sim.objects[name.bad_key] = ("rotten", sim.now)
@@ -215,7 +217,9 @@ def test_a_damaged_snapshot_is_excused_until_it_is_marked(watched):
 def test_without_a_quorum_the_figure_is_the_age_of_the_last_write_in_the_bucket(watched, interval, lost):
     sim, claims = watched(archive_interval=interval)
     sim.run(100)
-    for name in sim.live()[:lost]:
+    # An agent that took the shipping over would write a further chunk, seconds after the last write.
+    shipper = the_shipper(sim) if interval else None
+    for name in sorted(sim.live(), key=lambda name: name == shipper)[:lost]:
         sim.stop(name)
     replace_the_lost(sim, within=0)
     sim.run(20)
