@@ -329,6 +329,7 @@ def _backups(
         log_archive=at_risk.archive,
         protected=at_risk.is_protected,
         saved_until=at_risk.saved_until,
+        saved_by_archive_alone=at_risk.is_saved_by_archive_alone,
         vanished=evidence.vanished,
         vanished_unknown=evidence.vanished_unknown,
         copy=copy_in(evidence, at_risk.seconds),

@@ -23,7 +23,7 @@ from agent.model.etcd.cluster import MemberStatus
 from agent.summary.evidence import Evidence
 from agent.summary.problems.replaced_members import is_replaced
 from agent.summary.values import LogArchive, Snapshots
-from agent.summary.views import AgentView, Shipper
+from agent.summary.views import AgentView, Restorable, Shipper
 
 PRECEDENCE = (State.SHIPPING, State.DENIED, State.UNSUPPORTED, State.FAILING, State.STANDBY, State.WAITING, State.OFF)
 """The archive's state is the first of these that an informed agent has.
@@ -52,6 +52,7 @@ class Loss:
     archive: LogArchive | None  # None: no voter's agent reports on it
     is_protected: bool | None = None  # whether new writes are backed up (`Backups.protected`); None: unknown
     saved_until: datetime | None = None  # the start of those seconds; set only without a quorum
+    is_saved_by_archive_alone: bool = False  # the generation has no snapshot, and `saved_until` is the log archive's
 
 
 _Informed = Sequence[tuple[AgentView, Shipper]]
@@ -91,7 +92,10 @@ def loss(
     # 3. Without a quorum, only the bucket shows until when the writes are saved.
     if not statuses:
         age = _without_quorum(evidence, snapshots)
-        return Loss(_seconds(age), archive, saved_until=None if age is None else evidence.now - age)
+        if age is None:
+            return Loss(None, archive)
+        is_alone = snapshots.newest is None and _recent_restorable(evidence, snapshots) is not None
+        return Loss(_seconds(age), archive, saved_until=evidence.now - age, is_saved_by_archive_alone=is_alone)
 
     # 4. The log archive adds nothing: there is nothing to replay it on, no agent reports on it, or it is unused.
     # Without a snapshot, `since_snapshot` counts from the generation's start.
@@ -209,13 +213,10 @@ def _without_quorum(evidence: Evidence, snapshots: Snapshots) -> timedelta | Non
     It is never 0, because a silent member may have later writes.
     """
     # Without a recent read of what a recovery would restore, only the newest snapshot's time is known.
-    restorable = evidence.facts.restorable
-    if (
-        restorable is None
-        or restorable.generation != snapshots.generation
-        or evidence.now - restorable.read_at > RESTORABLE_FOR
-    ):
-        return None if _may_be_a_rescue(evidence, snapshots) else _age_of_snapshot(evidence, snapshots)
+    restorable = _recent_restorable(evidence, snapshots)
+    if restorable is None:
+        is_unknown = _may_be_a_rescue(evidence, snapshots) or _may_be_in_archive_alone(evidence, snapshots)
+        return None if is_unknown else _age_of_snapshot(evidence, snapshots)
 
     # No agent reaches a quorum, so the shippers of all views count here.
     shippers = [view.shipper for view in _on_own_clock(evidence) if view.shipper.generation == restorable.generation]
@@ -231,6 +232,22 @@ def _without_quorum(evidence: Evidence, snapshots: Snapshots) -> timedelta | Non
         saved_until = max(saved_until or shipped_until, shipped_until)
 
     return None if saved_until is None else _at_least_a_second(evidence.now - saved_until)
+
+
+def _recent_restorable(evidence: Evidence, snapshots: Snapshots) -> Restorable | None:
+    """Return how far a recovery of this generation would reach, or None if no recent read says so."""
+    restorable = evidence.facts.restorable
+    if restorable is None or restorable.generation != snapshots.generation:
+        return None
+    return restorable if evidence.now - restorable.read_at <= RESTORABLE_FOR else None
+
+
+def _may_be_in_archive_alone(evidence: Evidence, snapshots: Snapshots) -> bool:
+    """Return whether the generation has no snapshot, but an agent knows chunks that continue its start."""
+    shippers = (view.shipper for view in evidence.views if view.shipper is not None)
+    return snapshots.newest is None and any(
+        shipper.generation == snapshots.generation and shipper.continues_snapshot for shipper in shippers
+    )
 
 
 def _may_be_a_rescue(evidence: Evidence, snapshots: Snapshots) -> bool:

@@ -366,7 +366,8 @@ def _backups(summary: values.Summary) -> Iterator[tuple[str, Text]]:
         text = f"none of this generation{kept}{_age(snapshots.read_at, summary.at)}"
         todo = "Wait before you store data that you cannot lose: the first backup is under way."
         # The log archive may have the writes without a snapshot.
-        yield "snapshots", Text(text) if summary.backups.protected else Text(text, Tone.WARNING, todo=todo)
+        has_backup = summary.backups.protected or summary.backups.saved_by_archive_alone
+        yield "snapshots", Text(text) if has_backup else Text(text, Tone.WARNING, todo=todo)
     else:
         newest = (
             f"newest {duration(summary.at - snapshots.newest.stored_at)} ago, {size(snapshots.newest.stored_bytes)}"
@@ -508,7 +509,8 @@ def _unsaved_writes(summary: values.Summary, seconds: int) -> str:
         return f"the writes of the last {duration(timedelta(seconds=seconds))}" if seconds else "nothing"
 
     # Without a quorum nothing is written, so a growing number of seconds would overstate the loss.
-    if summary.backups.snapshots is not None and summary.backups.snapshots.newest is None:
+    backups = summary.backups
+    if backups.snapshots is not None and backups.snapshots.newest is None and not backups.saved_by_archive_alone:
         return "all writes of this generation"
     return f"writes until {timestamp(summary.saved_until, summary.at)} are backed up; any later ones"
 

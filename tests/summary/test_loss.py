@@ -421,3 +421,14 @@ def test_before_the_first_snapshot_the_archive_counts_only_if_every_agent_would_
 
     ships(C, Shipping(State.WAITING))
     assert scene.summary().backups.protected is False
+
+
+def test_without_a_quorum_or_a_snapshot_an_archive_that_was_not_read_yet_is_not_called_lost(scene: Scene) -> None:
+    series = replace(SERIES, first_index=1, cluster_id=ex.record(A, B, C).initial_cluster_id)
+    shipping = Shipping(State.SHIPPING, header(1000, series=series))
+    for name in (A, B, C):
+        example = ex.a_healthy_three(name).remembering(manifest=None, listed=())
+        scene.plays(example.seeing(snapshots=(), manifest=None, shipping=shipping), IDLE)
+    scene.loses(A)
+    scene.loses(C)
+    assert line(scene, "at risk") == "unknown"
