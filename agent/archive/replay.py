@@ -22,7 +22,7 @@ Throughout, `base` is the snapshot that a replay starts from, and `wanted` is th
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
 from datetime import datetime
@@ -47,7 +47,7 @@ from agent.model.bucket.log_archive import CLEARLY_AFTER, ArchiveEnd, AtRevision
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest, Replayed, SnapshotName
 from agent.model.etcd.members import LogEnd
 from agent.model.etcd.versions import skips_reads
-from agent.model.faults import NEEDS_REPAIR, Refused, Unusable
+from agent.model.faults import NEEDS_REPAIR, CallError, Refused, Unavailable, Unusable
 from agent.model.host.disk import DAMAGE
 from agent.model.ids import GenerationNumber
 from agent.model.known import UnknownReason
@@ -114,8 +114,8 @@ class Replayer(Generic[D]):
     listed: Sequence[ListedSnapshot]  # the snapshots to choose from, valid or not
     manifest: Callable[[SnapshotName], Manifest | None]  # reads a snapshot's manifest; None: it has none
     load: Callable[[Manifest], D]  # downloads and verifies a snapshot, and refuses one that needs a newer etcd
-    # Reads these generations' records, which give their starts. `load` must then be able to make a start, too.
-    records: Callable[[Collection[GenerationNumber]], Iterable[GenerationRecord]] = lambda _: ()
+    # Reads a generation's record, which gives its start; None: it has none. `load` must be able to make a start, too.
+    record: Callable[[GenerationNumber], GenerationRecord | None] = lambda _: None
 
     # ---- to the archive's end ----------------------------------------------------------------------------------------
 
@@ -161,7 +161,8 @@ class Replayer(Generic[D]):
         problems: list[str] = []
         best = LogEnd(0, 0)  # the furthest end of a snapshot that no series continues; a result must get beyond it
         end_after = reach_finder(self.store, last)  # gives the last chunk of the series that continues a snapshot
-        for snapshot, base in self._snapshots(last.generation):
+        has_snapshot = any(newest_first(self.listed, last.generation))
+        for snapshot, base in self._snapshots(last.generation, needs_start=not has_snapshot):
             # 1. If the manifest can be read, find the end of the series that continues this snapshot.
             wanted = None
             if base is not None:
@@ -342,7 +343,11 @@ class Replayer(Generic[D]):
         )
 
     def _snapshots(
-        self, generation: GenerationNumber, fits: Callable[[SnapshotName], bool] = lambda _: True
+        self,
+        generation: GenerationNumber,
+        fits: Callable[[SnapshotName], bool] = lambda _: True,
+        *,
+        needs_start: bool = False,
     ) -> Iterator[tuple[ListedSnapshot, Manifest | None]]:
         """Yield the generation's valid snapshots whose names fit, newest first, each with its manifest. Then its start.
 
@@ -354,20 +359,48 @@ class Replayer(Generic[D]):
             yield from ((listed, base) for base in manifests)
 
         # The start comes with its source's entry in the listing, which says whether S3 has archived that.
-        for start in self.starts([generation]):
+        start = self.start(generation, is_needed=needs_start)
+        if start is not None and fits(start.name):
             assert start.start is not None
             sources = (snapshot for snapshot in self.listed if snapshot.name == start.start.source)
-            if fits(start.name):
-                yield next(sources, ListedSnapshot(start.name, 0, 0, committed=True)), start
+            yield next(sources, ListedSnapshot(start.name, 0, 0, committed=True)), start
 
-    def starts(self, generations: Collection[GenerationNumber]) -> Iterator[Manifest]:
-        """Yield the starts of these generations, as far as they can be made and their archives still reach back."""
-        for record in self.records(generations):
-            start = start_of(record, self.listed)
-            # Each header of a series names its first entry, even after that has expired. Without this test, a recovery
-            # would download the source in vain, or wait for S3 to restore it.
-            if start is not None and self.store.header(record.generation, 1) is not None:
-                yield start
+    def start(self, generation: GenerationNumber, *, is_needed: bool = False) -> Manifest | None:
+        """Return the generation's start, or None if it cannot be made, or the archive no longer reaches back to it.
+
+        A failed read of the record is raised, because the start may be good. A missing or invalid record gives None,
+        like such a manifest. With `is_needed` it is raised too: the caller has seen a record with a start, and would
+        give up all writes of the generation for an object that an operator can put back.
+        """
+        try:
+            record = self._valid_record(generation)
+            if record is None and is_needed:
+                raise Refused(
+                    f"the replay needs the record of generation {generation}, which is missing or invalid: "
+                    "restore its last good version in the bucket's generations/",
+                    UnknownReason.OURS,
+                )
+        except CallError:
+            if self._has_first_chunk(generation):
+                raise
+            return None  # whatever the record says, no replay can begin at the start
+
+        start = None if record is None else start_of(record, self.listed)
+        # Each header of a series names its first entry, even after that has expired. Without this test, a recovery
+        # would download the source in vain, or wait for S3 to restore it.
+        return start if start is not None and self._has_first_chunk(generation) else None
+
+    def _valid_record(self, generation: GenerationNumber) -> GenerationRecord | None:
+        """Return the generation's record, or None if it is missing or invalid. Any other failure is raised."""
+        try:
+            return self.record(generation)
+        except Unavailable as trouble:
+            if trouble.unknown.why is not UnknownReason.MALFORMED:
+                raise
+            return None
+
+    def _has_first_chunk(self, generation: GenerationNumber) -> bool:
+        return self.store.header(generation, 1) is not None
 
     def _replay_on(
         self, base: Manifest, wanted: ChunkHeader, point: Point | None, problems: list[str], *, is_repeat: bool = False
@@ -403,7 +436,7 @@ class Replayer(Generic[D]):
             return replay
 
         # The snapshot and the archive belong to different histories.
-        problems.append(f"{base.name} and the archive have different entries at index {start.index}")
+        problems.append(f"{base.in_words} and the archive have different entries at index {start.index}")
         database.discard()
         if wanted.at < base.name.taken_at:
             # The snapshot is later, so a rollback undid the archive. An older snapshot must not revive its writes.

@@ -11,7 +11,7 @@ undone, or else *in place*, which saves the space for that copy.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -50,7 +50,7 @@ class ArchiveTasks:
     chunks: ChunkStore
     manifest: Callable[[SnapshotName], Manifest | None]  # reads a snapshot's manifest; None: it has none
     records: Callable[[], Sequence[GenerationRecord | Unknown]]  # for commands, which find the generation of a time
-    records_of: Callable[[Collection[GenerationNumber]], Sequence[GenerationRecord]]  # reads only these records
+    record: Callable[[GenerationNumber], GenerationRecord | None]  # reads one record, or raises; None: there is none
     etcd: ReplayEtcd  # how to run the temporary etcd
     scratch: Path  # the working folders are made below it
 
@@ -89,7 +89,7 @@ class ArchiveTasks:
                 source = ScratchDatabase.open(self.etcd, path, base.etcd_version)
                 return source.as_restored(base.start.bump_revision, base.raft_index, base.members)
 
-            yield Replayer(self.chunks, listed, self.manifest, load, self.records_of)
+            yield Replayer(self.chunks, listed, self.manifest, load, self.record)
 
     def _source(self, name: SnapshotName, sha256: str) -> Manifest:
         """Return the manifest of a generation's source. Raise Unusable unless it has the digest from the record."""

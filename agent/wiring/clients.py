@@ -298,7 +298,7 @@ class Wiring:
             chunks,
             bucket.manifest,
             bucket.generations,
-            bucket.records,
+            bucket.record,
             local_etcd.replay_etcd(self.settings),
         )
         return ArchiveTasks(self.policy, self.me.instance, self.clock, *parts, scratch)

@@ -79,7 +79,7 @@ class TaskRig:
             self.chunks,
             self.bucket.manifest,
             self.bucket.generations,
-            self.bucket.records,
+            self.bucket.record,
             ReplayEtcd(str(where.binary)),
             self.root.scratch,
         )

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 import pytest
+from botocore.exceptions import ClientError
 
 from agent.archive.expiry import expired_chunks
+from agent.archive.replay import Replay
+from agent.archive.search import archive_end
+from agent.bucket.client import record_key
 from agent.model.bucket.catalogue import source_snapshot_of
 from agent.model.decision.reasons import Reason
+from agent.model.faults import CallError, Refused, Unusable
 from agent.summary import wording
 from tests.simulation.scenes.archive_scenarios import (
     all_are_lost,
@@ -30,11 +35,14 @@ from tests.simulation.scenes.scenarios import (
     set_faults,
     snapshots,
 )
-from tests.simulation.simulator.fakes.fake_archive import SimChunks
-from tests.simulation.simulator.fakes.fake_bucket import manifest_of
+from tests.simulation.simulator.fakes.fake_archive import SimChunks, replayer
+from tests.simulation.simulator.fakes.fake_bucket import _Session, bucket_on, manifest_of
+from tests.simulation.simulator.fakes.fake_s3 import Answer, SimS3, key_of, s3_error
 from tests.simulation.simulator.logs import acknowledged
 from tests.simulation.simulator.operators.commands import run_command
 from tests.simulation.simulator.sim import Sim
+
+DENIED = s3_error("AccessDenied", 403)
 
 
 def is_protected_by_its_first_snapshot(sim: Sim, generation: int) -> None:
@@ -156,6 +164,65 @@ def test_a_recovery_waits_for_a_source_that_s3_has_archived(begin: Begin) -> Non
     assert written <= sim.kept()
 
 
+@dataclass
+class Unreadable:
+    """The bucket's objects, of which one cannot be read. It is still listed."""
+
+    s3: SimS3
+    key: str
+    error: ClientError | None
+
+    def answer(self, operation: str, asked: Answer) -> Answer:
+        if operation == "GetObject" and key_of(asked) == self.key and self.error is not None:
+            raise self.error
+        return self.s3.answer(operation, asked)
+
+
+def replay_to_end(sim: Sim, record_fails_with: ClientError | None = None) -> Replay | None:
+    generation = sim.newest().generation
+    bucket = bucket_on(_Session(Unreadable(SimS3(sim), record_key(generation), record_fails_with)))
+    store = SimChunks(sim)
+    return replayer(sim, store, bucket, sim.machines[sim.live()[0]].etcd).to_end(archive_end(store, generation).header)
+
+
+@pytest.mark.parametrize("trouble", ["denied", "404", "missing", "invalid"])
+def test_a_record_that_cannot_be_read_is_no_proof_against_the_archive(begin: Begin, trouble: str) -> None:
+    sim = new_generation(begin, 0, 1, 1)
+    assert replay_to_end(sim).base.start is not None
+
+    if trouble == "missing":
+        del sim.objects[record_key(1)]
+    if trouble == "invalid":
+        sim.store(record_key(1), "{rotten")
+    with pytest.raises(CallError) as raised:
+        replay_to_end(sim, {"denied": DENIED, "404": s3_error("NoSuchKey", 404)}.get(trouble))
+    assert not isinstance(raised.value, Unusable)
+
+
+def test_a_replay_needs_the_record_only_if_the_start_may_help(begin: Begin) -> None:
+    sim = new_generation(begin, 0, 1, 1)
+    set_faults(sim, tasks_fail=0.0)
+    sim.run_until(lambda: bool(snapshots(sim)), within=400)
+    sim.run(10)
+    assert replay_to_end(sim, DENIED).base.start is None
+
+    for name in snapshots(sim):
+        rot(sim, manifest_of(sim.objects[name.manifest_key][0]))
+    with pytest.raises(Refused) as raised:
+        replay_to_end(sim, DENIED)
+    assert not isinstance(raised.value, Unusable)
+
+    # A bucket copy may have the snapshots without their record.
+    record = sim.objects.pop(record_key(1))
+    with pytest.raises(Unusable):
+        replay_to_end(sim)
+
+    sim.objects[record_key(1)] = record
+    sim.archive.harm(1, 1, "missing")
+    with pytest.raises(Unusable):
+        replay_to_end(sim, DENIED)
+
+
 def test_without_its_first_chunk_a_restored_generation_falls_back_to_its_source_and_says_so(begin: Begin) -> None:
     sim = new_generation(begin, 0, 2)
     source = sim.newest().seed
@@ -196,14 +263,23 @@ def test_status_counts_the_archive_as_a_backup(begin: Begin, generation: int) ->
     assert backups.snapshots.newest is None
     assert backups.protected
     assert "first backup" not in str(list(wording.facts(sim.leader_agent().summary())))
-    assert backups.unsaved_seconds <= 3
+
+    # The figure is higher while this agent's view of the shipper is a round old, so look for a whole round.
+    figures = []
+    for _ in range(6):
+        figures.append(sim.leader_agent().summary().backups.unsaved_seconds)
+        sim.run(0.5)
+    assert min(figures) == 1
 
     # Without a quorum, the figure comes from what a recovery would restore.
     sim.hold()
     lost_at = sim.now
     new = all_are_lost(sim)
     sim.run(90)
-    assert abs((sim.agents[new[0]].summary().saved_until - lost_at).total_seconds()) <= 3
+    summary = sim.agents[new[0]].summary()
+    assert abs((summary.saved_until - lost_at).total_seconds()) <= 3
+    assert dict(wording.facts(summary))["at risk"].text.startswith(f"writes until {summary.saved_until:%T} UTC are")
+    assert "first backup" not in str(list(wording.facts(summary)))
 
 
 @pytest.mark.parametrize("generation", [1, 2])

@@ -116,7 +116,8 @@ def _earliest_after(point: Point, replayer: Replayer[ScratchDatabase]) -> Iterat
     """Yield a hint with the next point that can be replayed, if this one is before the log archive or in a gap."""
     with suppress(CallError):  # the hint must not replace the refusal that it is for
         names = [snapshot.name for snapshot in replayer.listed if snapshot.sound and not snapshot.archived]
-        bases = [*valid_manifests(replayer.manifest, names), *replayer.starts(replayer.store.generations())]
+        starts = filter(None, map(replayer.start, replayer.store.generations()))
+        bases = [*valid_manifests(replayer.manifest, names), *starts]
         reachable = periods(replayer.store, bases)
         # Take the first period that does not end before the point. It gives a hint only if it begins after the point.
         if isinstance(point, AtTime):

@@ -321,4 +321,4 @@ def replayer(
         index = 1 if base.rescued or base.replayed else content.index
         return SimDatabase(sim.archive, content, index, content.revision, before_stage=before_stage)
 
-    return Replayer(store, bucket.snapshots(), bucket.manifest, load, bucket.records)
+    return Replayer(store, bucket.snapshots(), bucket.manifest, load, bucket.record)

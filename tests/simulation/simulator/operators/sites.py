@@ -258,7 +258,7 @@ class _ArchiveTasks:
     @contextmanager
     def replayer(self, on_bytes: object) -> Iterator[Replayer]:
         bucket = self._clients.bucket
-        yield Replayer(self._clients.chunks, bucket.snapshots(), bucket.manifest, self._load, bucket.records)
+        yield Replayer(self._clients.chunks, bucket.snapshots(), bucket.manifest, self._load, bucket.record)
 
     def _load(self, base: Manifest) -> _Replayed:
         if (stored := stored_for(base, self._clients.bucket)) is not None:
