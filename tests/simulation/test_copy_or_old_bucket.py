@@ -95,3 +95,31 @@ def test_a_copy_has_the_writes_of_a_generation_without_a_snapshot(generation: in
     assert f"that is the start of generation {generation} with the log archive" in said
     assert "none of its snapshots has arrived" not in said
     assert written <= writes(sites.new)
+
+
+def test_a_refusal_says_why_the_archive_of_an_empty_start_cannot_be_replayed() -> None:
+    old = without_a_snapshot(Site("old", "eu-west-1"), 1)
+    old.archive.harm(1, 1, "missing")
+    sites = Sites(old, Site("new", "eu-north-1", old))
+    sites.buckets["copy"] = SimS3(old, {COPY_TAG: f"{ACCOUNT}/eu-west-1/old"})
+    sites.run(10)
+
+    said = " ".join(recover(sites, "--exclude", "old-site", code=1).split())
+    assert "CANNOT BE REACHED: the archive of generation 1 continues none" in said
+
+
+def test_no_snapshot_is_advised_if_only_the_unreadable_archive_has_the_writes() -> None:
+    class WithoutChunks(SimS3):
+        def get_object(self, asked):
+            if "/log/" in asked["Key"]:
+                raise s3_error("AccessDenied", 403)
+            return super().get_object(asked)
+
+    old = without_a_snapshot(Site("old", "eu-west-1"), 1)
+    sites = Sites(old, Site("new", "eu-north-1", old))
+    sites.buckets["copy"] = WithoutChunks(old, {COPY_TAG: f"{ACCOUNT}/eu-west-1/old"})
+    sites.buckets["old"] = WithoutChunks(old)
+
+    said = " ".join(recover(sites, "--exclude", "old-site", code=1).split())
+    assert "try again" in said
+    assert "--from latest" not in said

@@ -98,13 +98,25 @@ class BackupStates:
     # ---- choosing the snapshot and the replay ------------------------------------------------------------------------
 
     def _newest_state(self) -> OpenedSource:
+        """Return the newest state. If the log archive of an empty start cannot be replayed, say why."""
+        replayed, warnings = self._from_empty()
+        if replayed is not None:
+            return replayed
+
+        try:
+            older = self._from_snapshot()
+        except Refused as refused:
+            if not warnings:
+                raise
+            raise Refused("; ".join((*warnings, str(refused))), refused.unknown.why) from refused
+
+        return replace(older, source=replace(older.source, warnings=(*warnings, *older.source.warnings)))
+
+    def _from_snapshot(self) -> OpenedSource:
         """Return the newest snapshot with its log archive. If that snapshot is damaged, warn and try the next one.
 
         The agents mark a damaged snapshot as bad, but these backups may lack that mark.
         """
-        if (replayed := self._from_empty()) is not None:
-            return replayed
-
         name = self.resolve("latest")
         try:
             return self._newest_after(name)
@@ -124,13 +136,13 @@ class BackupStates:
 
         return replace(older, source=replace(older.source, warnings=(skipped, *older.source.warnings)))
 
-    def _from_empty(self) -> OpenedSource | None:
-        """Return the newest state of a generation that began empty and has no snapshot. None: no replay gives one."""
+    def _from_empty(self) -> tuple[OpenedSource | None, tuple[str, ...]]:
+        """Return what `_to_end` does for a generation that began empty and has no snapshot, and nothing for another."""
         start = self._start()
         if start is None or start.start != Start(source=None):
-            return None
+            return None, ()
         end = self._end_beyond(start)
-        return None if end is None else self._to_end(end)[0]
+        return (None, ()) if end is None else self._to_end(end)
 
     def _at_point(self, point: Point) -> OpenedSource:
         """Return the state at this time or revision, by a replay of the log archive."""
@@ -164,7 +176,8 @@ class BackupStates:
         """Return the log archive's end if that may be later than the base, or None. Raise Refused if it is unknown."""
         observed = self._with_log_after(base.name)
         if isinstance(observed.log_archive, Unknown):
-            way = "try again, or do without it with --from latest"
+            has_snapshot = base.start != Start(source=None)
+            way = "try again, or do without it with --from latest" if has_snapshot else "try again"
             raise Refused(f"the log archive in {self.backups.name} is {observed.log_archive}: {way}")
         return archive_beyond(observed, base, ())  # (): no surviving member is a source here
 
