@@ -123,7 +123,7 @@ class KeyIndex:
         that revision. `replayed_until` is the time that this command's replay has reached, or None without a replay.
         """
         self._base = manifest
-        self.name = name = manifest.name
+        self.name = name = manifest.name  # not for messages: nothing is stored under that of a generation's start
         self.is_replayed = replayed_until is not None
 
         # The time of the data. A snapshot from `take --at` was taken later than the time that it was replayed to.
@@ -137,7 +137,8 @@ class KeyIndex:
             last = self.database.revision
             if not first <= self.revision <= last:
                 other = "an older" if self.revision < first else "a newer"
-                raise Refused(f"{name} has the revisions {first} to {last}, not {revision}: use {other} snapshot")
+                has = f"has the revisions {first} to {last}, not {revision}"
+                raise Refused(f"{manifest.in_words} {has}: use {other} snapshot")
             self._tables = scratch.temporary_tables()
 
     def __str__(self) -> str:
@@ -273,4 +274,5 @@ class KeyIndex:
             with scratch.refusing():
                 yield
         except Damage as damage:
-            raise Refused(f"{self.name} cannot be read: {damage}; use another one", UnknownReason.MALFORMED) from damage
+            message = f"{self._base.in_words} cannot be read: {damage}; use another one"
+            raise Refused(message, UnknownReason.MALFORMED) from damage

@@ -122,7 +122,9 @@ def _replayed(manifest: Manifest | None) -> dict[str, object] | None:
     """Return the JSON that says which replay made this snapshot, or None if none did."""
     if manifest is None or manifest.replayed is None:
         return None
-    return manifest.replayed.to_document() | {"generation": manifest.replayed.base.generation}
+    replayed = manifest.replayed
+    snapshot = None if replayed.is_on_start else str(replayed.base)  # nothing is stored under the name of a start
+    return replayed.to_document() | {"snapshot": snapshot, "generation": replayed.base.generation}
 
 
 def _period_as_json(period: Period) -> dict[str, Any]:

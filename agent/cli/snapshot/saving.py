@@ -121,7 +121,7 @@ def _save(args: argparse.Namespace) -> int:
                 "file": str(target.path),
                 "dry_run": args.dry_run,
                 "cluster": copy.base.cluster,
-                "snapshot": str(copy.base.name),
+                "snapshot": None if copy.base.start else str(copy.base.name),  # a generation's start is no snapshot
                 "replayed": index.is_replayed,
                 "generation": copy.generation,
                 "revision": index.revision,

@@ -8,6 +8,9 @@ import pytest
 
 from agent.cli.main import main
 from agent.etcd.files import bolt
+from agent.model.bucket.catalogue import start_of
+from agent.model.bucket.generation import Cause, GenerationRecord
+from agent.model.decision.tasks import ReplayArchive
 from agent.model.etcd.cluster import STOP_ALARM
 from tests.kit.archive_rig import ArchiveRig, data_in
 from tests.kit.aws.moto_server import REAL, REGION, client
@@ -110,3 +113,20 @@ def test_the_printed_restore_works_and_no_mistake_leaves_a_file(rig, version, tm
     body[len(body) // 2] ^= 1
     client("s3").put_object(**where, Body=bytes(body))
     assert (save(rig, file, "--overwrite"), file.read_bytes()) == (1, saved)
+
+
+def test_a_state_from_before_the_first_snapshot_names_none(rig, tmp_path, capsys):
+    server = rig.server
+    initial, token, now = {server.name: server.peer_url}, tmp_path.name, datetime.now(UTC)
+    record = GenerationRecord(1, rig.where.cluster, token, "m1", now, "0", "n", initial, Cause("first", {}), None)
+    assert rig.bucket.create_generation(record)
+    put(server.client_url, ["first"])
+    revision = rig.ship(start_of(record, ()), record.generation).revision
+
+    assert save(rig, tmp_path / "out" / "early.db", "--at", str(revision), "--json") == 0
+    said = json.loads(capsys.readouterr().out)
+    assert (said["snapshot"], said["generation"], said["keys"]) == (None, 1, 1)
+
+    rig.run(ReplayArchive(rig.end_of(record.generation), start_of(record, ()).name))
+    assert main(["snapshot", "list", "--json", "--config", str(rig.where.root / "config.toml")]) == 0
+    assert '"snapshot": null' in capsys.readouterr().out
