@@ -18,7 +18,15 @@ from typing import Any
 import pytest
 
 from agent.model.aws.fleet import InstanceState
-from agent.model.bucket.generation import FIRST_GENERATION, Exclusion, InitialSlot, LeaderView, ReportedData
+from agent.model.bucket.generation import (
+    FIRST_GENERATION,
+    REWRITTEN,
+    Cause,
+    Exclusion,
+    InitialSlot,
+    LeaderView,
+    ReportedData,
+)
 from agent.model.bucket.log_archive import Shipping, ShippingState
 from agent.model.bucket.snapshot import Rescued
 from agent.model.decision import actions
@@ -62,6 +70,9 @@ OF_A = Rescued(A, told.MEMBERS[A], told.POSITION)
 MADE = told.rescue_of(told.data_report(A, B, C))
 BROKEN = Unknown(UnknownReason.MALFORMED, "its digest differs")
 
+FIRST_RECORD = told.record(A, B, C)
+FROM_THE_START = replace(SERIES, first_index=1, cluster_id=FIRST_RECORD.initial_cluster_id)
+
 PARENTS: tuple[Example, ...] = (
     *map(told.a_healthy_three, (A, B, C)),
     *(asked_to_restart(told.a_healthy_three(each)) for each in (A, B)),
@@ -85,6 +96,13 @@ PARENTS: tuple[Example, ...] = (
     *map(told.all_terminated, (D, E)),
     told.a_lost_three(A).seeing(log_archive=ending_with(header())),
     told.all_terminated(D).seeing(log_archive=ending_with(header())),
+    # Generations without a snapshot. Only the first has a start that the log archive can be replayed on.
+    *(
+        told.all_terminated(D)
+        .remembering(head=head)
+        .seeing(head=head, snapshots=(), manifest=None, log_archive=ending_with(header(series=FROM_THE_START)))
+        for head in (FIRST_RECORD, replace(FIRST_RECORD, cause=Cause(REWRITTEN, {})))
+    ),
     within_the_grace(),
     told.never_formed(),
     *map(told.ready_to_restore, (A, D)),
