@@ -617,8 +617,8 @@ class Shipper:
 
     def _first_entry(self, start: Manifest, status: MemberStatus) -> CommittedEntries | NotInLog | None:
         """Return the entry after the generation's start. NotInLog: this agent cannot ship from there. None: not yet."""
-        # The members did not begin as the record says. Those of the earliest stored formats began at a lower index,
-        # and would never reach this entry.
+        # The members did not begin as the record says. A generation that an early release restored began at a lower
+        # index, and would never reach this entry.
         if start.cluster_id != status.cluster_id or status.applied_index < start.raft_index:
             return NotInLog()
 

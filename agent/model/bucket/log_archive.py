@@ -64,7 +64,7 @@ class Series:
             return False
 
         # The series must begin exactly at the generation's first entry. A lower index shows that the members did not
-        # begin where the record says, as those of the earliest stored formats did not. The entry is then unknown.
+        # begin where the record says, as in a generation that an early release restored. The entry is then unknown.
         if manifest.start is not None:
             return self.rolled_back_at is None and self.first_index == manifest.first_needed_index
 
