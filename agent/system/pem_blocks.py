@@ -27,6 +27,7 @@ _BLOCK = re.compile(
     re.MULTILINE | re.VERBOSE,
 )
 _BASE64 = re.compile(rb"[A-Za-z0-9+/]*={0,2}")
+_CERTIFICATE_MARKER = re.compile(rb"(-----(?:BEGIN|END) CERTIFICATE-----)\s*")
 
 _HOW_TO_SAVE = "save it as plain text without a byte order mark, with each BEGIN and END unindented on its own line"
 
@@ -57,6 +58,12 @@ def blocks_in(content: bytes) -> list[Block]:
         if len(text) % 4 == 0 and _BASE64.fullmatch(text):
             blocks.append(Block(match["kind"].decode(errors="replace"), base64.b64decode(text)))
     return blocks
+
+
+def certificates_anywhere_in(content: bytes) -> list[Block]:
+    """Return the whole certificates, also those that etcd would skip because BEGIN or END shares its line."""
+    on_own_lines = _CERTIFICATE_MARKER.sub(rb"\n\1\n", content)
+    return [block for block in blocks_in(on_own_lines) if block.kind == CERTIFICATE]
 
 
 def certificates_in(content: bytes, *, is_bundle: bool = False) -> list[Block]:

@@ -10,13 +10,13 @@ from agent.system import durable_files, pem_blocks
 
 
 def read_pem(path: Path) -> str:
-    """Return the certificates in a PEM file, without anything else that it holds.
+    """Return the certificates in a PEM file, in the usual form and without anything else. Raise Refused if it has none.
 
-    Raise Refused if there is none, or if etcd would skip one: a bundle made from the rest would lack a CA.
+    etcd reads at most this copy, so the file may have a form that etcd would misread. Refusing it would stop an
+    operator's commands and, during a change of the TLS mode, keep etcd from starting.
     """
     with durable_files.refusing(f"reading {path}"):
-        content = pem_blocks.read(path)
-    try:
-        return "".join(block.pem for block in pem_blocks.certificates_in(content))
-    except ValueError as error:
-        raise Refused(f"{path} cannot be used: {error}", UnknownReason.OURS) from error
+        certificates = pem_blocks.certificates_anywhere_in(pem_blocks.read(path))
+    if not certificates:
+        raise Refused(f"{path} holds no certificate in PEM", UnknownReason.OURS)
+    return "".join(block.pem for block in certificates)

@@ -24,6 +24,7 @@ from agent.tls.handshake import read_handshake
 from agent.tls.mutual_handshakes import MutualHandshakes
 from agent.tls.signing import AUTHORITY_LIFE, CertificateSpec, expiry_of, issue, new_authority, subject_of
 from tests.kit.aws.moto_server import Gateway, answering, tcp_server
+from tests.kit.examples.bundles import BOM
 from tests.kit.tls_material import Authority
 from tests.tls.instance import BOTH, FIRST, LIFE, NOW, SECOND, Instance, flight, server_that_trusts, two_authorities
 
@@ -221,9 +222,20 @@ def test_a_set_without_the_operators_current_authorities_counts_as_none(instance
         assert instance.client().issued() is not None
 
 
+def test_a_byte_order_mark_in_the_operators_file_does_not_keep_etcd_from_starting(instance: Instance) -> None:
+    """etcd reads only the combined bundle, and is not started without a set of certificates."""
+    also = with_operators_authorities(instance)
+    plain = also.peers.read_text()
+    also.peers.write_bytes(BOM + plain.encode())
+    instance.client().issue(FIRST)
+    assert instance.client().issued() is not None
+    both = certificates.trusting_both(certificates.server_tls(instance.root), instance.root)
+    assert both.peer_ca.read_text() == instance.keys(1).peers.certificate + plain
+
+
 def test_a_file_without_a_certificate_is_named(instance: Instance) -> None:
     with_operators_authorities(instance).peers.write_text("nothing")
-    with pytest.raises(Refused, match=r"peers\.pem cannot be used: it holds no certificate"):
+    with pytest.raises(Refused, match=r"peers\.pem holds no certificate"):
         instance.client().issue(FIRST)
 
 
