@@ -72,6 +72,7 @@ def _without_agent(summary: Summary, evidence: Evidence) -> Iterator[Machine]:
 
     members = evidence.roster.members
     excluded = unfenced(evidence)  # they have their own advice, which may be to keep them stopped
+    silence_counts = not _reaches_no_agent(summary)
     for machine in evidence.machines:
         # An unmanaged member, or one that has never started, is known only by its address.
         has_member = any(machine.instance == member.instance or machine.address == member.address for member in members)
@@ -81,8 +82,18 @@ def _without_agent(summary: Summary, evidence: Evidence) -> Iterator[Machine]:
         # No agent is `expected` on a stopped instance, or in a group that is known to be agentless. Any other instance
         # must have been asked. It was not if this summary is the first to list it, or has no room for it.
         answer = evidence.agents.get(machine.instance)
-        if not machine.expected or (answer is not None and answer.state in _NO_ANSWER):
+        if not machine.expected or (silence_counts and answer is not None and answer.state in _NO_ANSWER):
             yield machine
+
+
+def _reaches_no_agent(summary: Summary) -> bool:
+    """Return whether the agents of all other members are silent, as behind a firewall or with a loopback `http.listen`.
+
+    An instance may then be silent although its agent runs, and reports through the bucket.
+    """
+    managed = (row for row in summary.members if row.member is not None and not row.unmanaged)
+    others = [row for row in managed if row.instance != summary.instance]
+    return bool(others) and all(row.agent in _NO_ANSWER for row in others)
 
 
 def _comes_or_goes(machine: Machine, evidence: Evidence) -> bool:

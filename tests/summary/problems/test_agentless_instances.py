@@ -103,6 +103,19 @@ def test_an_instance_that_was_not_asked_yet_is_no_problem(tagged):
     assert tagged.summary().problems
 
 
+@pytest.mark.parametrize(
+    ("agents", "changes"),
+    [(AgentState.DOWN, {}), (AgentState.DOWN, {"group": "web"}), (AgentState.UNKNOWN, {"group": "web"})],
+    ids=["they listen on loopback", "so does a second group", "a firewall blocks their port"],
+)
+def test_silence_shows_nothing_while_the_agents_cannot_reach_each_other(tagged, agents, changes):
+    observer = tagged.summary().instance
+    tagged.passes(60)  # the fleet is then listed again
+    tagged.states.update({name: agents for name in (A, B, C) if name != observer})
+    lists(tagged, agents, **changes)
+    assert LABEL not in {problem.label for problem in tagged.summary().problems}
+
+
 def test_no_tag_is_to_be_removed_without_a_quorum(tagged):
     """The instance may be a detached member that the last known member list lacks."""
     lists(tagged, **NO_GROUP, state=STOPPED)
