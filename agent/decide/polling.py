@@ -437,7 +437,8 @@ def authorities_every(observed: Observation, memory: Memory, policy: Policy) -> 
         and not issued.is_due_for_renewal(observed.wall)
         and (issued.address, issued.names) == (observed.me.private_ip, policy.certificate_names)
     )
-    is_unusable = policy.tls_mode == "ca" and not isinstance(observed.tls, Unknown) and observed.tls.files.unusable
+    has_bad_file = not isinstance(observed.tls, Unknown) and (observed.tls.files.unusable or observed.tls.files.misread)
+    is_unusable = policy.tls_mode == "ca" and has_bad_file
     if not fresh or is_unusable or must_issue_before_replacement(observed, memory, policy):
         return policy.patient_interval
     return policy.patient_trouble_interval if memory.etcd.must_reload else policy.head_interval

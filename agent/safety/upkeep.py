@@ -136,7 +136,7 @@ def check_reload(observed: Observation) -> tuple[str, ...]:
         every_member_works=_every_listed_member(observed, works),
         no_other_member_is_about_to_stop=_every_listed_member(observed, stays),
         the_certificates_are_valid=_tls_files(observed, lambda files: _are_valid(files, observed)),
-        etcd_can_load_its_tls_files=_tls_files(observed, lambda files: not files.unusable),
+        etcd_can_load_its_tls_files=_tls_files(observed, lambda files: not (files.unusable or files.misread)),
         every_other_member_accepts_a_new_connection=_every_listed_member(observed, accepts_a_connection),
         etcd_can_restart_on_its_own_data=seen.identity(observed, lambda own: own.stage is not Stage.FENCED),
     )

@@ -67,7 +67,7 @@ def certificates_anywhere_in(content: bytes) -> list[Block]:
 
 
 def certificates_in(content: bytes, *, is_bundle: bool = False) -> list[Block]:
-    """Return the certificates. Raise ValueError if there is none, or if etcd would skip one.
+    """Return the certificates. Raise ValueError if etcd would find none.
 
     With `is_bundle`, any other kind of block is an error too, because etcd refuses such a file of CAs.
     """
@@ -76,13 +76,19 @@ def certificates_in(content: bytes, *, is_bundle: bool = False) -> list[Block]:
         raise ValueError(f"it holds a block of the kind {other}, and etcd accepts only certificates")
 
     certificates = [block for block in blocks if block.kind == CERTIFICATE]
-    meant = _certificates_meant(content)
-    if len(certificates) < meant:
-        skipped = "its certificate" if meant == 1 else f"{meant - len(certificates)} of its {meant} certificates"
-        raise ValueError(f"etcd would skip {skipped}. Check that nothing is cut off, and {_HOW_TO_SAVE}")
     if not certificates:
-        raise ValueError("it holds no certificate in PEM")
+        raise ValueError(why_misread(content) or "it holds no certificate in PEM")
     return certificates
+
+
+def why_misread(content: bytes) -> str:
+    """Return how many of the certificates etcd would skip, and what to do about it, or "" if it reads them all."""
+    meant = _certificates_meant(content)
+    found = sum(block.kind == CERTIFICATE for block in blocks_in(content))
+    if found >= meant:
+        return ""
+    skipped = "its certificate" if meant == 1 else f"{meant - found} of its {meant} certificates"
+    return f"etcd would skip {skipped}. Check that nothing is cut off, and {_HOW_TO_SAVE}"
 
 
 def require_key(content: bytes) -> None:

@@ -30,10 +30,13 @@ def read_files(tls: ServerTls, agent_cert: Path, *, self_issued: bool) -> TlsFil
     # The agent backdates its certificates. That time is no part of the lifetime from which a warning is computed.
     backdated = BACKDATE if self_issued else timedelta(0)
     unusable: list[str] = []
+    misread: list[str] = []
 
     def read(path: Path, *, is_bundle: bool) -> list[x509.Certificate]:
         """Return the file's certificates. Note a fault, so that one bad file does not hide the others."""
         try:
+            if why := pem_blocks.why_misread(pem_blocks.read(path)):
+                misread.append(f"{path} cannot be used: {why}")
             return certificates_in(path, is_bundle=is_bundle)
         except OSError as error:
             unusable.append(f"{path} cannot be read: {error.strerror or error}")
@@ -68,11 +71,11 @@ def read_files(tls: ServerTls, agent_cert: Path, *, self_issued: bool) -> TlsFil
 
         in_use += [_authority(ca, path, port, is_needed=ca in needed) for ca, path in authorities.items()]
 
-    return TlsFileContents(tuple(in_use), next(iter(unusable), ""))
+    return TlsFileContents(tuple(in_use), next(iter(unusable), ""), next(iter(misread), ""))
 
 
 def certificates_in(path: Path, *, is_bundle: bool) -> list[x509.Certificate]:
-    """Return a PEM file's certificates. Raise OSError or ValueError unless etcd would load them all.
+    """Return the certificates that etcd finds in a PEM file. Raise OSError, or ValueError for none or a damaged one.
 
     With `is_bundle`, any other kind of block is an error too, because etcd refuses such a bundle.
     """

@@ -96,16 +96,27 @@ def test_a_bundle_changes_with_its_certificates_and_not_with_its_text(tmp_path: 
 
 
 @pytest.mark.parametrize("form", MISREAD)
-def test_a_bundle_that_etcd_would_misread_is_unusable_and_its_repair_is_a_change(tmp_path: Path, form: str) -> None:
+def test_a_bundle_that_etcd_would_misread_is_named_and_its_repair_is_a_change(tmp_path: Path, form: str) -> None:
     one, two = Authority(tmp_path, "one"), Authority(tmp_path, "two")
     tls = files(tmp_path / "bundle", one.issue("member"))
     tls.ca.write_bytes(MISREAD[form](one.cert.read_bytes(), two.cert.read_bytes()))
     started, asking = EtcdRunning(1, authorities=mark(tls)[VARIABLE]), probe(tls)
-    assert asking.files().unusable.startswith(f"{tls.ca} cannot be used: etcd would skip")
+    assert asking.files().misread.startswith(f"{tls.ca} cannot be used: etcd would skip")
 
     joined(tls.ca, one.cert, two.cert)
-    assert not asking.files().unusable
+    assert (asking.files().unusable, asking.files().misread) == ("", "")
     assert asking.bundles_changed(started, NOWHERE) is True
+
+
+def test_a_bundle_with_which_etcd_still_works_is_no_obstacle_to_a_recovery(tmp_path: Path) -> None:
+    """`recover` refuses instances with an `unusable` file."""
+    retired, current = Authority(tmp_path, "retired"), Authority(tmp_path, "current")
+    tls = files(tmp_path / "bundle", current.issue("member"))
+    tls.ca.write_bytes(BOM + retired.cert.read_bytes() + current.cert.read_bytes())
+    contents = probe(tls).files()
+    assert contents.unusable == ""
+    assert "etcd would skip 1 of its 2 certificates" in contents.misread
+    assert any(certificate.is_authority and certificate.is_needed for certificate in contents.certificates)
 
 
 @pytest.mark.parametrize("form", READ_WHOLE)
@@ -114,7 +125,8 @@ def test_the_form_of_a_bundle_that_etcd_reads_whole_is_no_change(tmp_path: Path,
     tls = files(joined(tmp_path / "bundle", one.cert, two.cert), one.issue("member"))
     started, asking = EtcdRunning(1, authorities=mark(tls)[VARIABLE]), probe(tls)
     tls.ca.write_bytes(READ_WHOLE[form](one.cert.read_bytes(), two.cert.read_bytes()))
-    assert read_files(tls, tls.cert, self_issued=False).unusable == ""
+    contents = read_files(tls, tls.cert, self_issued=False)
+    assert (contents.unusable, contents.misread) == ("", "")
     assert asking.bundles_changed(started, NOWHERE) is False
 
 

@@ -147,11 +147,14 @@ def _context(cert: Path, key: Path, authority: Path, *, server: bool) -> ssl.SSL
 
 
 def _require(path: Path, parse: Callable[[bytes], object]) -> None:
-    """Raise Refused if `parse` rejects the file's content."""
+    """Raise Refused if `parse` rejects the file's content, or if etcd would skip one of its certificates."""
+    content = pem_blocks.read(path)
     try:
-        parse(pem_blocks.read(path))
+        parse(content)
     except ValueError as error:
         raise Refused(f"{path} cannot be used: {error}", UnknownReason.OURS) from error
+    if why := pem_blocks.why_misread(content):
+        raise Refused(f"{path} cannot be used: {why}", UnknownReason.OURS)
 
 
 def _run_handshake(client_end: ssl.SSLObject, server_end: ssl.SSLObject) -> None:

@@ -204,7 +204,9 @@ def _unusable_file(s: Situation) -> str:
     # If new ones do not help, the pause keeps this rule from deciding every round.
     tried_at = s.memory.attempts.last_at(IssueCertificates)
     is_due = s.policy.tls_mode == "ca" and (tried_at is None or s.observed.now - tried_at >= ISSUE_RETRY_INTERVAL)
-    return s.observed.tls.files.unusable if is_due and isinstance(s.observed.tls, LocalTls) else ""
+    if not is_due or not isinstance(s.observed.tls, LocalTls):
+        return ""
+    return s.observed.tls.files.unusable or s.observed.tls.files.misread
 
 
 def _failed_recently(s: Situation, issued: IssuedCertificates | None) -> bool:
@@ -360,7 +362,8 @@ def why_restart_would_fail(observed: Observation) -> str:
         if peer.refusal is not None
     )
     # The first finding is returned. `*Port` checks the certificates of both the client and the peer port.
-    return files.unusable or files.why_invalid(observed.wall, *Port) or next(own, "") or next(others, "")
+    of_files = files.unusable or files.misread or files.why_invalid(observed.wall, *Port)
+    return of_files or next(own, "") or next(others, "")
 
 
 def _has_reloaded(observed: Observation, member: Member) -> bool:

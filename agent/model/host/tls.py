@@ -65,6 +65,11 @@ class TlsFileContents:
 
     A bad file adds nothing to `certificates`, so `why_invalid` does not report it. Callers test this field as well.
     """
+    misread: str = ""
+    """Which file has a certificate that etcd would skip. "": none has.
+
+    A restart could cost a CA, so it waits for the repair. A recovery does not, because etcd may work without that CA.
+    """
 
     def why_invalid(self, now: datetime, *ports: Port, authorities_too: bool = False) -> str:
         """Return why the first certificate that these ports need is outside its dates, or "" if none is.

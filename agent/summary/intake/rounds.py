@@ -325,6 +325,7 @@ def _tls(observed: Observation, memory: Memory) -> views.TlsView | None:
         has_leader=observed.has_leader_behind_tls_fault,
         rejects_valid=rejects_valid,
         unusable=tls.files.unusable,
+        misread=tls.files.misread,
         certificate=certificate,
         authority=authority,
         reload_due=memory.etcd.must_reload,

@@ -80,7 +80,7 @@ def failing_connections(evidence: Evidence) -> Iterator[Problem]:
 
 def tls_warnings(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """Yield what will break connections unless an operator acts: an unusable file, and the first expiries."""
-    if unusable := _affected(evidence, lambda tls: tls.unusable):
+    if unusable := _affected(evidence, lambda tls: tls.unusable or tls.misread):
         what = f"a TLS file on {unusable.listed} is unusable"
         problem = Kind.TLS_FILE_UNUSABLE.problem(what, unusable.why, instances=unusable.names, degrades=False)
         yield problem.advising(repair("repair the file before etcd restarts", *unusable.names))
@@ -176,8 +176,8 @@ def _repair(evidence: Evidence, instances: list[str]) -> Step:
     if (end := _shared_expiry(evidence, view)) is not None and end <= evidence.now:
         return run("etcd-asg-agent tls init", effect=REPLACE_AUTHORITY)
 
-    if view.unusable and evidence.policy.tls_mode != "ca":
-        return repair(f"Repair the file: {view.unusable}. {RESTART_NONE}", *instances)
+    if (fault := view.unusable or view.misread) and evidence.policy.tls_mode != "ca":
+        return repair(f"Repair the file: {fault}. {RESTART_NONE}", *instances)
 
     fix = KEEP_EVERY_CA if view.reload_due else _renew(evidence)
     return repair(_load_cas(evidence) if view.rejects_valid else f"{fix} {RESTART_NONE}", *instances)

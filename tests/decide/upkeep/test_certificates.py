@@ -302,6 +302,7 @@ def test_a_hold_keeps_every_etcd_running() -> None:
         {"tls": cluster.local_tls(cluster.a_certificate(left=-DAY))},
         {"tls": cluster.local_tls(cluster.a_certificate(valid_from=NOW + DAY))},
         {"tls": cluster.local_tls(unusable="it is empty")},
+        {"tls": cluster.local_tls(misread="etcd would skip a CA")},
         {"peers_tls": TIMEOUT},
         {"peers_tls": accepting(A)},
         {"peers_tls": accepting(A) | {MEMBERS[C]: PeerTls(Refusal("expired"))}},
@@ -315,6 +316,16 @@ def test_safety_checks_for_a_reload(changes: dict[str, Any]) -> None:
     assert example.seeing(**changes).checks_against(ReloadEtcd())
     fenced = Disk(cluster.identity(B, Stage.FENCED), Data.PRESENT)
     assert example.seeing(disk=fenced).checks_against(ReloadEtcd())
+
+
+@pytest.mark.parametrize(
+    ("by_etcd", "silent", "is_safe"), [(True, (B,), True), (True, (C,), False), (False, (B,), False)]
+)
+def test_rejecting_its_peers_excuses_only_the_local_member(by_etcd: bool, silent: Any, is_safe: bool) -> None:
+    answers = cluster.answers(*(name for name in (A, B, C) if name not in silent), silent=silent)
+    tls = cluster.local_tls(peer_refusal=Refusal("unknown ca", by_etcd=by_etcd))
+    example = rotating(B, a=1, b=1, c=1).seeing(tls=tls, answers=answers)
+    assert (example.checks_against(ReloadEtcd()) == ()) is is_safe
 
 
 # ---- polling and memory

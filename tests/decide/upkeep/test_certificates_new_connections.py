@@ -112,6 +112,7 @@ def test_a_member_waits_for_an_earlier_one_whose_agent_is_silent_unless_it_is_un
         changed(B).seeing(peers_tls=TIMEOUT),
         changed(B).seeing(peers_tls={}),
         changed(B, unusable="it holds a key"),
+        changed(B, misread="etcd would skip a CA"),
         changed(B, peer_refusal=UNVERIFIED),
         changed(B, client_refusal=UNVERIFIED),
         changed(B).seeing(tls=local_tls(a_certificate(Port.PEER, -DAY), bundles_changed=True)),

@@ -51,6 +51,19 @@ MUTANTS = (
         sets("check_reload", "every_other_member_accepts_a_new_connection", "True"),
     ),
     Mutant(
+        "a-cut-off-member-excuses-the-others",
+        "The local etcd rejects its peers, and the safety check allows its restart although another member is down.",
+        "test_rejecting_its_peers_excuses_only_the_local_member",
+        replaces("check_reload", "is_local(member) & (rejects_its_agent | rejects_its_peers)", "rejects_its_peers"),
+    ),
+    Mutant(
+        "a-misread-bundle-is-loaded",
+        "A member restarts with a bundle of which etcd skips a CA, and is cut off.",
+        "test_no_restart_unless_the_member_could_reconnect",
+        replaces("why_restart_would_fail", "files.misread", "''"),
+        sets("check_reload", "etcd_can_load_its_tls_files", "True"),
+    ),
+    Mutant(
         "all-load-a-changed-bundle-at-once",
         "An operator's bundle changes, and no agent waits for the members before it.",
         "test_members_restart_for_a_changed_bundle_by_their_ids_and_the_leader_last",

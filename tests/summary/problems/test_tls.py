@@ -111,8 +111,13 @@ def test_an_etcd_that_rejects_the_clusters_new_ca_is_to_be_restarted(refusal: st
 
 def test_a_member_that_a_misread_bundle_cuts_off_gets_the_advice_to_repair_that_file(scene: Scene) -> None:
     rejected = Refusal("rejected", by_etcd=True)
-    scene.quiet_round(C, tls=local_tls(unusable="etcd would skip a CA", peer_refusal=rejected, bundles_changed=False))
+    scene.quiet_round(C, tls=local_tls(misread="etcd would skip a CA", peer_refusal=rejected, bundles_changed=False))
     assert scene.summary().todo.startswith("Repair the file: etcd would skip a CA.")
+
+
+def test_a_file_that_etcd_would_misread_is_named(scene: Scene) -> None:
+    scene.quiet_round(C, tls=local_tls(misread="etcd would skip a CA"))
+    assert scene.summary().verdict == f"Healthy, but a TLS file on {C} is unusable: etcd would skip a CA."
 
 
 def test_a_file_that_would_keep_etcd_from_starting_is_named(scene: Scene) -> None:
