@@ -10,6 +10,7 @@ Changes of the member list are not replayed, so it does not matter whether the m
 from __future__ import annotations
 
 import fcntl
+import math
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -37,7 +38,7 @@ PAGES_SECONDS: Final = 600.0
 def rescued_database(files: Rescuable, folder: Path, etcd: ReplayEtcd) -> ScratchDatabase:
     """Return the rescued database, which lies in this working folder. Raise Refused, Unavailable, Damage or OSError.
 
-    Unusable, which is a kind of Refused, means that the member's own database is damaged.
+    Unusable, which is a kind of Refused, means that the member's own database is damaged, and that etcd fails on it.
 
     It needs some headroom, and space for one copy unless the filesystem shares blocks, as XFS and Btrfs do. A temporary
     etcd runs even without entries, which proves that the database can be used.
@@ -58,8 +59,17 @@ def rescued_database(files: Rescuable, folder: Path, etcd: ReplayEtcd) -> Scratc
     # The voters decide which transactions the member has refused. The log has them for certain: old releases of etcd
     # 3.5 do not write a promotion to the database.
     copy = replace(copy, membership=files.log.membership_at(files.database.index, copy.membership.listed))
+
+    # The agent's check is stricter than etcd, and must not give up a disk by itself. So etcd gets even a damaged copy.
+    # If it runs with that, the disk may still have every write, and only an operator may go on without it.
+    damage = bolt.damage_in_pages(path, math.inf)
     with _checking_the_original(files.database):
-        return copy.with_entries(map(without_login, files.entries()))
+        rescued = replace(copy, is_checked=True).with_entries(map(without_login, files.entries()))
+    if damage is not None:
+        rescued.discard()
+        raise Refused(f"etcd runs with this member's data, but may lack keys: {damage}", UnknownReason.MALFORMED)
+
+    return rescued
 
 
 @contextmanager
