@@ -133,6 +133,16 @@ class ScratchDatabase:
             membership=Membership.of(contents.members, contents.removed),
         )
 
+    def with_promotions(self, manifest_members: Iterable[MemberEntry]) -> ScratchDatabase:
+        """Count the manifest's voters as voters. Old releases of etcd 3.5 do not write a promotion to the database.
+
+        The manifest's list cannot replace the database's, because it was read earlier, and may lack a change.
+        """
+        voters = {member.id for member in manifest_members if not member.is_learner}
+        listed = self.membership.listed.values()
+        members = (replace(member, is_learner=False) if member.id in voters else member for member in listed)
+        return replace(self, membership=Membership.of(members, self.membership.removed))
+
     def as_restored(self, bump_revision: int, raft_index: int, members: Iterable[MemberEntry]) -> ScratchDatabase:
         """Turn this source snapshot into the database that these initial members began with, in place."""
         with (

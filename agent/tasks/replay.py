@@ -77,7 +77,7 @@ class ArchiveTasks:
                 """Put the base into the folder, and open it. The replayer may try several bases."""
                 if base.start is None:
                     fetch(base)
-                    return ScratchDatabase.open(self.etcd, path, base.etcd_version)
+                    return ScratchDatabase.open(self.etcd, path, base.etcd_version).with_promotions(base.members)
 
                 # A generation's start is made as its initial members made it.
                 if base.start.source is None:

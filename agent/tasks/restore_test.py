@@ -407,7 +407,8 @@ class _Test:
             if not self._backup.exists():  # the replay is repeated, and its first attempt has used the file up
                 self._download(on_bytes)
             self._require_room()
-            return ScratchDatabase.open(replace(archive.etcd, in_place=True), self._backup, manifest.etcd_version)
+            opened = ScratchDatabase.open(replace(archive.etcd, in_place=True), self._backup, manifest.etcd_version)
+            return opened.with_promotions(manifest.members)
 
         replay = None if last is None else Replayer(archive.chunks, tested, archive.manifest, load).to_end(last)
         if replay is None:

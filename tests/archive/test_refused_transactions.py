@@ -11,6 +11,8 @@ from pathlib import Path
 import pytest
 
 from agent.etcd.files import bolt
+from agent.etcd.files.btree import Tree
+from agent.etcd.files.btree_writer import replace_buckets
 from agent.etcd.library import etcdrpc, grpc
 from agent.model.bucket.snapshot import RestoreTestResult
 from agent.model.decision.tasks import RestoreTest
@@ -20,6 +22,7 @@ from tests.kit.etcd.calls import PASSWORD, add_when_settled, enable_auth, etcdct
 from tests.kit.etcd.cluster import Cluster, running, wait_until
 from tests.kit.etcd.files import await_cluster_version, client_of, put, rescued_values, values_in
 from tests.kit.etcd.versions import EtcdVersion, of_line
+from tests.kit.forgeries import replace_snapshot
 
 pytestmark = [pytest.mark.etcd, pytest.mark.usefixtures("gateway"), pytest.mark.every_line, pytest.mark.tier("release")]
 
@@ -161,3 +164,22 @@ def test_a_newer_etcd_replays_what_the_majority_applied(version: EtcdVersion, tm
 
         values, _ = replayed(rig)
         assert values == served(other.client_url) == {"refused": b"v", "config": b"swapped"}
+
+
+@pytest.mark.parametrize("line", ["3.5"], indirect=True)
+def test_a_voter_counts_although_the_database_has_lost_its_promotion(version: EtcdVersion, tmp_path: Path) -> None:
+    """Old patches of etcd 3.5 leave each member that has joined in the database as a learner."""
+    with running(version.etcd, tmp_path, 2) as cluster:
+        receiver, other = cluster.servers
+        await_cluster_version(other, version)
+        rig = ArchiveRig(other, tmp_path / "root")
+        snapshot = rig.begin()
+        rig.store.fetch(snapshot, database := tmp_path / "forged.db")
+        with database.open("r+b") as file:
+            tree = Tree(file.fileno())
+            first, (member, entry) = tree.pairs(tree.buckets()[b"members"])
+            replace_buckets(file, {b"members": [first, (member, b'{"isLearner":true,' + entry[1:])]})
+        replace_snapshot(rig.store, snapshot, database.read_bytes())
+        refuse(receiver.client_url, "refused", 99, "future")
+
+        assert replayed(rig) == ({"refused": b"v"}, "")
