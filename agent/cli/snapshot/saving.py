@@ -1,13 +1,14 @@
-"""`snapshot save FILE`: writes a snapshot or a point in time as a file in the format of `etcdctl snapshot save`."""
+"""`snapshot save FILE`: writes the newest state, or an earlier one, in the format of `etcdctl snapshot save`."""
 
 from __future__ import annotations
 
 import argparse
 import shlex
 from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
-from typing import IO
+from typing import IO, TYPE_CHECKING
 
 from agent.cli.keys.download import Source
 from agent.cli.shared import console
@@ -15,6 +16,7 @@ from agent.cli.shared.backups import add_as_of_argument, backups_as_of
 from agent.cli.shared.progress import progress
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.snapshot.new_file import NewFile
+from agent.cli.snapshot.newest_state import Lack, newest_state
 from agent.cli.snapshot.point_argument import (
     HELP,
     METAVAR,
@@ -32,13 +34,22 @@ from agent.model.faults import Refused
 from agent.model.known import UnknownReason
 from agent.model.units import size, timestamp
 from agent.system import durable_files
+from agent.system.terminal import one_line
+
+if TYPE_CHECKING:
+    from agent.cli.keys.index import KeyIndex
+    from agent.wiring.clients import Wiring
 
 DESCRIPTION = """\
-Writes a snapshot, or the state at a time or a revision, as a file that
-`etcdutl snapshot restore` accepts. The file is verified, and only its owner may
-read it. It needs as much room again in TMPDIR (default: /var/tmp). A point
-between two snapshots also needs etcd and etcdutl on this machine. The cluster
-is not touched."""
+Writes the newest state that the bucket has, or a snapshot, or the state at a
+time or a revision, as a file that `etcdutl snapshot restore` accepts. The file
+is verified, and only its owner may read it. It needs as much room again in
+TMPDIR (default: /var/tmp). The cluster is not touched.
+
+A state that is no snapshot needs a replay of the log archive, and so etcd and
+etcdutl on this machine. If the newest state cannot be replayed, the command
+saves the newest snapshot, and exits with 0. Its first line, and `lacks` in the
+JSON, then say how much the file lacks."""
 
 BY_HAND = """\
 To restore it by hand:
@@ -51,9 +62,11 @@ To get in, follow docs/tasks/backups.md#open-a-file-with-authentication."""
 
 
 def add_verb(verbs: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    save = verbs.add_parser("save", help="write a snapshot or a point in time to a file", description=DESCRIPTION)
+    save = verbs.add_parser(
+        "save", help="write the newest state, or an earlier one, to a file", description=DESCRIPTION
+    )
     save.add_argument("file", type=_file_argument, metavar="FILE", help="the file to create")
-    text = f"{SELECTOR_HELP} (default: latest)"
+    text = f"{SELECTOR_HELP} (default: the newest state, with the log archive)"
     source = save.add_mutually_exclusive_group()
     source.add_argument("--from", dest="source", type=selector_argument, metavar=SELECTOR_METAVAR, help=text)
     source.add_argument("--at", type=point_argument, metavar=METAVAR, help=HELP)
@@ -75,24 +88,22 @@ def _save(args: argparse.Namespace) -> int:
     """Fetch or replay the state, write it to the file unless this is a dry run, and describe it."""
     from agent.wiring.clients import Wiring
 
-    # 1. Refuse a wrong file name or selector before anything is downloaded.
+    # 1. Refuse a wrong file name before anything is downloaded.
     target = NewFile(args.file, args.overwrite)
     target.check()
     clients = Wiring(load_settings(args, as_of=args.as_of))
     if (backups := backups_as_of(clients, args.as_of, args.at or args.source)) is not None:
         clients = backups.clients
 
-    # `--at` always replays. `--from` names a snapshot or a point, for which `choose` picks a snapshot or a replay.
-    # The file gets a whole database, which cannot be cut back to an earlier revision of its history. So `choose` must
-    # not use a later snapshot's history, and NAME@REVISION is refused.
-    chosen = args.at or choose(clients, args.source or Source("latest"), in_history=False)
-    if isinstance(chosen, Source) and chosen.revision is not None:
-        raise Refused(
-            f"a file has a snapshot's whole history: for revision {chosen.revision}, write --at {chosen.revision}"
-        )
+    # A replay's warnings go to standard error at once, and are kept for the JSON.
+    warnings = [] if backups is None else list(backups.doubts)
+
+    def warn(line: str) -> None:
+        console.note(line)
+        warnings.append(line.removeprefix("warning: "))
 
     # 2. Get the state into a temporary file, measure it, and copy it to the target.
-    with States(clients).named(chosen) as (copy, _):  # `_` is the revision of NAME@REVISION, which was refused above
+    with _wanted(clients, args, States(clients, warn)) as (copy, lack):
         # Index all keys at the newest revision, to count them. Closing the index drops only its tables: its revision,
         # time and description are still used below.
         with copy.index(revision=None, wanted=lambda _: True) as index:
@@ -115,6 +126,11 @@ def _save(args: argparse.Namespace) -> int:
 
     # 3. Describe the result.
     etcd_line = minor_of(version)  # such as (3, 6); None: unknown
+    if lack is not None:
+        warn(one_line(f"warning: {lack.why}"))
+    if accounts.root_needs_a_certificate:
+        warnings.append(NEEDS_A_CERTIFICATE.replace("\n", " "))
+
     if args.json:
         console.result(
             {
@@ -129,12 +145,15 @@ def _save(args: argparse.Namespace) -> int:
                 "keys": keys,
                 "size_bytes": size_bytes,
                 "etcd_version": etcd_line and dotted(etcd_line),
+                "lacks": None if lack is None else _lack_as_json(lack, index),
+                "warnings": warnings,
             }
         )
         return 0
 
     file_and_size = f"{target.path}: {size(size_bytes)}"
-    console.say(f"Would write {file_and_size}" if args.dry_run else f"Wrote {file_and_size}, verified")
+    outcome = f"Would write {file_and_size}" if args.dry_run else f"Wrote {file_and_size}, verified"
+    console.say(outcome if lack is None else f"{outcome}, but it {lack.describe(index)}")
     console.say(f"    source  {index}")
     console.say(f"     as of  {timestamp(index.as_of)}")
     console.say(f"      keys  {keys:,}")
@@ -145,6 +164,32 @@ def _save(args: argparse.Namespace) -> int:
         console.say(*NEEDS_A_CERTIFICATE.split("\n"))
 
     return 0
+
+
+@contextmanager
+def _wanted(clients: Wiring, args: argparse.Namespace, states: States) -> Iterator[tuple[Copy, Lack | None]]:
+    """Provide the state to save, and what it lacks. A state that the operator has named is exact, or is refused."""
+    if args.at is None and args.source is None:
+        with newest_state(states) as newest:
+            yield newest
+        return
+
+    # `--at` always replays. `--from` names a snapshot or a point, for which `choose` picks a snapshot or a replay.
+    # The file gets a whole database, which cannot be cut back to an earlier revision of its history. So `choose` must
+    # not use a later snapshot's history, and NAME@REVISION is refused.
+    chosen = args.at or choose(clients, args.source, in_history=False)
+    if isinstance(chosen, Source) and chosen.revision is not None:
+        raise Refused(
+            f"a file has a snapshot's whole history: for revision {chosen.revision}, write --at {chosen.revision}"
+        )
+    with states.named(chosen) as (copy, _):  # `_` is the revision of NAME@REVISION, which was refused above
+        yield copy, None
+
+
+def _lack_as_json(lack: Lack, state: KeyIndex) -> dict[str, object]:
+    period = lack.period(state)
+    seconds = None if period is None else period.total_seconds()
+    return {"seconds": seconds, "revisions": lack.revisions(state), "why": lack.why}
 
 
 def _write(copy: Copy, file: IO[bytes], size_bytes: int) -> None:

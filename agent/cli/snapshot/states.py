@@ -12,9 +12,9 @@ If a snapshot stands in for a point, standard error says so.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import IO, TYPE_CHECKING
 
@@ -31,7 +31,7 @@ from agent.cli.snapshot.reach import has_no_chunk_between, periods
 from agent.etcd.files import space_alarms
 from agent.host.scratch import translate_copy_errors
 from agent.model.bucket.generation import FIRST_GENERATION
-from agent.model.bucket.log_archive import ArchiveEnd, AtRevision, AtTime, Point
+from agent.model.bucket.log_archive import ArchiveEnd, AtRevision, AtTime, ChunkHeader, Point, UnreadEnd
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest, SnapshotName
 from agent.model.etcd.cluster import STOP_ALARM
 from agent.model.faults import Refused, try_read
@@ -228,6 +228,7 @@ class States:
         self._clients = clients
         self._print_warning = warn
         self.snapshots = Snapshots(clients)
+        self.chunks = clients.chunks  # the log archive
 
     @contextmanager
     def keys(self, chosen: Source | Point, wanted: Callable[[bytes], bool]) -> Iterator[KeyIndex]:
@@ -249,18 +250,45 @@ class States:
 
         def replay(tasks: ArchiveTasks, replayer: Replayer[ScratchDatabase]) -> Replay[ScratchDatabase]:
             result, reached = reach(tasks, replayer, chosen)
-            for warning in reached.warnings:
-                self._print_warning(one_line(f"warning: {warning}"))
-
-            # `recover` stops writes with a NOSPACE alarm, and the replay may include it. That alarm does not mean that
-            # the database is full, but an etcd that is restored from a saved copy would reject writes. So drop it.
-            # It has a member ID of its own, so real alarms stay.
-            with translate_copy_errors("the replayed database"):
-                space_alarms.drop(result.database.path, only_of=STOP_ALARM.member)
-            return result
+            return self._finished(result, reached.warnings)
 
         with self._replayed(replay) as copy:
             yield copy, None
+
+    @contextmanager
+    def at_end(self, end: ChunkHeader | UnreadEnd) -> Iterator[tuple[Copy, str]]:
+        """Replay as far as the log archive is intact. Provide the copy, and why it ends before `end`, or "".
+
+        Raise Refused if the result is no better than the newest snapshot.
+        """
+        stopped = ""
+
+        def replay(_: ArchiveTasks, replayer: Replayer[ScratchDatabase]) -> Replay[ScratchDatabase]:
+            nonlocal stopped
+            console.note("replaying the log archive to its end ...")
+            # With the listing in which `end` was found to have more. A snapshot that has arrived since might have all
+            # entries, and the replay would then give no result.
+            result = replace(replayer, listed=self.snapshots.listed).to_end(end)
+            if result is None or result.header is None:
+                raise Refused((result and result.stopped) or "its readable chunks add nothing to the snapshot")
+
+            stopped = result.stopped
+            return self._finished(result, result.warnings)
+
+        with self._replayed(replay) as copy:
+            yield copy, stopped
+
+    def _finished(self, replay: Replay[ScratchDatabase], warnings: Iterable[str]) -> Replay[ScratchDatabase]:
+        """Print a replay's warnings, and return it without the alarm of a write stop."""
+        for warning in warnings:
+            self._print_warning(one_line(f"warning: {warning}"))
+
+        # `recover` stops writes with a NOSPACE alarm, and the replay may include it. That alarm does not mean that the
+        # database is full, but an etcd that is restored from a saved copy would reject writes. So drop it. It has a
+        # member ID of its own, so real alarms stay.
+        with translate_copy_errors("the replayed database"):
+            space_alarms.drop(replay.database.path, only_of=STOP_ALARM.member)
+        return replay
 
     @contextmanager
     def _replayed(

@@ -1,8 +1,10 @@
 """`snapshot save` against real etcd and moto's S3. The real etcdutl restores each file, with its check of the hash."""
 
 import json
+import re
 import subprocess
-from datetime import UTC, datetime
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
@@ -13,11 +15,14 @@ from agent.model.bucket.generation import Cause, GenerationRecord
 from agent.model.decision.tasks import ReplayArchive
 from agent.model.etcd.cluster import STOP_ALARM
 from tests.kit.archive_rig import ArchiveRig, data_in
-from tests.kit.aws.moto_server import REAL, REGION, client
+from tests.kit.aws.moto_server import REAL, REGION, client, s3_error
+from tests.kit.etcd.calls import etcdctl
 from tests.kit.etcd.cluster import running
 from tests.kit.etcd.files import put
 
 pytestmark = pytest.mark.etcd
+
+NO_ETCD = "--set=etcd.binary=/nonexistent/etcd"
 
 
 @pytest.fixture
@@ -58,7 +63,7 @@ def test_etcdutl_restores_a_snapshot_a_revision_and_a_time(rig, version, tmp_pat
     rig.ship()
 
     for name, words, revision, keys in (
-        ("latest", [], base.name.revision, 2),
+        ("latest", ["--from", "latest"], base.name.revision, 2),
         ("revision", ["--from", str(then - 1)], then - 1, 3),
         ("time", ["--at", between.isoformat()], then, 4),
     ):
@@ -73,6 +78,84 @@ def test_etcdutl_restores_a_snapshot_a_revision_and_a_time(rig, version, tmp_pat
     assert len(rig.store.listed()) == 1
 
 
+def with_two_archived_writes(rig):
+    """Return the snapshot's revision. Two later writes are in a chunk each."""
+    put(rig.server.client_url, ["first"])
+    revision = rig.begin().name.revision
+    for key in ("second", "third"):
+        put(rig.server.client_url, [key])
+        rig.ship()
+    return revision
+
+
+def test_the_newest_state_is_saved_by_default(rig, version, tmp_path, capsys):
+    revision = with_two_archived_writes(rig)
+    file = tmp_path / "out" / "newest.db"
+    assert save(rig, file, "--json") == 0
+    assert bolt.read(restored(version, file)).revision == revision + 2
+    said = json.loads(capsys.readouterr().out)
+    assert (said["keys"], said["lacks"], said["warnings"]) == (3, None, [])
+
+
+def test_without_etcd_the_snapshot_is_saved_with_what_it_lacks(rig, tmp_path, capsys):
+    revision = with_two_archived_writes(rig)
+    assert save(rig, tmp_path / "out" / "text.db", NO_ETCD) == 0
+    first_line = capsys.readouterr().out.splitlines()[0]
+    assert re.search(r"but it LACKS the last .+ of archived writes \(at least [12] revisions?\)$", first_line)
+
+    assert save(rig, tmp_path / "out" / "json.db", NO_ETCD, "--json") == 0
+    said = json.loads(capsys.readouterr().out)
+    assert (said["revision"], said["lacks"]["revisions"]) == (revision, rig.end.revision - revision)
+    assert said["lacks"]["seconds"] > 0
+    assert "etcd" in said["lacks"]["why"]
+
+    rig.take()
+    assert save(rig, tmp_path / "out" / "whole.db", NO_ETCD) == 0
+    assert capsys.readouterr().out.splitlines()[0].endswith("verified")
+
+
+def test_a_replay_that_ends_early_says_what_it_lacks(rig, tmp_path, capsys):
+    revision = with_two_archived_writes(rig)
+    put(rig.server.client_url, ["lost"])
+    lost = rig.ship()
+    put(rig.server.client_url, ["behind the gap"])
+    rig.ship()
+    rig.chunks.delete(lost.generation, [lost.number])
+
+    assert save(rig, tmp_path / "out" / "early.db", "--json") == 0
+    said = json.loads(capsys.readouterr().out)
+    assert said["revision"] == revision + 2
+    assert "ends early" in said["lacks"]["why"]
+
+
+def test_an_unreadable_log_archive_costs_no_backup_and_is_no_proof_of_the_newest_state(rig, gateway, tmp_path, capsys):
+    revision = with_two_archived_writes(rig)
+    gateway.spoil(r"log(/|%2F)", 403, s3_error("AccessDenied"), times=9)
+    assert save(rig, tmp_path / "out" / "denied.db", "--json") == 0
+    said = json.loads(capsys.readouterr().out)
+    assert said["revision"] == revision
+    assert (said["lacks"]["seconds"], said["lacks"]["revisions"]) == (None, None)
+
+
+def test_the_json_warns_that_root_has_no_password(rig, version, tmp_path, capsys):
+    url = rig.server.client_url
+    earlier = rig.take()
+    etcdctl(version, url, "user", "add", "root", "--no-password")
+    etcdctl(version, url, "user", "add", "admin:secret")
+    for user in ("root", "admin"):
+        etcdctl(version, url, "user", "grant-role", user, "root")
+    etcdctl(version, url, "auth", "enable")
+    etcdctl(version, url, "--user=admin:secret", "snapshot", "save", str(tmp_path / "taken.db"))
+    name = replace(earlier.name, taken_at=earlier.name.taken_at + timedelta(minutes=1))
+    sent = rig.store.upload(name, [(tmp_path / "taken.db").read_bytes()])
+    sizes = {"size_bytes": sent.size_bytes, "stored_bytes": sent.stored_bytes}
+    rig.store.commit(replace(earlier, name=name, sha256=sent.sha256, **sizes))
+
+    assert save(rig, tmp_path / "out" / "locked.db", "--json") == 0
+    (warning,) = json.loads(capsys.readouterr().out)["warnings"]
+    assert "root has no password" in warning
+
+
 def test_the_last_state_of_a_stopped_cluster_is_saved_without_the_stop(rig, version, tmp_path):
     """No agent would disarm it in a cluster that is restored by hand."""
     rig.begin()
@@ -82,6 +165,9 @@ def test_the_last_state_of_a_stopped_cluster_is_saved_without_the_stop(rig, vers
     file = tmp_path / "out" / "last.db"
     assert save(rig, file, "--from", "now") == 0
     assert not data_in(restored(version, file))[b"alarm"]
+    newest = tmp_path / "out" / "newest.db"
+    assert save(rig, newest) == 0
+    assert not data_in(restored(version, newest))[b"alarm"]
 
 
 @pytest.mark.tier("night")
