@@ -25,25 +25,25 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
-from datetime import datetime
 from functools import partial
 from typing import Generic, TypeVar
 
 from agent.archive.cursor import Cursor
 from agent.archive.revision_search import RevisionSearch
 from agent.archive.search import (
+    abandoned_revision,
     archive_end,
     last_chunk,
     last_intact,
     reach_finder,
     valid_manifests,
-    warning_of_rollback,
 )
 from agent.interfaces import ChunkStore, Database
 from agent.model.aws.archived_objects import restore_commands
 from agent.model.bucket.catalogue import is_archive_undone, leads_to, newest_first, start_of
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.log_archive import CLEARLY_AFTER, ArchiveEnd, AtRevision, AtTime, ChunkHeader, Point, UnreadEnd
+from agent.model.bucket.rollback import present_since
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest, Replayed, SnapshotName
 from agent.model.etcd.members import LogEnd
 from agent.model.etcd.versions import skips_reads
@@ -86,17 +86,12 @@ class Replay(Generic[D]):
     has_failed: bool = False  # a stage failed, which proves nothing about the archive
     lacks_revisions: bool = False  # it failed because it ended below the cluster's revision
     doubt: str = ""  # why the result may differ from the cluster's data; "": no reason is known
-    before_rollback: datetime | None = None  # a revision was asked for, and the result predates the rollback of then
+    is_before_rollback: bool = False  # a time was asked for, and its revision may since stand for other data
 
     @property
     def warnings(self) -> tuple[str, ...]:
         """The warnings that a command prints before it uses the result. Empty unless the result is in doubt."""
-        warnings = []
-        if self.doubt:
-            warnings.append(f"THE REPLAY MAY DIFFER FROM THE CLUSTER: {self.doubt}")
-        if self.before_rollback is not None:
-            warnings.append(warning_of_rollback(self.before_rollback))
-        return tuple(warnings)
+        return (f"THE REPLAY MAY DIFFER FROM THE CLUSTER: {self.doubt}",) if self.doubt else ()
 
     @property
     def facts(self) -> Replayed:
@@ -271,7 +266,7 @@ class Replayer(Generic[D]):
             if leads_to(base, wanted):
                 replay = self._replay_on(base, wanted, point, problems)
                 if replay is not None and replay.index <= wanted.end.index:
-                    return replay
+                    return replace(replay, is_before_rollback=self._is_before_rollback(base.name, end))
 
         raise _refused(problems, f"no snapshot from before {timestamp(wanted.at)} is continued by the log archive")
 
@@ -280,11 +275,10 @@ class Replayer(Generic[D]):
 
         A snapshot may have the wanted revision, and also a CORRUPT alarm that was raised after that revision. A replay
         on an older snapshot stops before the alarm, so a result with the alarm is only the last resort.
-        Raise Refused if there is no result, and a snapshot was proven unusable.
+        Raise Refused if there is no result, and a snapshot was proven unusable or is from before a rollback.
         """
         problems: list[str] = []
         alarmed: Replay[D] | None = None  # the first result that has the revision, but with the alarm
-        # The revision may be from before a rollback, so the series before the last rollback are searched too.
         end_after = reach_finder(self.store, end, whole_past=True)
         for base in self._bases_for(point, end):
             wanted = end_after(base)
@@ -303,36 +297,40 @@ class Replayer(Generic[D]):
                 break
 
             if not replay.database.has_corrupt_alarm():
-                return _noting_a_rollback(replay, end)
+                return replay
             replay.database.discard()
             alarmed = alarmed or replay
 
         # Every result that reached the revision has the alarm. The loop has discarded the first, so make it again.
         if alarmed is not None:
-            replay = self._replay_on(alarmed.base, alarmed.wanted, point, problems)
-            return None if replay is None else _noting_a_rollback(replay, end)
+            return self._replay_on(alarmed.base, alarmed.wanted, point, problems)
         if problems:
             raise _refused(problems, "")
+
+        # The backups do not say to which revision the disks went back, so the earlier history may or may not be
+        # abandoned at this one. Only the operator can choose it.
+        if any(self._bases_for(point, end, before_rollback=True)):
+            raise abandoned_revision(point.revision, "name a time or a snapshot from `snapshot list`")
 
         return None
 
     # ---- the snapshots to start from ---------------------------------------------------------------------------------
 
-    def _bases_for(self, point: AtRevision, end: ChunkHeader) -> Iterator[Manifest]:
-        """Yield the snapshots up to this revision, newest first, but those from before the last rollback last.
+    def _bases_for(self, point: AtRevision, end: ChunkHeader, *, before_rollback: bool = False) -> Iterator[Manifest]:
+        """Return the snapshots up to this revision, newest first: those since the last rollback, or those before it.
 
         After a rollback the cluster uses the abandoned revisions again, and an operator means the present ones.
         """
-        # If the present history has not got that far, only an abandoned one can have the revision.
-        rollback = end.series.rolled_back_at if end.revision >= point.revision else None
 
-        def is_present(name: SnapshotName) -> bool:
-            return rollback is None or name.taken_at >= rollback
+        def fits(name: SnapshotName) -> bool:
+            return name.revision <= point.revision and self._is_before_rollback(name, end) == before_rollback
 
-        yield from self._manifests(end.generation, lambda name: name.revision <= point.revision and is_present(name))
-        yield from self._manifests(
-            end.generation, lambda name: name.revision <= point.revision and not is_present(name)
-        )
+        return self._manifests(end.generation, fits)
+
+    def _is_before_rollback(self, name: SnapshotName, end: ChunkHeader) -> bool:
+        """Return whether the snapshot may be of an abandoned history. `end` is its generation's last chunk."""
+        since = present_since(self.listed, end.generation, end.series.rolled_back_at)
+        return since is not None and name.taken_at < since
 
     def _manifests(
         self, generation: GenerationNumber, fits: Callable[[SnapshotName], bool] = lambda _: True
@@ -443,16 +441,6 @@ class Replayer(Generic[D]):
             raise Unusable(problems[-1])
 
         return None
-
-
-def _noting_a_rollback(replay: Replay[D], end: ChunkHeader) -> Replay[D]:
-    """Return the replay, marked if a rollback lies between its series and the archive's end.
-
-    The archive does not say to which revision the disks went back. So the result may or may not have been abandoned.
-    """
-    last_rollback = end.series.rolled_back_at
-    is_before_it = replay.wanted.series.rolled_back_at != last_rollback
-    return replace(replay, before_rollback=last_rollback) if is_before_it else replay
 
 
 class _Stages(Generic[D]):

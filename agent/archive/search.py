@@ -20,12 +20,12 @@ from agent.interfaces import ChunkStore
 from agent.model.aws.archived_objects import Archived
 from agent.model.bucket.catalogue import newest_first
 from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader
+from agent.model.bucket.rollback import present_since
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest, SnapshotName
 from agent.model.etcd.members import Damaged
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import GenerationNumber
 from agent.model.known import UnknownReason
-from agent.model.units import timestamp
 
 MAX_SKIPPED = 8
 """The most chunks that `archive_end` reads. It bounds a round if the whole archive is unreadable."""
@@ -185,9 +185,9 @@ def reach_finder(
     if whole_past:
         ends = series_ends(store, end, _last_readable)
     else:
-        last_rollback = end.series.rolled_back_at
+        noticed_at = end.series.rolled_back_at
         ends = takewhile(
-            lambda header: header.series.rolled_back_at == last_rollback, series_ends(store, end, last_intact)
+            lambda header: header.series.rolled_back_at == noticed_at, series_ends(store, end, last_intact)
         )
 
     def find(base: Manifest) -> ChunkHeader | None:
@@ -203,11 +203,21 @@ def reach_finder(
     return find
 
 
-def warning_of_rollback(noticed_at: datetime) -> str:
-    """Return the warning for a revision that is taken from the backups of before a rollback."""
-    return (
-        f"THIS REVISION IS FROM BEFORE A ROLLBACK of the disks, noticed at {timestamp(noticed_at)}: "
-        "the cluster may have used the same number again since, for other data. To be sure, name a time instead"
+def last_rollback(store: ChunkStore, listed: Iterable[ListedSnapshot], generation: GenerationNumber) -> datetime | None:
+    """Return `present_since` for this generation. Raise Refused if the end of its log archive cannot be read."""
+    end = archive_end(store, generation)
+    if end is not None and end.header is None:
+        raise Refused(f"the newest chunks of generation {generation} cannot be read")
+    noticed_at = None if end is None or end.header is None else end.header.series.rolled_back_at
+    return present_since(listed, generation, noticed_at)
+
+
+def abandoned_revision(revision: int, way: str) -> Refused:
+    """Return the refusal of a revision that only the backups from before a rollback have. `way` selects those."""
+    return Refused(
+        f"revision {revision} is only in backups from before a rollback of all disks. The cluster may have abandoned "
+        f"that history, and used the same number for other data. If you mean that history, {way}",
+        UnknownReason.OURS,
     )
 
 

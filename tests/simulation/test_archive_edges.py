@@ -424,11 +424,23 @@ def test_a_revision_that_both_histories_have_comes_from_the_present_one_if_that_
     assert (replay.base.raft_index, replay.warnings) == (40, ())
 
 
-def test_a_revision_from_before_a_rollback_comes_with_a_warning() -> None:
+def test_a_revision_from_before_a_rollback_is_refused_and_a_time_reaches_it() -> None:
     built = with_a_rollback(skew=-1)
     built.snapshot(125)
-    (warning,) = built.to(AtRevision(70)).warnings
-    assert warning.startswith("THIS REVISION IS FROM BEFORE A ROLLBACK")
+    with pytest.raises(Refused, match="revision 70 is only in backups from before a rollback"):
+        built.to(AtRevision(70))
+
+    before = built.to(AtTime(built.headers[10].at))
+    assert (before.index, before.is_before_rollback) == (110, True)
+    assert not built.to(AtTime(built.sim.now)).is_before_rollback
+
+
+def test_a_revision_that_only_the_abandoned_history_has_reached_is_not_taken_from_it() -> None:
+    built = with_a_rollback(skew=-1, writes=False)
+    built.snapshot(40)
+    replay = built.to(AtRevision(70))
+    assert replay.base.raft_index == 40
+    assert replay.stopped
 
 
 @pytest.mark.parametrize("skew", [0, 30])

@@ -264,16 +264,20 @@ class Search:
 
     def _option_before(self, copy: Copy, moment: Moment) -> str | None:
         """Return the option for a state from before this Namespace was created, or None if the bucket has none."""
+        if copy.is_before_rollback:
+            return None  # a revision would mean the present history's
+
         # `moment.before` is the last revision before the creation. With `has_before`, this copy's history has it.
         if moment.has_before:
             return copy.option(moment.before)
 
         # Otherwise use the newest snapshot from before then: replayed if the log archive continues it, or as it is.
+        # The replay ends at `last`, because a `recover` may have undone the revisions from there to `moment.before`.
         for stretch in reversed(self.past.stretches):
             name = stretch.base.name
             last = min(moment.before, self._last_in(name.generation))
             if name.generation <= copy.generation and name.revision <= last:
-                return f"--from {name}" if stretch.end is None else f"--at {moment.before}"
+                return f"--from {name}" if stretch.end is None else f"--at {last}"
         return None
 
     def _why_not(self, is_named: bool, exists: bool) -> str:

@@ -9,23 +9,34 @@ from __future__ import annotations
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
-from functools import cached_property
+from functools import cached_property, partial
+from itertools import groupby
 from typing import NamedTuple
 
-from agent.archive.search import valid_manifests
+from agent.archive.search import last_rollback, valid_manifests
 from agent.bucket.chunk_store import RememberingChunkStore
 from agent.cli.give_back.stretches import Stretch, stretches
 from agent.cli.give_back.undone_past import last_revisions
 from agent.cli.shared import console
 from agent.cli.snapshot.states import Copy, States
-from agent.model.bucket.snapshot import IMPORTED_GENERATION
-from agent.model.faults import CallError
+from agent.model.bucket.rollback import present_since
+from agent.model.bucket.snapshot import IMPORTED_GENERATION, SnapshotName
+from agent.model.faults import CallError, try_read
 from agent.model.ids import GenerationNumber
+from agent.model.known import Unknown
 from agent.wiring.clients import Wiring
 
 UNKNOWN_SOURCE = (
     "warning: the record of generation {} or the manifest of its source cannot be read, or names no earlier state. "
     "If a recovery undid writes there, this command may offer them: check the keys with --dry-run."
+)
+UNKNOWN_ROLLBACK = (
+    "warning: whether generation {} was rolled back is unknown ({}). "
+    "If it was, this command may offer abandoned writes: check the keys with --dry-run."
+)
+BEFORE_A_ROLLBACK = (
+    "All disks of generation {} were rolled back, and its backups from before that are not searched. "
+    "To use one, pass --from with a time or a snapshot from `snapshot list`."
 )
 
 
@@ -46,7 +57,10 @@ class Past(States):
 
     @cached_property
     def stretches(self) -> list[Stretch]:
-        """The stretches of all readable snapshots of this cluster, oldest first. Imported snapshots have none."""
+        """The stretches of this cluster's readable snapshots, oldest first.
+
+        Imported snapshots have none. Nor have those from before a rollback: a search must not offer abandoned writes.
+        """
         head = self.snapshots.head
         listed = self.snapshots.listed
         # `sound` means valid. An `archived` snapshot is in a storage class that cannot be read at once.
@@ -58,7 +72,7 @@ class Past(States):
             for name in names
             if name.generation != IMPORTED_GENERATION and (head is None or name.generation <= head.generation)
         ]
-        manifests = list(valid_manifests(self.snapshots.bucket.manifest, own))
+        manifests = list(valid_manifests(self.snapshots.bucket.manifest, self._since_rollbacks(own)))
 
         # Without the log archive, the snapshots can still be searched. Each is then a stretch without entries.
         try:
@@ -66,6 +80,21 @@ class Past(States):
         except CallError as trouble:
             console.say(f"warning: the log archive may have a newer state, but cannot be read: {trouble}")
             return [Stretch(manifest) for manifest in manifests]
+
+    def _since_rollbacks(self, names: list[SnapshotName]) -> Iterator[SnapshotName]:
+        """Yield the snapshots that follow their generation's last rollback, and say which others are left out."""
+        listed = self.snapshots.listed
+        for generation, of_generation in groupby(names, lambda name: name.generation):
+            rollback = try_read(partial(last_rollback, self.chunks, listed, generation))
+            if isinstance(rollback, Unknown):
+                console.say(UNKNOWN_ROLLBACK.format(generation, rollback.detail))
+                rollback = present_since(listed, generation, None)  # the snapshots' marks may still show one
+
+            own = list(of_generation)
+            present = [name for name in own if rollback is None or name.taken_at >= rollback]
+            if present != own:
+                console.say(BEFORE_A_ROLLBACK.format(generation))
+            yield from present
 
     def ends(self, newest: int = sys.maxsize) -> dict[int, int]:
         """Return the last revision that was not undone, for each generation of which an operator undid writes.

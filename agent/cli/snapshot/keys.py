@@ -22,7 +22,7 @@ from agent.cli.keys.json_lines import difference_line, pair_line
 from agent.cli.shared import console
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.snapshot.point_argument import HISTORY_HELP, SELECTOR_METAVAR, Selector, selector_argument
-from agent.cli.snapshot.states import States, choose
+from agent.cli.snapshot.states import Copy, States, choose
 from agent.etcd.key_value import KeyValue, lease_text
 from agent.model.bucket.catalogue import newest_first
 from agent.model.bucket.log_archive import Point
@@ -107,10 +107,10 @@ def _get(args: argparse.Namespace) -> int:
         raise Refused("a terminal would interpret the bytes: redirect --raw to a file or a pipe, or leave it out")
 
     states, (source,) = _find(args, args.source)
-    with states.keys(source, wanted=lambda stored_key: stored_key == key) as index:
+    with states.named(source) as (copy, revision), copy.index(revision, key.__eq__) as index:
         entry = next(index.entries(), None)  # the index has only this key: its last version, or its deletion
         if entry is None or entry.deleted:
-            raise Refused(f"{abridged(key)} is not in {index}: {_why_absent(entry, index, states.snapshots)}")
+            raise Refused(f"{abridged(key)} is not in {index}: {_why_absent(entry, copy, index, states.snapshots)}")
 
         pair = index.read(entry)
         if raw is not None:
@@ -124,7 +124,7 @@ def _get(args: argparse.Namespace) -> int:
     return 0
 
 
-def _why_absent(deletion: Entry | None, index: KeyIndex, snapshots: Snapshots) -> str:
+def _why_absent(deletion: Entry | None, copy: Copy, index: KeyIndex, snapshots: Snapshots) -> str:
     """Return when the key was deleted, if that is known, and where its last value may be.
 
     `deletion` is the key's deletion, or None if this state has no trace of the key.
@@ -133,6 +133,8 @@ def _why_absent(deletion: Entry | None, index: KeyIndex, snapshots: Snapshots) -
     # reads that from a stored snapshot. A replay has no name, so a bare revision selects it.
     compacted = index.database.compact_revision  # 0: never compacted
     if deletion is not None and deletion.revision > compacted:
+        if copy.is_before_rollback:  # a bare revision would mean the present history's
+            return f"it was deleted at revision {deletion.revision}, before a rollback; try an earlier time"
         selector = deletion.revision - 1 if index.is_replayed else f"{index.name}@{deletion.revision - 1}"
         return f"it was deleted at revision {deletion.revision}; --from {selector} has its last value"
 

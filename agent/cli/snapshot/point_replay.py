@@ -16,14 +16,14 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from agent.archive.search import valid_manifests
+from agent.archive.search import last_rollback, valid_manifests
 from agent.cli.shared import console
 from agent.cli.shared.local_programs import room_for_etcd
 from agent.cli.shared.progress import progress
 from agent.cli.snapshot import clocks
 from agent.cli.snapshot.point_argument import describe_point
 from agent.cli.snapshot.points import Reached, gap_warnings, generation_at, newest_before, oldest_hint
-from agent.cli.snapshot.reach import periods
+from agent.cli.snapshot.reach import Period, periods
 from agent.model.bucket.generation import FIRST_GENERATION
 from agent.model.bucket.log_archive import AtTime, ChunkHeader, Point
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, BackupInspection, Manifest, Origin
@@ -125,11 +125,16 @@ def _earliest_after(point: Point, replayer: Replayer[ScratchDatabase]) -> Iterat
             if since > point.time:
                 yield f"the earliest time after it that can be reached is --at {time_argument(since, exact=True)}"
         else:
-            first = min(
-                (period.first_revision for period in reachable if period.last_revision >= point.revision), default=0
-            )
+            later = (period for period in reachable if period.last_revision >= point.revision)
+            first = min((period.first_revision for period in later if _is_present(period, replayer)), default=0)
             if first > point.revision:
                 yield f"the earliest revision after it that can be reached is --at {first}"
+
+
+def _is_present(period: Period, replayer: Replayer[ScratchDatabase]) -> bool:
+    """Return whether the period follows its generation's last rollback. Only then does a revision select it."""
+    rollback = last_rollback(replayer.store, replayer.listed, period.generation)
+    return rollback is None or period.since >= rollback
 
 
 def _describe_result(
@@ -144,6 +149,7 @@ def _describe_result(
         revision=revision,
         at=replay.facts.at,  # the time of the chunk with the last applied entry, or else of the snapshot
         etcd_version=replay.database.etcd_version,
+        is_before_rollback=replay.is_before_rollback,
     )
     if not isinstance(point, AtTime):
         return reached

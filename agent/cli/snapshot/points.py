@@ -17,7 +17,7 @@ from agent.model.bucket.snapshot import IMPORTED_GENERATION, ListedSnapshot, Sna
 from agent.model.faults import Refused
 from agent.model.ids import GenerationNumber
 from agent.model.known import Unknown
-from agent.model.units import timestamp
+from agent.model.units import time_argument, timestamp
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +31,12 @@ class Reached:
     etcd_version: str  # the version that can read the result
     warnings: tuple[str, ...] = ()
     keys: tuple[int, int] | None = None  # the number of keys then and now, which only `recover` counts; None: unknown
+    is_before_rollback: bool = False  # `revision` may since stand for other data
+
+    @property
+    def option(self) -> str:
+        """The option that names this state in a later command."""
+        return f"--at {time_argument(self.at, exact=True) if self.is_before_rollback else self.revision}"
 
     @property
     def generation(self) -> GenerationNumber:

@@ -18,7 +18,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import IO, TYPE_CHECKING
 
-from agent.archive.search import archive_end, valid_manifests, warning_of_rollback
+from agent.archive.search import abandoned_revision, last_rollback, valid_manifests
 from agent.cli.keys.download import Snapshots, Source, indexed
 from agent.cli.keys.index import KeyIndex, describe_state, generation_of
 from agent.cli.shared import console, scratch
@@ -31,12 +31,12 @@ from agent.cli.snapshot.reach import has_no_chunk_between, periods
 from agent.etcd.files import space_alarms
 from agent.host.scratch import translate_copy_errors
 from agent.model.bucket.generation import FIRST_GENERATION
-from agent.model.bucket.log_archive import ArchiveEnd, AtRevision, AtTime, ChunkHeader, Point, UnreadEnd
+from agent.model.bucket.log_archive import AtRevision, AtTime, ChunkHeader, Point, UnreadEnd
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest, SnapshotName
 from agent.model.etcd.cluster import STOP_ALARM
-from agent.model.faults import Refused, try_read
+from agent.model.faults import Refused, Unavailable
 from agent.model.ids import GenerationNumber
-from agent.model.units import timestamp
+from agent.model.units import time_argument, timestamp
 from agent.system.terminal import one_line
 
 if TYPE_CHECKING:
@@ -62,6 +62,14 @@ def stored(clients: Wiring, selector: Selector) -> Source:
     if name is None:
         why = f"there is no valid snapshot up to {describe_point(selector)}"
         raise Refused(f"{why}: {oldest_hint(listed)}. `etcd-asg-agent snapshot list` shows what there is")
+
+    # After a rollback, a revision means the present history's.
+    if isinstance(selector, AtRevision):
+        found = Source(str(name))
+        if (present := _since_rollback(clients, selector, listed, found, name)) is not None:
+            name = newest_before(selector, present)
+            if name is None:
+                raise abandoned_revision(selector.revision, f"name {found}")
 
     console.note(f"the newest snapshot up to {describe_point(selector)} is {name}")
     return Source(str(name))
@@ -103,16 +111,14 @@ def _choose_revision(clients: Wiring, point: AtRevision, *, in_history: bool) ->
     listed = _own_snapshots(clients)
     name = _snapshot_with(clients, point, listed, in_history=in_history)
 
-    # After a rollback the cluster uses the abandoned revisions again, and an operator means the present ones. So an
-    # older snapshot counts only if neither a later one nor a replay on a later one can have the revision.
-    if name is not None and (rollback := _rollback_after(clients, name)) is not None:
-        of_generation = (snapshot for snapshot in listed if snapshot.name.generation == name.generation)
-        present = [snapshot for snapshot in of_generation if snapshot.name.taken_at >= rollback]
-        later = _snapshot_with(clients, point, present, in_history=in_history)
-        if later is not None or newest_before(point, present, None) is not None:
-            name = later
-        else:
-            _warn(warning_of_rollback(rollback))
+    # After a rollback the cluster uses the abandoned revisions again, and an operator means the present ones. So only
+    # a later snapshot counts, or a replay on one.
+    if name is not None:
+        found = Source(str(name), point.revision if in_history else None)
+        if (present := _since_rollback(clients, point, listed, found, name)) is not None:
+            name = _snapshot_with(clients, point, present, in_history=in_history)
+            if name is None and newest_before(point, present, None) is None:
+                raise abandoned_revision(point.revision, f"name {found}")
 
     if name is None:
         return point
@@ -138,19 +144,24 @@ def _snapshot_with(
     return before if before is not None and is_exact and not _is_continued(clients, before, point) else None
 
 
-def _rollback_after(clients: Wiring, name: SnapshotName) -> datetime | None:
-    """Return when the log archive noticed its last rollback, if that was after this snapshot.
+def _since_rollback(
+    clients: Wiring, point: AtRevision, listed: list[ListedSnapshot], found: Source, name: SnapshotName
+) -> list[ListedSnapshot] | None:
+    """Return the snapshots since the last rollback if `name` is from before it, or None if it is not.
 
-    Reading a snapshot must not depend on the archive. So if that cannot be read, warn and return None.
+    `found` is how an operator names the state that `name` gives for the point. That needs no log archive, so it is the
+    advice if the archive cannot be read, and a rollback cannot be ruled out.
     """
-    end = try_read(lambda: archive_end(clients.chunks, name.generation))
-    if end is None:
+    try:
+        rollback = last_rollback(clients.chunks, listed, name.generation)
+    except (Refused, Unavailable) as trouble:
+        why = f"whether a rollback has abandoned revision {point.revision} is unknown: {trouble}"
+        raise Refused(f"{why}. To go on anyway, name {found}", trouble.unknown.why) from trouble
+
+    if rollback is None or name.taken_at >= rollback:
         return None
-    if not isinstance(end, ArchiveEnd) or end.header is None:
-        _warn(f"whether a rollback has undone {name} is unknown: the end of the log archive cannot be read")
-        return None
-    rollback = end.header.series.rolled_back_at
-    return rollback if rollback is not None and name.taken_at < rollback else None
+    of_generation = (snapshot for snapshot in listed if snapshot.name.generation == name.generation)
+    return [snapshot for snapshot in of_generation if snapshot.name.taken_at >= rollback]
 
 
 def _own_snapshots(clients: Wiring) -> list[ListedSnapshot]:
@@ -203,6 +214,7 @@ class Copy:
     file: IO[bytes]
     entry: int  # a lower bound of the index of its last raft entry; `give-back` reads the log archive from there on
     replayed_until: datetime | None = None  # None: this command has replayed nothing on `base`
+    is_before_rollback: bool = False  # it is a replay whose revisions may since stand for other data
 
     @property
     def generation(self) -> GenerationNumber:
@@ -216,7 +228,12 @@ class Copy:
         return describe_state(self.base, revision, is_replayed=self.replayed_until is not None)
 
     def option(self, revision: int) -> str:
-        """Return the option that names this state in a later command, when `latest` may be another snapshot."""
+        """Return the option that names this state in a later command, when `latest` may be another snapshot.
+
+        A replay from before a rollback has only its time for a name, so that names its newest revision.
+        """
+        if self.replayed_until and self.is_before_rollback:
+            return f"--at {time_argument(self.replayed_until, exact=True)}"
         return f"--at {revision}" if self.replayed_until else f"--from {self.base.name}@{revision}"
 
 
@@ -306,4 +323,4 @@ class States:
                     # The outer `stack` owns the file, so the file stays open when the two inner blocks end.
                     with scratch.refusing():
                         file = stack.enter_context(replay.database.path.open("rb", buffering=0))
-            yield Copy(replay.base, file, replay.index, replay.facts.at)
+            yield Copy(replay.base, file, replay.index, replay.facts.at, replay.is_before_rollback)

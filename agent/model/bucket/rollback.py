@@ -20,6 +20,7 @@ marks the rest, is due for as long as `undone_by` returns any.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from datetime import datetime
 from math import inf
 
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, ListedSnapshot, Manifest, SnapshotName
@@ -75,3 +76,16 @@ def seconds_since_rollback(listed: Iterable[ListedSnapshot], generation: Generat
         (snapshot.age_seconds for snapshot in listed if snapshot.undone and snapshot.name.generation == generation),
         default=inf,
     )
+
+
+def present_since(
+    listed: Iterable[ListedSnapshot], generation: GenerationNumber, noticed_at: datetime | None
+) -> datetime | None:
+    """Return the time before which the generation's snapshots may be of an abandoned history. None: no rollback.
+
+    `noticed_at` is the last rollback that the log archive shows. That may be off or late, so the marks count too.
+    A snapshot without a mark proves nothing: the cluster may have passed its revision again before the marking.
+    """
+    undone = (snapshot.name for snapshot in listed if snapshot.undone)
+    times = (name.taken_at for name in undone if name.generation == generation)
+    return max(filter(None, (noticed_at, *times)), default=None)

@@ -8,6 +8,7 @@ import shlex
 from collections.abc import Callable
 from contextlib import closing
 from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -17,6 +18,7 @@ from agent.cli.give_back.newer_warning import MOST_SECONDS, NewerCheck, Selectio
 from agent.cli.give_back.source import Past
 from agent.cli.keys.download import Source
 from agent.cli.main import parser_for
+from agent.model.bucket.log_archive import AtTime, Series
 from agent.settings import loading
 from agent.wiring.clients import Wiring
 from tests.cli.give_back.dialogue import asked
@@ -281,6 +283,47 @@ def test_a_newer_state_in_the_snapshots_own_history_is_named_too(rig: Rig) -> No
 
 
 @pytest.mark.tier("night")
+def test_the_advice_for_an_earlier_namespace_names_no_revision_that_a_recovery_undid(rig: Rig) -> None:
+    rig.archive.begin()
+    kept = rig.keys.put(SHOP)
+    rig.keys.put({SETTINGS: as_json("undone")})
+    rig.delete_shop()
+    rig.archive.ship()
+    rig.keys.put({NAMESPACE: as_json("second")})
+    rig.time_passes(ship=False)
+    rig.delete_shop()
+    rig.keys.generation = 2
+    rig.keys.snapshot()
+    rig.recovered_to(kept)
+    assert f"you want that one, pass --at {kept}." in rig.shop("--dry-run").out
+
+
+def test_a_history_from_before_a_rollback_is_given_back_only_by_its_time(rig: Rig) -> None:
+    rig.archive.begin()
+    revision = rig.keys.put(SHOP)
+    then = rig.archive.ship().at.isoformat()
+    rig.delete_shop()
+    last = rig.archive.ship()
+    (chunk,) = rig.archive.chunks.chunks(last.generation, [last.number])
+    series = Series(last.number + 1, last.first_index, last.series.cluster_id, last.series.etcd_version, last.at)
+    first = replace(last, number=last.number + 1, series=series, at=last.at + timedelta(milliseconds=1))
+    assert rig.archive.chunks.put(replace(chunk, header=first))
+
+    searched = rig.shop()
+    assert (searched.code, rig.keys.values()) == (1, {})
+    assert "were rolled back" in searched.out
+    assert "No deletion below" in rig.keys.run("give-back", "--prefix=/registry/").out
+    assert "before a rollback" in rig.shop(f"--at={revision}").err
+    absent = rig.keys.run("snapshot", "get", NAMESPACE.decode(), f"--from={last.at.isoformat()}")
+    assert "before a rollback; try an earlier time" in absent.err
+
+    past = Past(Wiring(loading.load(rig.keys.config)))
+    with past.named(AtTime(datetime.fromisoformat(then))) as (copy, _):
+        option = copy.option(revision)
+    assert rig.shop(*option.split()).code == 0
+    assert rig.keys.values() == SHOP
+
+
 def test_a_namespace_that_a_recovery_undid_counts_only_if_it_is_named(rig: Rig) -> None:
     rig.keys.put(SHOP)
     began = rig.delete_shop()

@@ -122,36 +122,57 @@ def test_a_snapshot_stands_in_only_if_certainly_no_chunk_lies_between(desk, minu
     assert choose(clients, at(20)) == (Source(str(name)) if stands_in else at(20))
 
 
-@pytest.mark.parametrize("in_history", [True, False])
-def test_a_snapshot_from_before_a_rollback_gives_a_revision_only_as_the_last_resort(desk, capsys, in_history):
+def rolled_back(desk, shown_by):
+    """Return clients whose bucket shows a rollback at minute 5."""
     desk.generation(A)
+    if shown_by == "a mark":
+        undone = desk.snapshot(90, minute=5)
+        desk.side.store.mark_undone(undone, undone)
+        return desk.side
+
     last = header(number=1, series=replace(SERIES, rolled_back_at=at(5).time))
     store = SimpleNamespace(
         generations=lambda: [1], header=lambda *_: last, listed=lambda *_, **__: [ListedChunk(1, 0)]
     )
-    clients = SimpleNamespace(bucket=desk.side.bucket, clock=desk.side.clock, chunks=store)
+    return SimpleNamespace(bucket=desk.side.bucket, clock=desk.side.clock, chunks=store)
+
+
+@pytest.mark.parametrize("shown_by", ["the archive", "a mark"])
+@pytest.mark.parametrize("in_history", [True, False])
+def test_a_snapshot_from_before_a_rollback_gives_no_revision(desk, in_history, shown_by):
+    clients = rolled_back(desk, shown_by)
 
     def chosen():
         found = choose(clients, AtRevision(55), in_history=in_history)
-        return getattr(found, "name", found), "FROM BEFORE A ROLLBACK" in capsys.readouterr().err
+        return getattr(found, "name", found)
 
     abandoned = desk.snapshot(55, minute=1)
-    assert chosen() == (str(abandoned), True)
+    with pytest.raises(Refused, match=f"before a rollback.*name {abandoned}{'@55' * in_history}$"):
+        chosen()
     desk.snapshot(40, minute=6)
-    assert chosen() == (AtRevision(55), False), "a replay on the present history"
+    assert chosen() == AtRevision(55), "a replay on the present history"
     present = desk.snapshot(55, minute=7)
-    assert chosen() == (str(present), False)
+    assert chosen() == str(present)
 
 
-def test_an_archive_that_cannot_be_read_does_not_rule_a_rollback_out(desk, capsys):
+def test_the_newest_snapshot_up_to_a_revision_is_of_the_present_history(desk):
+    clients = rolled_back(desk, "the archive")
+    abandoned = desk.snapshot(55, minute=1)
+    with pytest.raises(Refused, match=f"before a rollback.*name {abandoned}$"):
+        stored(clients, AtRevision(60))
+    present = desk.snapshot(40, minute=6)
+    assert stored(clients, AtRevision(60)) == Source(str(present))
+
+
+def test_an_archive_that_cannot_be_read_does_not_rule_a_rollback_out(desk):
     def denied(*_, **__):
         raise Refused("s3:ListBucket is denied")
 
     desk.generation(A)
     name = desk.snapshot(55, minute=1)
     clients = SimpleNamespace(bucket=desk.side.bucket, clock=desk.side.clock, chunks=SimpleNamespace(listed=denied))
-    assert choose(clients, AtRevision(55)) == Source(str(name), 55)
-    assert f"whether a rollback has undone {name} is unknown" in capsys.readouterr().err
+    with pytest.raises(Refused, match=f"whether a rollback has abandoned revision 55 is unknown.*name {name}@55$"):
+        choose(clients, AtRevision(55))
 
 
 def test_no_snapshot_of_an_older_generation_stands_in_for_a_time_after_a_recovery(desk):

@@ -148,7 +148,7 @@ class Source:
         """Return the source for `--at`: the state that a replay of the log archive on `point.base` has reached."""
         terms = partial(_point_terms, point)
         place = replace(point.base, revision=point.revision)
-        return Source(terms, f"--at {point.revision}", place=place, etcd_version=point.etcd_version, needs_archive=True)
+        return Source(terms, point.option, place=place, etcd_version=point.etcd_version, needs_archive=True)
 
     @staticmethod
     def of_unread_file(url: str) -> Source:

@@ -36,7 +36,6 @@ if TYPE_CHECKING:
 
 UNMANAGED = InstanceId("unmanaged")
 STOPS = '"writer"'  # in hold.json
-BEFORE_A_ROLLBACK = "THIS REVISION IS FROM BEFORE A ROLLBACK"
 WILL_STOP = "WRITES STOP once you confirm"
 WILL_ARCHIVE = "TO UNDO: run the `recover --at` command"
 STILL_HELD = ("THE CLUSTER IS STILL ON HOLD", "THE CLUSTER MAY STILL REFUSE WRITES")
@@ -162,20 +161,13 @@ class CommandPromises:
             is_right = source is None or source.before is None
         elif isinstance(args.at, AtRevision):
             is_right = source is not None and source.revision == args.at.revision
-            is_right = is_right and (not self._is_outdated(source) or self._stands_in_aloud(order, source))
+            is_right = is_right and not self._is_outdated(source)
         elif (args.source or "").startswith("snapshots/"):
             is_right = record.seed is not None and record.seed.manifest.startswith(args.source)
         else:
             is_right = source is not None
         if not is_right:
             raise Broken(f"generation {record.generation} does not begin with {args.source or args.at}")
-
-    def _stands_in_aloud(self, order: Order, source: Entry) -> bool:
-        """Return whether the command has warned, and no snapshot since the rollback could lead to that revision."""
-        own = (log for name, log in self.sim.sound_snapshots() if name.generation == max(self.sim.records))
-        since_the_rollback = set(self.sim.archive_promises.restorable(max(self.sim.records))) - acknowledged(source)
-        bases = [log for log in own if log.revision <= source.revision and since_the_rollback & acknowledged(log)]
-        return BEFORE_A_ROLLBACK in order.shell.screen.getvalue() and not bases
 
     def _is_outdated(self, source: Entry) -> bool:
         """Return whether a rollback has undone it, and the archive has that revision of the history since."""
