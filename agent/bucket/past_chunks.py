@@ -8,10 +8,11 @@ higher block number means older chunks. A walk goes from newer blocks to older o
   still existed, all further ones are from before that time too. Deleted chunks do not show that: after their deletion,
   the shipper may have used lower numbers again.
 - Retention deletes all chunks before the oldest one that it keeps. So once the walk reaches expired chunks, no further
-  chunk is left.
+  chunk is left. But two deletions by hand can look like that, and the shipper then goes on behind them. So the walk
+  ends there only if it has passed a chunk that exists, or if `--as-of` already warns of deleted chunks.
 
-Neither holds if the chunks' numbers have begun at 1 again, as in an emptied bucket. Low numbers then have new chunks,
-and the walk must go on to the end. `_precedes_only_older` tests for that.
+Neither reason holds if the chunks' numbers have begun at 1 again, as in an emptied bucket. Low numbers then have new
+chunks, and the walk must go on to the end. `_precedes_only_older` tests for that.
 
 Each block is a `PastListing`. Its `objects` are the chunks that existed at the time of `--as-of`. Its `end` has the
 dates of its oldest chunks, deleted or not, and is None if the block was *unused*: it had no version or delete marker.
@@ -50,6 +51,7 @@ class PastChunks:
     def __init__(self, listings: PastListings) -> None:
         self._listings = listings
         self._next_used_block = cache(self._find_used_block)
+        self._known_incomplete: set[str] = set()  # the folders in which `first_deletion` has found one
 
     def unexpired(self, folder: str, after: str) -> Iterator[PastListing]:
         """Yield the blocks until the walk reaches chunks that retention had deleted. Any other gap does not end it.
@@ -57,26 +59,44 @@ class PastChunks:
         The walk begins with the block that has the key `after`. If that is no chunk's key, it begins with the newest.
         """
         newer: PastListing | None = None  # the block that was yielded last
+        # A caller that begins at a chunk's key has already found a newer chunk.
+        may_end = block_prefix(after) is not None or folder in self._known_incomplete
         for block in self._blocks(folder, after):
-            if newer is not None and _have_expired(newer, block) and self._precedes_only_older(folder, block):
+            if may_end and self._is_expired(folder, newer, block) and self._precedes_only_older(folder, block):
                 return
             yield block
             newer = block
+            may_end = may_end or bool(block.objects)
 
-    def stored_since(self, folder: str, time: datetime) -> Iterator[PastListing]:
-        """Yield the blocks that may have chunks, deleted or not, that were stored at or after this time."""
-        newer: PastListing | None = None  # the block that was yielded before this one
+    def first_deletion(self, folder: str, stored_since: datetime) -> datetime | None:
+        """Return the earliest deletion of a chunk that was stored at or after this time, or None."""
+        deletions: list[datetime] = []
+        newer: PastListing | None = None  # the block before this one
+        may_end = False
         for block in self._blocks(folder, ""):
-            yield block
+            deletions += block.deletions(folder, stored_since)
+            may_end = may_end or bool(block.objects or deletions)
 
-            # `block.end` dates the block's oldest chunks. If those are from before `time`, so are all further blocks,
-            # unless the shipper has gone back behind this block. It does so only if the block is empty, and an older
-            # chunk is left. Retention leaves none.
-            is_older = block.end is not None and block.end.latest < time
-            has_expired = newer is not None and _have_expired(newer, block)
+            # `block.end` dates the block's oldest chunks. If those are from before that time, so are all further
+            # blocks, unless the shipper has gone back behind this block. It does so only if the block is empty, and an
+            # older chunk is left. Retention leaves none.
+            is_older = block.end is not None and block.end.latest < stored_since
+            has_expired = may_end and self._is_expired(folder, newer, block)
             if is_older and (block.objects or has_expired) and self._precedes_only_older(folder, block):
-                return
+                break
             newer = block
+
+        if deletions:
+            self._known_incomplete.add(folder)
+        return min(deletions, default=None)
+
+    def _is_expired(self, folder: str, newer: PastListing | None, block: PastListing) -> bool:
+        """Return whether retention seems to have deleted this block, and so all further ones."""
+        # Retention begins with chunk 1. While that exists, any deletion was made by hand.
+        return newer is not None and _have_expired(newer, block) and not self._first_chunk(folder).objects
+
+    def _first_chunk(self, folder: str) -> PastListing:
+        return self._listings.of(folder + chunk_name(1))
 
     def _blocks(self, folder: str, after: str) -> Iterator[PastListing]:
         """Yield the blocks from that of the key `after`, or else from the newest. Unused blocks are skipped."""
@@ -102,7 +122,7 @@ class PastChunks:
 
         # If the numbers have begun again since this block, chunk 1 was uploaded again, and has a later date. If chunk 1
         # has left neither a version nor a delete marker, nothing shows such a new beginning.
-        first_chunk = self._listings.of(folder + chunk_name(1)).end
+        first_chunk = self._first_chunk(folder).end
         return first_chunk is None or first_chunk.latest < block.end.earliest
 
 

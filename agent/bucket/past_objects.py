@@ -76,9 +76,9 @@ class PastObjects(ReadOnlyObjects):
         Only objects that were stored at or after `stored_since` count. With this, `--as-of` finds out whether chunks
         that follow the newest snapshot were already deleted, and so which earlier time would still have them.
         """
-        is_chunk_folder = CHUNK_FOLDER.fullmatch(folder)
-        listings = self._chunks.stored_since(folder, stored_since) if is_chunk_folder else [self._listing_with(folder)]
-        return min((at for listing in listings for at in listing.deletions(folder, stored_since)), default=None)
+        if CHUNK_FOLDER.fullmatch(folder):
+            return self._chunks.first_deletion(folder, stored_since)
+        return min(self._listing_with(folder).deletions(folder, stored_since), default=None)
 
     def folders(self, under: str) -> Iterator[str]:
         parts = (stored.key.removeprefix(under).partition("/") for stored in self.listed(under))

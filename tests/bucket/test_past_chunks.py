@@ -120,6 +120,10 @@ def test_chunks_behind_a_long_gap_are_listed(gap, newest):
     s3 = Archive(newest, lambda number: GAPS[gap](number) if 2 < number <= 4500 else [(PUT, number)])
     assert listed(s3.as_of(2 * DAY)) == [*range(newest, 4500, -1), 2, 1]
 
+    history = s3.history
+    s3.history = lambda number: [(PUT, 1), (DELETED, 9)] if number == 1 else history(number)
+    assert listed(s3.as_of(2 * DAY)) == [*range(newest, 4500, -1), 2], "also once the first chunk has expired"
+
 
 def test_an_archive_that_began_again_is_found_behind_the_expired_one():
     again = {1: [(PUT, DAY)], 2: [(PUT, DAY + 1), (DELETED, DAY + 5)]}
@@ -127,6 +131,10 @@ def test_an_archive_that_began_again_is_found_behind_the_expired_one():
     view = Archive(2 * HOUR, lambda number: old(number) + again.get(number, [])).as_of(DAY + 9)
     assert listed(view) == [1]
     assert first_deletion(view, DAY) == at(DAY + 5)
+
+    again = {1: [(PUT, DAY), (DELETED, DAY + 5)], 2: [(PUT, DAY + 1)]}
+    view = Archive(2 * HOUR, lambda number: old(number) + again.get(number, [])).as_of(DAY + 9)
+    assert listed(view, 2 * HOUR) == [2], "also without its first chunk"
 
 
 def test_a_second_deletion_is_found_behind_the_chunks_of_the_first():
@@ -150,8 +158,29 @@ def test_two_deletions_of_the_newest_chunks_do_not_pass_for_retention(newest_at_
         return [(PUT, number), (DELETED, 4000)] if number < 100 else [(PUT, number)]
 
     view = Archive(9999, history).as_of(DAY)
-    assert listed(view) == [*range(5001, 99, -1)]
+    assert listed(view) == listed(view, 9999) == [*range(5001, 99, -1)]
     assert first_deletion(view, 10_050) == at(10_300)
+
+
+@pytest.mark.parametrize("oldest", [1, 100], ids=["before any expiry", "after an expiry"])
+def test_a_deletion_in_the_middle_and_then_one_at_the_end_do_not_pass_for_retention(oldest):
+    """5000 to 6999 are deleted, and later all newer ones. The shipper goes on at 5000. Its last is deleted too."""
+
+    def history(number):
+        if number < 5000:
+            return [(PUT, number), *[(DELETED, 4000)] * (number < oldest)]
+        events = [(PUT, number), (DELETED, 9000 if number < 7000 else 10_000)]
+        return events + [(PUT, number + 5050)] * (number <= 5200) + [(DELETED, 10_300)] * (number == 5200)
+
+    assert listed(Archive(9999, history).as_of(DAY)) == [*range(5199, oldest - 1, -1)]
+    assert first_deletion(Archive(9999, history).as_of(DAY), 10_050) == at(10_300)
+
+
+def test_two_deletions_in_the_middle_hide_no_older_chunks_while_the_first_exists():
+    def history(number):
+        return [(PUT, number), *[(DELETED, 9000 if number < 7000 else 10_000)] * (5000 <= number < 9000)]
+
+    assert listed(Archive(9999, history).as_of(DAY)) == [*range(9999, 8999, -1), *range(4999, 0, -1)]
 
 
 def test_neither_a_stray_old_chunk_nor_many_later_ones_hide_a_deletion():

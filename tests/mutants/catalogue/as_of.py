@@ -49,10 +49,16 @@ MUTANTS = (
         replaces("PastListing.had_an_object", "stored_at <= since", "True"),
     ),
     Mutant(
+        "a-deletion-in-the-middle-passes-for-expiry",
+        "The shipper went on behind two deletions by hand, and `--as-of` shows none of the chunks.",
+        "test_a_deletion_in_the_middle_and_then_one_at_the_end_do_not_pass_for_retention",
+        replaces("PastChunks.unexpired", "folder in self._known_incomplete", "True"),
+    ),
+    Mutant(
         "as-of-stops-at-deleted-chunks",
         "The shipper went on behind deleted chunks, and `--as-of` does not warn that those were deleted too.",
         "test_a_second_deletion_is_found_behind_the_chunks_of_the_first",
-        replaces("PastChunks.stored_since", "block.objects or has_expired", "True"),
+        replaces("PastChunks.first_deletion", "block.objects or has_expired", "True"),
     ),
     Mutant(
         "as-of-misses-an-archive-that-began-again",
