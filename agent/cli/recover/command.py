@@ -34,7 +34,7 @@ from agent.cli.recover.request import Operator, Request
 from agent.cli.recover.sites.arguments import add_copy_arguments, check_copy_arguments
 from agent.cli.recover.source_option import KINDS, source_or_point
 from agent.cli.shared import console
-from agent.cli.shared.backups import Backups, add_as_of_argument, backups_as_of
+from agent.cli.shared.backups import Backups, add_as_of_argument, backups_as_of, require_newest_state
 from agent.cli.shared.etcd_arguments import add_tls_arguments, check_tls_arguments
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.shared.snapshot_names import parse_name
@@ -157,6 +157,7 @@ def _recover(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     settings = load_settings(args, needs=NEEDED_SETTINGS, as_of=None if args.from_copy else args.as_of)
     clients = Wiring(settings).require_discovery()
     past = None if args.from_copy else backups_as_of(clients, args.as_of, wanted)
+    require_newest_state(past, args.as_of, wanted)
 
     # `--from` also takes a time or a revision. That becomes either a snapshot's name, or a point as if from `--at`.
     # With `--as-of` or `--from-copy`, it is left in `wanted`, to be looked up in those backups.

@@ -128,6 +128,20 @@ def backups_as_of(
     return Backups(str(view), past, view.changed_at, doubts)
 
 
+def require_newest_state(backups: Backups | None, time: datetime | None, wanted: object) -> None:
+    """Raise Refused if the newest state as of `time` is to be restored, and the backups may lack a part of it.
+
+    The arguments are the result and the arguments of `backups_as_of`. A state that the operator has named passes.
+    """
+    if backups is None or time is None or wanted is not None or not backups.doubts:
+        return
+    raise Refused(
+        f"nothing was changed, because {backups.name} may lack writes: see the warnings above. To restore what it "
+        f"still has, name that state: add --from {time_argument(time)}, or a point from `snapshot list --as-of`",
+        UnknownReason.OURS,
+    )
+
+
 def _deleted_earlier(view: PastObjects, past: Wiring) -> Iterator[str]:
     """Yield a warning if chunks that follow the newest snapshot were deleted before the view's time.
 

@@ -96,14 +96,15 @@ def _save(args: argparse.Namespace) -> int:
         clients = backups.clients
 
     # A replay's warnings go to standard error at once, and are kept for the JSON.
-    warnings = [] if backups is None else list(backups.doubts)
+    doubts = () if backups is None else backups.doubts
+    warnings = list(doubts)
 
     def warn(line: str) -> None:
         console.note(line)
         warnings.append(line.removeprefix("warning: "))
 
     # 2. Get the state into a temporary file, measure it, and copy it to the target.
-    with _wanted(clients, args, States(clients, warn)) as (copy, lack):
+    with _wanted(clients, args, States(clients, warn), doubts) as (copy, lack):
         # Index all keys at the newest revision, to count them. Closing the index drops only its tables: its revision,
         # time and description are still used below.
         with copy.index(revision=None, wanted=lambda _: True) as index:
@@ -167,11 +168,16 @@ def _save(args: argparse.Namespace) -> int:
 
 
 @contextmanager
-def _wanted(clients: Wiring, args: argparse.Namespace, states: States) -> Iterator[tuple[Copy, Lack | None]]:
-    """Provide the state to save, and what it lacks. A state that the operator has named is exact, or is refused."""
+def _wanted(
+    clients: Wiring, args: argparse.Namespace, states: States, doubts: tuple[str, ...]
+) -> Iterator[tuple[Copy, Lack | None]]:
+    """Provide the state to save, and what it lacks. A state that the operator has named is exact, or is refused.
+
+    `doubts` say why the bucket, as of an earlier time, may be incomplete.
+    """
     if args.at is None and args.source is None:
-        with newest_state(states) as newest:
-            yield newest
+        with newest_state(states) as (copy, lack):
+            yield copy, lack or (Lack("the bucket's versions of that time may be incomplete") if doubts else None)
         return
 
     # `--at` always replays. `--from` names a snapshot or a point, for which `choose` picks a snapshot or a replay.

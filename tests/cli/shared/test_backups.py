@@ -120,6 +120,25 @@ def test_a_snapshot_of_a_fast_clock_hides_no_deletion_of_the_chunks_after_it(con
     assert any("WRITES MAY BE MISSING" in doubt for doubt in backups.doubts)
 
 
+@pytest.mark.parametrize("doubt", ["deleted chunks", "unknown rules"])
+def test_the_newest_state_of_a_past_that_may_lack_chunks_is_restored_only_by_name(config, run, gateway, doubt):
+    live = Wiring(load_settings(parsed_arguments(config=config)))
+    cluster = live.settings.cluster.name
+    name = replace(NAME, taken_at=datetime.now(UTC).replace(microsecond=0))
+    live.store.commit(manifest(upload(live.store, name=name), name, cluster))
+    if doubt == "deleted chunks":
+        Folder("etcd", cluster).place(chunk_key(name.generation, 1))
+        live.objects.delete(chunk_key(name.generation, 1))
+    else:
+        gateway.spoil(r"\?lifecycle", 403, s3_error("AccessDenied"), times=9)
+    time = next_second()
+
+    code, _, err = run(f"recover --as-of {time:%FT%TZ} --yes")
+    assert code == 1
+    assert re.search(f"may lack writes.*add --from {time:%FT%TZ}", err), err
+    assert "may lack writes" not in run(f"recover --as-of {time:%FT%TZ} --from {time:%FT%TZ} --dry-run")[2]
+
+
 @pytest.mark.etcd
 @pytest.mark.tier("night")
 def test_each_command_reads_what_was_deleted(config, run, version, tmp_path):

@@ -26,7 +26,7 @@ from agent.cli.recover.sites.old_bucket import OldBucket, origin_of, serving_rec
 from agent.cli.recover.sites.planned_move import PlannedMove
 from agent.cli.recover.sites.restore import CopySite
 from agent.cli.shared import console
-from agent.cli.shared.backups import Backups, backups_as_of
+from agent.cli.shared.backups import Backups, backups_as_of, require_newest_state
 from agent.cli.shared.settings_arguments import load_settings, same_cluster
 from agent.cli.snapshot.point_argument import Selector
 from agent.model.bucket.sites import OLD_SITE, OldSite
@@ -184,7 +184,9 @@ class TwoSites:
     def _in_the_copy(self, wanted: Selector | None) -> Backups:
         """Return the backups in the copy: as they are, or as they were at the time of `--as-of`."""
         present = Backups(f"the copy {self.args.from_copy}", self.clients.reading(self.copy))
-        return backups_as_of(present.clients, self.args.as_of, wanted, present.name) or present
+        past = backups_as_of(present.clients, self.args.as_of, wanted, present.name)
+        require_newest_state(past, self.args.as_of, wanted)
+        return past or present
 
     def _old_site(self, old: OldBucket) -> Wiring:
         """Return the old site's clients, built from the settings that it has published."""
