@@ -33,6 +33,7 @@ def start(lab: Lab, named: Sequence[str], etcd: str, scheme: str = "http", flags
             "listen-peer-urls": peers[each.name],
             "initial-advertise-peer-urls": peers[each.name],
             "initial-cluster": ",".join(f"{name}={url}" for name, url in peers.items()),
+            "auto-compaction-retention": "1h",  # as the group's default, so that `adopt` needs no choice
         }
         command = [shutil.which(etcd) or etcd, *(f"--{flag}={value}" for flag, value in own.items()), *flags]
         lab.on_server(each.name, "start", command)

@@ -74,6 +74,7 @@ class LocalInstallation:
             scratch_bytes=scratch.used_bytes(root / scratch.SCRATCH),
             memory_bytes=linux.memory_bytes(),
             stops_any_start=bool(of_any_start),
+            history_seconds=int(settings.etcd.auto_compaction_retention.total_seconds()),
         )
 
     def _why_etcd_cannot_start(self, etcd_version: str | Unknown) -> str:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from agent.lab import old_cluster
 from agent.lab.aws.foundation import IMAGE
 from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
@@ -22,6 +23,7 @@ from tests.kit.lab.handover import GRACE_S, SETTINGS, WITHIN_S, Scene, Scenes, S
 from tests.kit.lab.harness import alert_of, stays, stop_agent, wait_until, wait_whole
 from tests.kit.lab.kept_volumes import wait_newcomer
 from tests.kit.lab.mixed_fleet import Versions, runs_this_checkout
+from tests.kit.lab.observation import CALM
 from tests.kit.lab.recovery import (
     acted,
     assert_no_recovery,
@@ -488,3 +490,15 @@ def test_it_refuses_a_group_that_has_a_cluster(scenes: Scenes) -> None:
     wait_formed(scene.lab, 1)
     assert "has a cluster already" in refusal(scene)
     assert wait_whole(scene.lab, 3) == own
+
+
+def test_the_old_history_is_not_compacted_without_a_choice_that_the_agents_have(scenes: Scenes) -> None:
+    scene = scenes.group(1, hold=old_cluster.HOLD, settings={**SETTINGS, "etcd": CALM["etcd"]})
+    old_cluster.start(scene.lab, old_cluster.names(1), scene.etcd, flags=["--auto-compaction-retention=0"])
+    scene.leader()
+    choice = "--set=etcd.auto_compaction_retention"
+
+    assert "old-1 may keep more" in scene.run("adopt", *scene.urls, "--yes", code=1)
+    assert "keeps less history" in scene.run("adopt", *scene.urls, "--yes", f"{choice}=0s", code=1)
+    assert not generations(scene.lab)
+    scene.run("adopt", *scene.urls, "--dry-run", f"{choice}=1h")

@@ -82,6 +82,12 @@ def examine_old_cluster(
         if membership is not None:
             findings += [
                 *group.check_overlap(group_facts, facts.members),
+                *settings_comparison.check_history(
+                    facts.members,
+                    settings.etcd.auto_compaction_retention,
+                    settings.origins[settings_comparison.RETENTION],
+                    group_facts.retentions,
+                ),
                 *_check_join(settings, clients, facts, membership),
             ]
             # The probe changes the member list, so it is made only if no other check has failed (exit code 0).

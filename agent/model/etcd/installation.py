@@ -29,3 +29,4 @@ class Installation:
     scratch_bytes: int = 0  # the temporary files of running tasks there; that space becomes free again
     memory_bytes: int | None = None  # None: unknown
     stops_any_start: bool = False  # `problem` also stops a rejoin and an empty start, which restore nothing
+    history_seconds: int | None = None  # etcd.auto_compaction_retention, where 0 keeps all; None: unknown

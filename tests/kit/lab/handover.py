@@ -43,7 +43,7 @@ GRACE_S = 15
 SETTINGS: dict[str, dict[str, Any]] = {
     "timing": {**TIMING_UNDER_LOAD, "leaderless_grace": f"{GRACE_S}s", "etcd_membership_timeout": "15s"},
     "snapshots": {**QUICK["snapshots"], "interval": "1h"},
-    "etcd": CALM["etcd"],
+    "etcd": {**CALM["etcd"], "auto_compaction_retention": "1h"},
 }
 """A busy computer must not look like a failed leader: the tests count the raft terms."""
 

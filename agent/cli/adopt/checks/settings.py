@@ -1,7 +1,8 @@
 """Compares the old members' settings with the group's. Pure.
 
 The old members are those of the cluster that `adopt` takes over, and the group is the new Auto Scaling group. A
-difference may be intended, so it is a warning and never refuses the adoption.
+difference may be intended, so it is a warning. The exception is the compaction, which deletes the old cluster's
+history for good: `check_history` refuses the adoption unless the operator has chosen that.
 
 etcd reveals its quota as a metric, and its command line at /debug/vars. A flag that is missing there may be set in
 the environment, so it is unknown and never taken for etcd's default.
@@ -16,11 +17,14 @@ from dataclasses import dataclass
 from datetime import timedelta
 
 from agent.cli.adopt.checks.old_cluster import OldMember, listed
-from agent.cli.doctor.finding import Finding, ok, unknown, warning
+from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
+from agent.model.ids import InstanceId
 from agent.model.known import Unknown
 from agent.settings.schema import Etcd
 
 CHECK = "settings"
+RETENTION = "etcd.auto_compaction_retention"
+DEFAULT_RETENTION = Etcd().auto_compaction_retention
 SECONDS = {"h": 3600, "m": 60, "s": 1}
 """The length of each unit. `_retention` needs the largest first."""
 
@@ -76,6 +80,49 @@ def check(members: Sequence[OldMember], etcd: Etcd) -> Iterator[Finding]:
         yield ok(CHECK, f"the same on both sides: {listed(same)}")
 
 
+def check_history(
+    members: Sequence[OldMember], chosen: timedelta, origin: str, of_agents: Mapping[InstanceId, timedelta | None]
+) -> Iterator[Finding]:
+    """Fail if the group may compact history that the old members keep, and the operator has not chosen that.
+
+    `chosen` is this command's value of `RETENTION`, and `origin` is where that comes from. `of_agents` has the value
+    that each agent has loaded, or None if the agent does not tell.
+    """
+    impact = "once a member of the group leads, it deletes older revisions for good"
+    if origin == "default":
+        if keeping := _keeping_more(members, chosen):
+            found = f"the group keeps {_retention(chosen)} of history by default, and {listed(keeping)} may keep more"
+            fix = (
+                f'set {RETENTION} in the settings of all instances ("0s" keeps all), and restart their agents; '
+                f"or accept the default with --set {RETENTION}={_retention(chosen)}"
+            )
+            yield failure(CHECK, found, impact, fix)
+        return
+
+    # The choice counts only where an agent has loaded it. No agent sees this command's flags or environment.
+    assumed = DEFAULT_RETENTION if origin.startswith(("flag", "environment")) else chosen
+    loaded = {name: assumed if retention is None else retention for name, retention in of_agents.items()}
+    if short := [name for name, own in loaded.items() if _is_shorter(own, chosen) and _keeping_more(members, own)]:
+        found = f"{RETENTION} is {_retention(chosen)} here, but the agent on {listed(short)} keeps less history"
+        yield failure(CHECK, found, impact, "set it in the settings of all instances, and restart their agents")
+
+
+def _is_shorter(retention: timedelta, other: timedelta) -> bool:
+    """Return whether the first retention keeps less history than the other. Zero keeps all."""
+    return bool(retention) and (not other or retention < other)
+
+
+def _keeping_more(members: Sequence[OldMember], retention: timedelta) -> list[str]:
+    """Return the names of the members that may keep more history. Without a flag, etcd keeps all."""
+
+    def may_keep_more(member: OldMember) -> bool:
+        # Without a revealed duration, as with a number of revisions, the member may keep everything.
+        length = re.fullmatch(r"(\d+)([hms])", _compaction(_revealed(member)) or "")
+        return _is_shorter(retention, timedelta(seconds=int(length[1]) * SECONDS[length[2]] if length else 0))
+
+    return [member.name for member in members if may_keep_more(member)]
+
+
 def _compared(etcd: Etcd) -> Iterator[Compared]:
     """Yield the settings to compare, each with the group's value."""
     timing = "members with different timing can start needless elections"
@@ -87,7 +134,7 @@ def _compared(etcd: Etcd) -> Iterator[Compared]:
 
     history = "the leader's setting applies, and compacted history is gone for good"
     retention = _retention(etcd.auto_compaction_retention)
-    yield Compared("auto-compaction-retention", "etcd.auto_compaction_retention", retention, history, _compaction)
+    yield Compared("auto-compaction-retention", RETENTION, retention, history, _compaction)
 
     ours = DEFAULTS | dict(etcd.extra)
     for flag in ("max-request-bytes", "max-txn-ops"):

@@ -11,8 +11,9 @@ from agent.cli.adopt.checks import settings
 from agent.cli.doctor.finding import Level
 from agent.model.limits import GIB
 from agent.settings.schema import Etcd
+from tests.kit.examples.cluster import A
 from tests.kit.examples.old_cluster import old
-from tests.kit.finding_levels import OK, UNKNOWN, WARNING, says
+from tests.kit.finding_levels import FAILURE, OK, UNKNOWN, WARNING, says
 
 SAME = (
     "etcd --heartbeat-interval 100 -election-timeout=1000 --peer-auto-tls --auto-compaction-retention=60m"
@@ -47,3 +48,54 @@ def test_the_groups_own_settings_are_compared() -> None:
     says(settings.check([member], ours), OK, "max-txn-ops 500")
     says(settings.check([member], replace(ours, auto_compaction_retention=timedelta(0))), WARNING, "off in the group")
     says(settings.check([member, old(2)], ours), UNKNOWN, "max-txn-ops 500")
+
+
+HOUR, DAY, ALL = timedelta(hours=1), timedelta(days=1), timedelta(0)
+FILE = "/etc/etcd-asg-agent/config.toml"
+
+
+@pytest.mark.parametrize(
+    ("flags", "may_keep_more"),
+    [
+        ("", True),
+        ("--auto-compaction-retention=0", True),
+        ("--auto-compaction-retention=61m", True),
+        ("--auto-compaction-retention=1", True),
+        ("--auto-compaction-retention=5 --auto-compaction-mode=revision", True),
+        ("--auto-compaction-retention=5m --config-file=etcd.yml", True),
+        ("--auto-compaction-retention=1h", False),
+        ("--auto-compaction-retention=5m", False),
+    ],
+)
+def test_the_default_compacts_no_history_that_an_old_member_may_keep(flags: str, may_keep_more: bool) -> None:
+    members = [replace(old(1), command_line=SAME.split()), replace(old(2), command_line=["etcd", *flags.split()])]
+    found = list(settings.check_history(members, HOUR, "default", {A: HOUR}))
+    if may_keep_more:
+        says(found, FAILURE, "keeps 1h of history by default, and old-2 may keep more")
+    else:
+        assert found == []
+
+
+@pytest.mark.parametrize(
+    ("chosen", "origin", "loaded", "passes"),
+    [
+        (HOUR, FILE, HOUR, True),
+        (HOUR, "flag", HOUR, True),
+        (HOUR, "flag", None, True),
+        (HOUR, FILE, ALL, True),
+        (ALL, FILE, None, True),
+        (ALL, "flag", ALL, True),
+        (ALL, FILE, HOUR, False),  # the agent was not restarted, or has another file
+        (DAY, FILE, HOUR, False),
+        (ALL, "flag", None, False),
+        (DAY, "environment ETCD_ASG_AGENT_ETCD_AUTO_COMPACTION_RETENTION", None, False),
+    ],
+)
+def test_a_choice_counts_only_if_the_agents_keep_that_much(
+    chosen: timedelta, origin: str, loaded: timedelta | None, passes: bool
+) -> None:
+    found = list(settings.check_history([replace(old(1), command_line=["etcd"])], chosen, origin, {A: loaded}))
+    if passes:
+        assert found == []
+    else:
+        says(found, FAILURE, f"the agent on {A} keeps less history")
