@@ -9,6 +9,7 @@ A search sees every entry of the archive, so the messages are decoded by hand. A
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
@@ -24,10 +25,17 @@ COMPARISON, SUCCESS = 1, 2
 # The fields of RequestOp, one operation of a branch, with the tag that stands for each here. Field 1 is a read.
 NESTED = {2: PUT, 3: DELETE, 4: TRANSACTION}
 
+MAY_DELETE = re.compile(rb"[\x12\x1a][\x80-\xff]{0,4}[\x00-\x7f]\x1a[\x80-\xff]{0,4}[\x00-\x7f]\x0a")
+"""Matches the start of each deletion in a transaction: a branch's tag and length, the deletion's, and its key's tag.
+
+A value may have the same bytes, which costs only the time to parse that transaction.
+"""
+
 # The operators of a Compare, and some of its fields.
 EQUAL = 0
 GREATER = 1
 MOD_REVISION, VALUE, RANGE_END = 6, 7, 64
+NEGATIVE = 1 << 63  # a negative int64 is encoded as a number from here on
 
 
 class KeyRequest(NamedTuple):
@@ -57,11 +65,12 @@ def key_requests(entry: bytes, words: Sequence[bytes]) -> list[KeyRequest]:
     """Return the puts and deletions that this encoded raft entry requests.
 
     For speed, a put or a transaction is parsed only if its bytes contain one of `words`, such as a wanted prefix. A
-    plain deletion is always parsed, because a wider range need not contain the word. `[b""]` selects every entry.
+    deletion is always parsed, also in a transaction, because a wider range need not contain the word. `[b""]` selects
+    every entry.
     """
-    # Go on only with a plain deletion, or with a put or a transaction that has one of the words.
     tag, at = _request_tag(entry)
-    if tag != DELETE and not (tag in (PUT, TRANSACTION) and any(word in entry for word in words)):
+    has_word = tag in (PUT, TRANSACTION) and any(word in entry for word in words)
+    if not (has_word or tag == DELETE or (tag == TRANSACTION and MAY_DELETE.search(entry))):
         return []
     length, begin = varint(entry, at + 1)
     return list(_puts_and_deletions(tag, entry[begin : begin + length], None))  # None: no condition so far
@@ -131,10 +140,11 @@ def _needed_by(comparison: bytes) -> tuple[bytes, int] | None:
     numbers = int_fields(comparison)
     strings = bytes_fields(comparison)
     operator = numbers.get(1, EQUAL)
-    has_nonzero_operand = any(numbers.get(field) for field in (4, 5, 6))
+    operand = max(numbers.get(field, 0) for field in (4, 5, 6))
 
-    # For a missing key the version and both revisions are 0, so "greater than" and "equal to a number other than 0"
-    # fail. Any comparison of the value fails too.
-    fails_without_key = VALUE in strings or operator == GREATER or (operator == EQUAL and has_nonzero_operand)
+    # For a missing key the version and both revisions are 0. So "equal to" fails for any other number, and "greater
+    # than" for any that is not negative. Any comparison of the value fails too.
+    fails_for_zero = (operator == GREATER and operand < NEGATIVE) or (operator == EQUAL and operand != 0)
+    fails_without_key = VALUE in strings or fails_for_zero
     expects = numbers.get(MOD_REVISION, 0) if operator == EQUAL else 0
     return (strings.get(3, b""), expects) if fails_without_key and RANGE_END not in strings else None
