@@ -48,6 +48,11 @@ def read(aws: Aws, scope: Scope, timing: Timing) -> Routes:
     """Ask each service that `scope` needs. A service is left out if this machine could not even send the request."""
     reads = dict(_harmless_reads(aws, scope))
 
+    # An operator's first request to the bucket asks STS who must own it. A wait for STS must not count as S3's silence.
+    # Without an owner no request is sent to the bucket, and the check `bucket-owner` says why.
+    if isinstance(known(partial(aws.expected_owner, scope.bucket)), Unknown):
+        del reads["s3"]
+
     # Finding an endpoint builds its client. On a busy machine that takes a while, which must not count as silence.
     endpoints = {service: known(partial(aws.endpoint_of, service)) for service in reads}
     answers = {

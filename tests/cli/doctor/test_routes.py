@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import time
 from dataclasses import replace
 from datetime import timedelta
+from functools import cache
 
 from agent.aws.errors import ApiCall
 from agent.aws.permissions import Scope
@@ -42,6 +44,21 @@ def test_the_limit_ends_the_wait_before_the_calls_own_timeouts(gateway: Gateway)
     moment = timedelta(milliseconds=100)
     answers = routes.read(Calls().aws(), SCOPE, Timing(aws_connect_timeout=moment, aws_read_timeout=moment))
     assert f"{gateway.url} did not answer in" in routes.silent(answers)["ec2"].detail
+
+
+def test_a_slow_search_for_the_buckets_owner_is_no_silence_of_s3(gateway: Gateway) -> None:
+    """On an instance without a route to STS, an operator's command knows the owner only after STS has timed out."""
+    gateway.clear()
+    timing = Timing(aws_connect_timeout=timedelta(milliseconds=500), aws_read_timeout=timedelta(seconds=2))
+
+    @cache
+    def owner() -> str:
+        time.sleep(3.5)  # longer than the limit for these timeouts
+        return "123456789012"
+
+    aws = Calls().aws()
+    aws.expect_owner(REAL, owner)
+    assert routes.read(aws, SCOPE, timing)["s3"] is None
 
 
 def test_nothing_more_is_sent_to_a_silent_service(gateway: Gateway) -> None:
