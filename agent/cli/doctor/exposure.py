@@ -57,7 +57,10 @@ def check(settings: Settings, authenticates: bool | Unknown) -> Iterator[Finding
             f"authentication is on, and one that reaches port {settings.etcd.peer_port} can act as a member even then; "
             "keys and passwords cross the network unencrypted"
         )
-        fix = 'set tls.mode = "ca" with tls.also = "off": the first of two steps without an outage (docs/tasks/tls.md)'
+        fix = (
+            'set tls.mode = "ca" with tls.also = "off" and a key in tls.kms_key_id: the first of two steps without an '
+            "outage (docs/tasks/tls.md)"
+        )
         yield warning(CHECK, 'etcd has no TLS: tls.mode is "off"', impact, fix)
     elif isinstance(authenticates, Unknown):
         fix = "run doctor again when etcd serves here, or run `etcd-asg-agent auth status`"

@@ -21,6 +21,7 @@ OPEN = Settings(Cluster("prod"), Storage("acme"), etcd=Etcd(client_port=4001), h
     ("tls", "authenticates", "level", "words"),
     [
         (Tls(), NOT_ASKED, WARNING, 'set tls.mode = "ca" with tls.also = "off"'),
+        (Tls(), NOT_ASKED, WARNING, "tls.kms_key_id"),  # without a key, the change would create no CA
         (Tls(), True, WARNING, "port 4001 can read, change and delete all keys"),
         (Tls("ca"), False, WARNING, "`etcd-asg-agent auth enable`"),
         (Tls("files", "ca"), False, WARNING, "every client with a certificate"),
