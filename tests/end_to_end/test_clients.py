@@ -9,6 +9,7 @@ from tests.kit.lab.evidence import actions, log_size
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.group import a_target_group, terminate_in_group, wait_gone
 from tests.kit.lab.harness import member_list, passes_readyz, ready, the_leader, voters, wait_until, wait_whole
+from tests.kit.lab.instance_role import denials
 from tests.kit.lab.recovery import PACE, QUICK
 from tests.kit.lab.routing import DNS_NAME, addresses_in_zone, names_in
 
@@ -71,8 +72,7 @@ def test_targets_follow_the_voters_with_exactly_the_printed_policy(make_lab: Mak
     )
     steps = [each["action"] for each in actions(terminating, since) if each["action"] != "HeartbeatHook"]
     assert steps[0] == "DeregisterTarget"
-    refused = [call for call in lab.calls() if call["status"] == 403]
-    assert refused == []
+    assert denials(lab) == []
     made = {
         call["operation"]
         for call in lab.calls()

@@ -65,6 +65,17 @@ def answered(lab: Lab, words: tuple[str, ...], sid: str) -> list[str]:
     return [line for line in said.stderr.splitlines() if f'add {{"Sid":"{sid}"' in line and "was denied: " in line]
 
 
+def test_in_a_group_without_the_images_tag_only_the_read_of_its_template_is_denied(make_lab: MakeLab) -> None:
+    lab = make_lab(instances=1, settings=QUICK, pace=PACE, enforces_iam=True)
+
+    def denied() -> set[str]:
+        return {call["operation"] for call in lab.calls() if call["status"] == 403}
+
+    wait_until(denied, 90, "the agent's check of its group")
+    assert denied() == {"DescribeLaunchTemplateVersions"}
+    assert denials(lab) == []
+
+
 @pytest.mark.tier("release")
 def test_a_cluster_forms_with_the_printed_policy_and_names_a_missing_statement(make_lab: MakeLab) -> None:
     lab = make_lab(settings=QUICK, pace=PACE, launch_hook_s=120, enforces_iam=True)
