@@ -13,7 +13,7 @@ from datetime import timedelta
 import urllib3
 
 from agent.etcd.channels import TlsFiles
-from agent.model.etcd.cluster import Keyspace, MemberMetrics
+from agent.model.etcd.cluster import DatabaseOrigin, Keyspace, MemberMetrics
 from agent.model.faults import Unavailable
 from agent.model.known import UnknownReason
 from agent.model.limits import ETCD_METRICS, OverLimit
@@ -27,6 +27,7 @@ FSYNC_BUCKET = re.compile(
 )
 # Captures a gRPC method's name, and the number of its calls.
 REQUESTS = re.compile(rb'^grpc_server_started_total\{grpc_method="(\w+)".*\} (\d{1,20})$', re.MULTILINE)
+PROCESS_START = re.compile(rb"^process_start_time_seconds (\d{1,20}(?:\.\d+)?(?:e\+[01]\d)?)$", re.MULTILINE)
 GAUGE = re.compile(rb"^etcd_(\w+) (-1|\d{1,20}(?:\.\d+)?(?:e[+-][01]\d)?)$", re.MULTILINE)
 """Matches each of etcd's metrics that has no label, counters too. -1 is the compact revision before any compaction."""
 
@@ -61,9 +62,19 @@ def member_metrics(url: str, deadline: timedelta, tls: TlsFiles | None) -> Membe
             sync_time=timedelta(seconds=values["disk_wal_fsync_duration_seconds_sum"]),
             # A transfer of leadership is a MoveLeader call. Without any counter of calls, their number is unknown.
             transfers=int(requests.get(b"MoveLeader", 0)) if requests else None,
+            origin=_origin(page, values),
         )
     except (KeyError, OverflowError) as error:
         raise Unavailable(UnknownReason.MALFORMED, f"{url} does not report etcd's metrics ({error})") from error
+
+
+def _origin(page: bytes, values: dict[str, float]) -> DatabaseOrigin | None:
+    """Return where the member's database comes from, or None if the page does not tell."""
+    # etcd syncs a leader's database before it passes it to raft (`SaveDBFrom`). Its counter of received snapshots
+    # would not do: that rises only afterwards, when the database may serve already.
+    received = values.get("snap_db_fsync_duration_seconds_count")
+    start = PROCESS_START.search(page)
+    return None if start is None or received is None else DatabaseOrigin(float(start[1]), int(received))
 
 
 def keyspace(url: str, deadline: timedelta, tls: TlsFiles | None) -> Keyspace:

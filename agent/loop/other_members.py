@@ -26,8 +26,8 @@ from agent.model.aws.fleet import Fleet
 from agent.model.aws.partial_listing import described
 from agent.model.bucket.generation import Formed, GenerationRecord
 from agent.model.copying import replace
-from agent.model.etcd.cluster import Answers, Member, Membership, MemberStatus
-from agent.model.etcd.comparison import at_a_glance, compare
+from agent.model.etcd.cluster import Answers, DatabaseOrigin, Member, MemberMetrics, Membership, MemberStatus
+from agent.model.etcd.comparison import StatusList, at_a_glance, compare
 from agent.model.faults import try_read
 from agent.model.host.disk import Disk
 from agent.model.ids import ClientUrl, ClusterId, MemberId
@@ -81,14 +81,33 @@ def with_comparison(clients: Clients, observed: Observation, memory: Memory, pol
     members = observed.membership.members
     first = observed.answers.of.values()
     glance = at_a_glance(members, first)
-    is_new_agreement = glance.is_unanimous() and glance.voters != memory.cluster.agreement.members
-    if not memory.cluster.differing and not glance.differing() and not is_new_agreement:
+    findings, agreement = memory.cluster.differing, memory.cluster.agreement
+    may_agree = glance.is_unanimous() and agreement.is_due(glance.voters, observed.now)
+    if not findings and not glance.differing() and not may_agree:
         return observed
 
-    # The local etcd is asked again by its URL, like the others. So its first status is not passed to `_answers`.
-    statuses = clients.etcd.statuses(sorted(set(answering_urls(observed, policy).values())))
-    second = _answers(NOT_ASKED, observed.membership, statuses).of.values()
-    return replace(observed, comparison=compare(members, first, second))
+    urls = answering_urls(observed, policy)
+    ask_again = partial(_ask_again, clients, observed.membership, urls)
+    if not may_agree and agreement.members.isdisjoint(findings):
+        return replace(observed, comparison=compare(members, first, ask_again()))
+
+    # To make an agreement or to judge by it, each revision must belong to a known database. So the origins are read
+    # before and after both answers. Those follow each other closely, because an agreement needs a pause in the writes.
+    before = _origins(clients, urls)
+    comparison = compare(members, ask_again(), ask_again())
+    return replace(observed, comparison=comparison.with_origins(before, _origins(clients, urls)))
+
+
+def _ask_again(clients: Clients, membership: Membership, urls: Mapping[MemberId, ClientUrl]) -> StatusList:
+    """Return new answers to Status. The local etcd is asked by its URL, like the others."""
+    statuses = clients.etcd.statuses(sorted(set(urls.values())))
+    return _answers(NOT_ASKED, membership, statuses).of.values()
+
+
+def _origins(clients: Clients, urls: Mapping[MemberId, ClientUrl]) -> dict[MemberId, DatabaseOrigin]:
+    """Return the origin of each member's database, if its metrics tell it."""
+    pages = {member: try_read(partial(clients.etcd.metrics, url)) for member, url in urls.items()}
+    return {member: page.origin for member, page in pages.items() if isinstance(page, MemberMetrics) and page.origin}
 
 
 def with_spaces(clients: Clients, observed: Observation, memory: Memory, policy: Policy) -> Observation:

@@ -107,7 +107,7 @@ def test_it_leaves_by_itself_if_its_agent_saw_it_agree(make_production: MakeProd
     early, skipped = some("early", 20), some("skipped", 5)
     older = database_at(odd.disk / "data", write(lab, sound, early))
     database_at(odd.disk / "data", write(lab, sound, skipped))
-    time.sleep(10)  # some rounds without writes, in which its agent sees the voters agree; it does not show that
+    time.sleep(20)  # without writes, so that its agent's next look finds that the voters agree; it does not show that
 
     # The agent is frozen only so that it does not restart etcd before the database is changed.
     lab.freeze(odd.id)

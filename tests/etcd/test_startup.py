@@ -34,10 +34,16 @@ def test_a_learner_shows_its_snapshot_and_keeps_it_over_a_restart(
         cluster.join(learner)
         wait_until(lambda: shows(lambda it: it.applied_index > 40 and not it.snapshots_under_way), "no snapshot")
         assert etcd.startup(url).snapshots_received >= 1
+        wait_until(lambda: isinstance(try_read(lambda: etcd.status(learner.client_url)), MemberStatus), "silent")
+        origin = etcd.metrics(learner.client_url).origin
+        assert origin.databases_received >= 1
+        assert etcd.metrics(learner.client_url).origin == origin
+        assert etcd.metrics(leader.client_url).origin.databases_received == 0, "its own raft snapshots do not count"
         learner.process.terminate()
         learner.process.wait()
         cluster.join(learner)
         wait_until(lambda: isinstance(try_read(lambda: etcd.status(learner.client_url)), MemberStatus), "silent")
+        assert etcd.metrics(learner.client_url).origin.started_at > origin.started_at
         serving = etcd.startup(url)
         assert serving == Startup(
             serving.applied_index, pending_proposals=0, snapshots_received=0, snapshots_under_way=0

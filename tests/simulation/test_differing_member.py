@@ -144,7 +144,6 @@ def test_it_stays_alone_while_both_sound_voters_are_replaced(kept: Kept, end: st
         sim.run_until(lambda name=name: is_gone(sim, name) and sim.whole(), within=600)
         assert with_wrong_data(sim) == [odd]
         assert the_leader(sim) != odd
-        sim.run(5)  # a finding ends with its last witness, and the new voter becomes one only in the next comparison
     assert snapshots(sim) == sim.snapshot_names()
 
 
@@ -204,9 +203,9 @@ def test_its_kept_volume_is_no_source_after_scaling_to_zero(kept: Kept, leads: b
 
 
 def until_all_have_agreed(sim: Sim) -> None:
-    """Pause the writes for a few rounds, which is shorter than a follower's usual interval between two looks."""
+    """Pause the writes until each follower's agent has looked at the others."""
     sim.raft.idle = True
-    sim.run(10)
+    sim.run(20)
     sim.raft.idle = False
 
 
@@ -244,25 +243,48 @@ def test_it_leaves_after_a_crash_but_only_once_the_hold_has_ended(begin: Begin) 
     sim.run_until(lambda: not with_wrong_data(sim) and sim.whole(), within=180)
 
 
-@pytest.mark.parametrize("unseen", ["never", "agents restart", "its agent is frozen"])
-def test_the_right_member_stays_although_a_voter_has_got_the_wrong_leaders_database(begin: Begin, unseen: str) -> None:
+@pytest.mark.parametrize(
+    ("unseen", "after", "absent"),
+    [
+        *(("never", after, 8) for after in range(0, 16, 2)),
+        ("never", 0, 40),
+        ("agents restart", 0, 40),
+        ("its agent is frozen", 0, 40),
+        ("the copy restarts", 10, 8),
+    ],
+)
+def test_the_right_member_stays_although_a_voter_has_got_the_wrong_leaders_database(
+    begin: Begin, unseen: str, after: int, absent: int
+) -> None:
     sim = backed_up(begin, 0)
     until_all_have_agreed(sim)
+    sim.run(after)
     leader = the_leader(sim)
     right, behind = sorted(set(sim.live()) - {leader})
     if unseen == "its agent is frozen":
         sim.agents[right].wakes_at = sim.now + timedelta(seconds=90)
     sim.isolate(behind)
-    sim.run(40)
+    sim.run(absent)
     sim.machines[leader].data.revision_offset = 3
     sim.purge_log(leader)
     sim.heal(behind)
     sim.run_until(lambda: len(with_wrong_data(sim)) == 2, within=20)
+    if unseen == "the copy restarts":
+        sim.kill_etcd(behind)  # that resets its count of the databases that it has received
     for name in sim.live() if unseen == "agents restart" else ():
         sim.kill_agent(name)
     sim.run(240)
     assert sim.agents[right].memory.cluster.differing.keys() == {members(sim)[right]}
     assert not sim.machines[right].quarantine
+
+
+def test_two_of_five_leave_although_they_differ_from_each_other(begin: Begin) -> None:
+    sim = backed_up(begin, 0, 5)
+    until_all_have_agreed(sim)
+    above, below = sorted(set(sim.live()) - {the_leader(sim)})[:2]
+    sim.machines[above].data.revision_offset = 3
+    sim.machines[below].data.revision_offset = -3
+    sim.run_until(lambda: not with_wrong_data(sim) and sim.whole(), within=300)
 
 
 @pytest.mark.parametrize("odd_is_highest", [False, True])
@@ -271,12 +293,12 @@ def test_a_recovery_prefers_the_equal_log_of_another_member(begin: Begin, odd_is
     sim.run(20)
     sim.raft.idle = True
     odd, sound = sorted(set(sim.live()) - {the_leader(sim)}, reverse=odd_is_highest)[:2]
-    differs_and_stays(sim, odd, 3)
     sim.run(20)
+    sim.machines[odd].data.revision_offset = 3
+    sim.run_until(lambda: bool(sim.agents[odd].memory.cluster.differing), within=20)
+    sim.run(20)  # it has not left yet
     for name in sorted(set(sim.live()) - {odd, sound}):
         sim.terminate(name)
-    for name in (odd, sound):
-        sim.kill_agent(name)  # only the mark on the disk is left
     for _ in range(3):
         sim.launch()
     sim.run_until(lambda: len(sim.records) == 2, within=300)

@@ -1,8 +1,8 @@
 """Makes the local member leave if its data differs from the majority's, so that it joins again with their data.
 
 A majority is not always right, because wrong data spreads to each member that copies a wrong leader. So the member
-leaves only if its agent saw it agree with the very voters that now contradict it, and saw those keep up in between.
-None of them has then copied another, so either this member has changed, or a quorum has changed in the same way.
+leaves only if its agent saw it agree with the very voters that now contradict it, and their metrics show that none
+has got another database since. Then either this member has changed, or a quorum has changed in the same way.
 docs/how-it-works/design.md, section 7.1, has the proof and its limits.
 
 There are two steps: mark the identity file, and remove the member. etcd then exits, and the fencing and joining rules
@@ -26,7 +26,6 @@ from agent.model.etcd.comparison import Comparison, difference_in_words
 from agent.model.host.disk import Stage
 from agent.model.host.space import Space
 from agent.model.known import NOT_ASKED, Unknown
-from agent.model.memory.differences import Difference
 
 STANDS_FOR = timedelta(seconds=30)
 """How long a finding must have stood. Meanwhile the other agents find it too, and move the leadership away."""
@@ -45,8 +44,11 @@ def mark_differing_data(s: Situation) -> Decision | None:
     if differs and not identity.differs:
         return do(StampIdentity(replace(identity, differs=True)), "this member has other data than the majority")
 
-    # A restarted agent has no findings either. So the mark goes only once the member was seen to agree.
-    if identity.differs and not differs and identity.member_id in s.memory.cluster.agreement.members:
+    # A finding also ends with the agent's memory, or with its last witness. So the mark goes only in a round that
+    # proves that the member agrees, and not just with itself.
+    comparison = s.observed.comparison
+    all_agree = isinstance(comparison, Comparison) and comparison.is_unanimous() and len(comparison.voters) > 1
+    if identity.differs and all_agree:
         return do(StampIdentity(replace(identity, differs=False)), "this member agrees with the other voters again")
 
     return None
@@ -65,7 +67,7 @@ def remove_own_differing_member(s: Situation) -> Decision | None:
         return None
 
     fitness = Fitness.seen_in(s)
-    if not _is_contradicted(s, own, finding, fitness) or _is_cluster_changing(s, fitness):
+    if not _is_contradicted(s, own, fitness) or _is_cluster_changing(s, fitness):
         return None
     if not _can_join_again(s, fitness):
         return None
@@ -74,7 +76,7 @@ def remove_own_differing_member(s: Situation) -> Decision | None:
     return do(RemoveMember(own.id, differs=True), why)
 
 
-def _is_contradicted(s: Situation, own: Member, finding: Difference, fitness: Fitness) -> bool:
+def _is_contradicted(s: Situation, own: Member, fitness: Fitness) -> bool:
     """Return whether the leader, and a quorum of fit voters that once agreed with it, contradict the member now."""
     # A finding outlasts its cause under load, as after the leader has sent its database. So it is proven again.
     comparison = s.observed.comparison
@@ -82,16 +84,8 @@ def _is_contradicted(s: Situation, own: Member, finding: Difference, fitness: Fi
         return False
 
     # The witnesses are also the quorum that remains, so each must be fit: it works, and is not about to stop.
-    witnesses = [
-        voter.id
-        for voter in fitness.membership.voters
-        if voter.id in finding.agreed_earlier and fitness.standing(voter).grade is Grade.FIT
-    ]
-
-    # Compare as if only the witnesses had answered. They must still be a majority of all voters.
-    voters = frozenset(voter.id for voter in fitness.membership.voters)
-    readings = tuple(reading for reading in comparison.readings if reading.member in (own.id, *witnesses))
-    if own.id not in Comparison(voters, readings).differing():
+    fit = (voter.id for voter in fitness.membership.voters if fitness.standing(voter).grade is Grade.FIT)
+    if not s.memory.cluster.agreement.proves_changed(own.id, comparison.among((own.id, *fit))):
         return False
 
     # The new member copies the leader's database. So the leader must be neither this member, nor any other wrong one.
@@ -106,7 +100,7 @@ def _is_cluster_changing(s: Situation, fitness: Fitness) -> bool:
     # The loop reads the hold and the handover once this rule has chosen the removal, and then asks the rules again.
     # If that read fails, the bucket could not admit the new member either.
     is_hold_unreadable = isinstance(s.observed.hold, Unknown) and s.observed.hold != NOT_ASKED
-    is_in_handover = s.handover is not None and s.handover.is_open
+    is_in_handover = (s.handover is not None and s.handover.is_open) or fitness.membership.has_unmanaged
 
     # The group may terminate a witness next, and the quorum would then need this member's vote.
     fleet = s.recent_fleet

@@ -163,6 +163,14 @@ class MemberStatus:
 
 
 @dataclass(frozen=True, slots=True)
+class DatabaseOrigin:
+    """Where a member's database comes from. While this is unchanged, the member has only applied the raft log to it."""
+
+    started_at: float  # its process's start, in seconds by its own clock; a restart resets the count below
+    databases_received: int  # from a leader, since then; etcd counts each before it installs it
+
+
+@dataclass(frozen=True, slots=True)
 class MemberMetrics:
     """Part of a member's metrics page. etcd serves that from memory, even while a hung disk blocks Status."""
 
@@ -172,6 +180,7 @@ class MemberMetrics:
     sync_count: int  # how often it has synced its raft log since its start
     sync_time: timedelta  # their total duration
     transfers: int | None = None  # the requests to transfer its leadership, since its start; None: unknown
+    origin: DatabaseOrigin | None = None  # None: unknown
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,11 +16,11 @@ Nothing is hashed or counted, so a changed value at the right revision goes unno
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from itertools import combinations
 
-from agent.model.etcd.cluster import Member, MemberStatus, quorum_of
+from agent.model.etcd.cluster import DatabaseOrigin, Member, MemberStatus, quorum_of
 from agent.model.ids import MemberId
 from agent.model.known import Unknown
 from agent.model.units import counted
@@ -36,6 +36,9 @@ class Reading:
     revision: int
     least_index: int
     most_index: int
+    origin: DatabaseOrigin | None = (
+        None  # of the database that had this revision; None: not read, or it changed meanwhile
+    )
 
     def highest_at(self, index: int) -> int:
         """Return the highest revision that this member can have at that index."""
@@ -104,6 +107,19 @@ class Comparison:
         """Return whether every voter has answered, and all readings have one revision at the very same index."""
         all_voters_answered = len(self._of_voters) == len(self.voters)
         return all_voters_answered and all(reading.equals(self.readings[0]) for reading in self.readings)
+
+    def among(self, members: Iterable[MemberId]) -> Comparison:
+        """Return the comparison as if only these members had answered. A majority is still one of all voters."""
+        chosen = set(members)
+        return replace(self, readings=tuple(reading for reading in self.readings if reading.member in chosen))
+
+    def with_origins(
+        self, before: Mapping[MemberId, DatabaseOrigin], after: Mapping[MemberId, DatabaseOrigin]
+    ) -> Comparison:
+        """Return the comparison with each origin that was the same before the first answers and after the second."""
+        steady = {member: origin for member, origin in before.items() if after.get(member) == origin}
+        readings = (replace(reading, origin=steady.get(reading.member)) for reading in self.readings)
+        return replace(self, readings=tuple(readings))
 
     def highest_revision(self, index: int) -> int | None:
         """Return a revision that a majority of the voters does not exceed at this index. None: too few answered.

@@ -2,8 +2,8 @@
 
 Its agent puts them into its view and its report, so that `recover` and `status` can tell whether a restore would work.
 
-Two rules depend on it: a low disk is defragmented outside the maintenance window, and a member that differs leaves
-only if it can join again.
+The rules read it too: whether an initial member can start on a source, whether a member that differs could join again,
+and whether a disk is too low to wait for the maintenance window.
 Agents of other versions read it, so a new field needs a default.
 """
 

@@ -88,7 +88,7 @@ class Identity:
     volume: VolumeId | None = None  # the kept volume that this file was written on, once its ledger says so
     differs: bool = False
     """Whether this member was found to have other data than the majority. The mark outlasts the agent's memory. It
-    keeps the data in the quarantine for good, and makes a recovery prefer an equal log. It proves no removal."""
+    keeps the data in the quarantine for good. It does not prove that this member is the wrong one."""
 
 
 @dataclass(frozen=True, slots=True)

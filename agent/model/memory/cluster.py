@@ -133,7 +133,7 @@ class ClusterMemory:
         # A member that the last list had, and this one lacks, was removed. This instance's own is known by its address.
         dropped = self._dropped_from(membership)
         lost_slot = any(member.is_learner and observed.me.peer_url in member.peer_urls for member in dropped)
-        agreement = self.agreement.after(membership, observed)
+        agreement = self.agreement.after(observed)
         return replace(
             self,
             membership=membership,

@@ -17,46 +17,53 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 
-from agent.model.etcd.cluster import Membership, MemberStatus
+from agent.model.etcd.cluster import DatabaseOrigin, Membership
 from agent.model.etcd.comparison import Comparison
-from agent.model.host.disk import Disk
 from agent.model.ids import MemberId
 from agent.model.known import Unknown
 from agent.model.observation import Observation
 
-LONGEST_UNWATCHED = timedelta(seconds=30)
-"""The longest time between two rounds with a member list that an `Agreement` survives."""
+RENEW_AFTER = timedelta(minutes=5)
+"""The age at which an `Agreement` is made anew, so that a voter that has restarted is a witness again."""
 
 
 @dataclass(frozen=True, slots=True)
 class Agreement:
-    """The voters that had the same revision when all did, without those that may since have got another's database."""
+    """The last proof that all voters had the same revision. It needs no watching, and does not expire."""
 
     members: frozenset[MemberId] = frozenset()
-    watched_at: datetime | None = field(default=None, compare=False)  # the last round that had a member list
+    origins: Mapping[MemberId, DatabaseOrigin] = field(
+        default_factory=dict
+    )  # of their databases at that time, where known
+    made_at: datetime | None = None
 
-    def after(self, membership: Membership, observed: Observation) -> Agreement:
-        """Return the agreement after a round in which a quorum has confirmed this member list."""
+    def is_due(self, voters: frozenset[MemberId], now: datetime) -> bool:
+        """Return whether a new agreement of these voters should replace this one."""
+        return self.made_at is None or voters != self.members or now - self.made_at >= RENEW_AFTER
+
+    def after(self, observed: Observation) -> Agreement:
+        """Return the agreement after a round in which a quorum has confirmed the member list."""
         # Only a proven equality counts. Under load, readings that do not contradict each other can hide a difference.
-        if isinstance(observed.comparison, Comparison) and observed.comparison.is_unanimous():
-            return Agreement(observed.comparison.voters, observed.now)
+        comparison = observed.comparison
+        if isinstance(comparison, Unknown) or not comparison.is_unanimous():
+            return self
 
+        # Until a new agreement is due, the loop may compare without reading the origins.
+        if not self.is_due(comparison.voters, observed.now):
+            return self
+        origins = {reading.member: reading.origin for reading in comparison.readings if reading.origin is not None}
+        return Agreement(comparison.voters, origins, observed.now)
+
+    def proves_changed(self, member: MemberId, comparison: Comparison) -> bool:
+        """Return whether a quorum that had this member's revision contradicts it, with the databases of that time."""
         # A voter that falls behind may get the leader's database, and keeps its member ID. It would then only repeat
-        # the leader's word. That can happen to any voter while this agent does not watch, or while the voter is silent.
-        if self.watched_at is None or observed.now - self.watched_at > LONGEST_UNWATCHED:
-            return Agreement(frozenset(), observed.now)
-        behind = {member for member, answer in observed.answers.of.items() if not _keeps_up(answer)}
-
-        # The local member is the one to be judged, and no witness. Its etcd may be down, as in the crash that harms it.
-        identity = observed.disk.identity if isinstance(observed.disk, Disk) else None
-        own = None if identity is None else identity.member_id
-        listed = (member for member in self.members if membership.find(member))
-        return Agreement(frozenset(member for member in listed if member == own or member not in behind), observed.now)
-
-
-def _keeps_up(answer: MemberStatus | Unknown) -> bool:
-    """Return whether the member has applied what was committed seconds ago. In an election, it may name no leader."""
-    return isinstance(answer, MemberStatus) and answer.applied_index >= answer.due_index
+        # the leader's word. The member itself is no witness, so it may have restarted, as in the crash that harmed it.
+        witnesses = (
+            reading.member
+            for reading in comparison.readings
+            if reading.origin is not None and reading.origin == self.origins.get(reading.member)
+        )
+        return member in self.members and member in comparison.among((member, *witnesses)).differing()
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,8 +75,8 @@ class Difference:
     """By how many revisions it is above the majority at least; negative: below. Each comparison gives only a lower
     bound, so the largest one is kept."""
     witnesses: frozenset[MemberId] = frozenset()
-    agreed_earlier: frozenset[MemberId] = frozenset()
-    """The witnesses that were in an `Agreement` with this member until they contradicted it."""
+    is_proven: bool = False
+    """Whether an `Agreement` has shown that this member is the one that has changed, and not the majority."""
 
 
 Differences = Mapping[MemberId, Difference]
@@ -103,15 +110,11 @@ def differences_after(
     for member, offset in comparison.differing().items():
         earlier = findings.get(member, Difference(observed.now, offset))
         largest = max(earlier.offset, offset, key=abs)
-
-        # Only the witnesses of earlier rounds count here. This agent may have been frozen in the middle of this round,
-        # which the agreement learns in the next one.
-        agreed = earlier.witnesses & agreement.members if member in agreement.members else frozenset()
         findings[member] = Difference(
             since=earlier.since,
             offset=largest,
             witnesses=earlier.witnesses | comparison.contradicting(member),
-            agreed_earlier=earlier.agreed_earlier | agreed,
+            is_proven=earlier.is_proven or agreement.proves_changed(member, observed.comparison),
         )
 
     return findings

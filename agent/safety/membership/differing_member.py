@@ -1,14 +1,14 @@
 """Checks the removal of the local member while it serves, because its data differs from the majority's.
 
 This is the only removal of a working voter whose instance stays. If it hit the last member with the right data, only
-wrong data would serve. So the check reads this round's revisions itself, and counts only the voters that this agent
-saw agree with the member before they contradicted it. docs/how-it-works/design.md, section 7.1, has the proof.
+wrong data would serve. So the check reads this round's revisions itself, and counts only the voters that still have
+the database with which this agent saw them agree with the member. docs/how-it-works/design.md, 7.1, has the proof.
 """
 
 from __future__ import annotations
 
 from datetime import timedelta
-from itertools import permutations
+from itertools import combinations
 
 from agent.model.etcd.cluster import Membership
 from agent.model.etcd.comparison import Comparison, Reading
@@ -34,8 +34,19 @@ def check_remove_differing(member: MemberId, observed: Observation, memory: Memo
     readings = {reading.member: reading for reading in comparison.readings}
     own = readings.get(member)
     contradicting = {other for other in readings if own is not None and _contradict(own, readings[other])}
-    witnesses = contradicting & voters & finding.agreed_earlier
-    witnesses_agree = not any(_contradict(readings[one], readings[other]) for one, other in permutations(witnesses, 2))
+    agreement = memory.cluster.agreement
+    unchanged = {
+        other for other, origin in agreement.origins.items() if other in readings and readings[other].origin == origin
+    }
+    witnesses = contradicting & voters & unchanged
+
+    # One quorum of them is enough: of five voters, a second one may be wrong in another way.
+    quorums = [
+        quorum
+        for quorum in combinations(witnesses, len(voters) // 2 + 1)
+        if not any(_contradict(readings[one], readings[other]) for one, other in combinations(quorum, 2))
+    ]
+    in_a_quorum = {voter for quorum in quorums for voter in quorum}
 
     # Only the member's own agent knows that its data is marked, and so is kept.
     is_marked = seen.identity(observed, lambda identity: identity.member_id == member and identity.differs)
@@ -45,9 +56,9 @@ def check_remove_differing(member: MemberId, observed: Observation, memory: Memo
     return failing(
         the_member_runs_here_and_its_data_is_marked=runs_here & is_marked,
         the_difference_has_lasted=observed.now - finding.since >= timedelta(seconds=30),
-        a_quorum_that_once_agreed_with_the_member_contradicts_it=2 * len(witnesses) > len(voters),
-        those_voters_agree_with_each_other=witnesses_agree,
-        those_voters_commit_without_it=others_commit(observed, lambda voter: voter not in witnesses),
+        the_member_once_agreed_with_all_voters=member in agreement.members,
+        a_quorum_with_the_databases_of_that_time_agrees_and_contradicts_it=bool(quorums),
+        those_voters_commit_without_it=others_commit(observed, lambda voter: voter not in in_a_quorum),
         the_leader_has_their_data=follows_another & (not leader_differs(observed, memory)),
         no_handover_is_open=not has_open_handover(observed, memory) and not membership.has_unmanaged,
         the_quarantine_has_no_such_data_yet=given(observed.disk, lambda disk: not disk.differing_copies),

@@ -60,7 +60,8 @@ def of_differing_copies(evidence: Evidence) -> Iterator[Problem]:
         problem = Kind.DIFFERING_COPY.problem(what, f"it is in {folders}, and ends with {ends_with}", degrades=False)
 
         check = "check what its clients have read and written, and copy that folder if you may need it"
-        delete = f"then delete it on {view.instance} with `etcd-asg-agent quarantine delete`"
+        names = " ".join(view.differing_copies)
+        delete = f"then delete it on {view.instance} with `etcd-asg-agent quarantine delete {names}`"
         yield problem.advising(repair(f"{check}; {delete}", view.instance))
 
 

@@ -17,7 +17,17 @@ from agent.model.known import NOT_ASKED
 from tests.kit.examples import cluster as ex
 from tests.kit.examples import kept_volumes
 from tests.kit.examples.cluster import MEMBERS, A, B, C, D, E, Example
-from tests.kit.examples.differences import about_to_leave, at_revision, compared, contradicted, differing, later, marked
+from tests.kit.examples.differences import (
+    ORIGIN,
+    ORIGINS,
+    about_to_leave,
+    at_revision,
+    compared,
+    contradicted,
+    differing,
+    later,
+    marked,
+)
 from tests.kit.examples.handover import handover
 from tests.kit.examples.successors import FIT
 
@@ -33,7 +43,7 @@ FIVE = HEALTHY.seeing(
 
 
 def reading(name: InstanceId, revision: int, least: int = 1000, most: int = 1000) -> Reading:
-    return Reading(MEMBERS[name], revision, least, most)
+    return Reading(MEMBERS[name], revision, least, most, ORIGIN)
 
 
 def reading_all(example: Example, *readings: Reading) -> Example:
@@ -44,6 +54,15 @@ def reading_all(example: Example, *readings: Reading) -> Example:
 def after_a_round(example: Example, name: InstanceId, answer) -> Example:
     """Return the example after a round with this answer of one member, and without a comparison."""
     return replace(example, memory=example.answering(name, answer).seeing(comparison=NOT_ASKED).after_round().memory)
+
+
+def with_origin_of_b(**changes: float) -> dict:
+    return {**ORIGINS, MEMBERS[B]: replace(ORIGIN, **changes)}
+
+
+RESTARTED = with_origin_of_b(started_at=1.8e9)
+COPIED = with_origin_of_b(databases_received=2)
+WITHOUT_B = {member: origin for member, origin in ORIGINS.items() if member != MEMBERS[B]}
 
 
 def following(example: Example, leader: InstanceId) -> Example:
@@ -73,6 +92,11 @@ class TestTheMark:
         assert marked(HEALTHY).after_round().rule == "rest"
         assert marked(AGREED).action == StampIdentity(ex.identity(C))
 
+    def test_neither_an_earlier_agreement_nor_one_with_itself_clears_it(self) -> None:
+        assert marked(AGREED.seeing(comparison=NOT_ASKED)).rule == "rest"
+        alone = Comparison(frozenset({MEMBERS[C]}), (reading(C, 900),))
+        assert marked(HEALTHY.seeing(comparison=alone).after_round()).rule == "rest"
+
     @pytest.mark.parametrize(
         ("data", "expected"),
         [(Data.PRESENT, Quarantine("generation-1-differs")), (Data.ABSENT, Quarantine("generation-1-fenced", True))],
@@ -87,7 +111,11 @@ class TestTheMark:
     three=LEAVING,
     after_its_etcd_was_down=contradicted(after_a_round(AGREED, C, ex.SILENT)),
     after_an_election=contradicted(after_a_round(AGREED, B, ex.status(B, leader=None))),
-    a_witness_was_down_after_the_proof=after_a_round(LEAVING, B, ex.SILENT),
+    a_witness_was_silent=contradicted(after_a_round(AGREED, B, ex.SILENT)),
+    the_agent_did_not_watch=contradicted(later(AGREED, 3600)),
+    a_restarted_witness_has_agreed_again=compared(contradicted(compared(later(AGREED, 300), RESTARTED)), RESTARTED),
+    after_a_comparison_without_origins=contradicted(compared(later(AGREED, 299), {})),
+    five_of_which_another_is_wrong_too=contradicted(at_revision(compared(FIVE), E, 905)),
     five_of_which_one_is_down=contradicted(compared(FIVE).answering(E, ex.SILENT)),
 )
 def test_it_leaves_if_a_quorum_that_it_agreed_with_contradicts_it(example: Example) -> None:
@@ -101,7 +129,6 @@ def test_the_loop_first_reads_the_hold_and_the_groups_and_probes_the_voters() ->
 
 
 UNDER_LOAD = reading_all(HEALTHY, *(reading(name, 900, 990, 1010) for name in (A, B, C))).after_round()
-FROZEN_IN_A_ROUND = later(differing(AGREED, C), 300)
 WITH_A_NEW_VOTER = AGREED.seeing(membership=ex.membership(*map(ex.voter, (A, C, D))), answers=ex.answers(A, C, D))
 
 
@@ -110,10 +137,18 @@ WITH_A_NEW_VOTER = AGREED.seeing(membership=ex.membership(*map(ex.voter, (A, C, 
     agreed_only_roughly=contradicted(UNDER_LOAD),
     agreed_while_a_voter_was_silent=contradicted(compared(FIVE.answering(E, ex.SILENT))),
     a_witness_is_new=contradicted(WITH_A_NEW_VOTER),
-    a_witness_was_silent=contradicted(after_a_round(AGREED, B, ex.SILENT)),
-    a_witness_fell_behind=contradicted(after_a_round(AGREED, B, ex.stalled(B))),
-    the_agent_did_not_watch=contradicted(later(AGREED, 31)),
-    the_agent_was_frozen_in_a_round=contradicted(FROZEN_IN_A_ROUND),
+    it_is_new_itself=LEAVING.remembering(agreement=replace(AGREED.memory.cluster.agreement, members=frozenset())),
+    a_witness_got_a_database=compared(LEAVING, COPIED),
+    a_witness_restarted=compared(LEAVING, RESTARTED),
+    a_witness_has_no_metrics=compared(LEAVING, WITHOUT_B),
+    a_witness_never_had_metrics=compared(contradicted(compared(HEALTHY, WITHOUT_B)), WITHOUT_B),
+    a_witness_got_a_database_during_the_comparison=LEAVING.seeing(
+        comparison=LEAVING.observed.comparison.with_origins(ORIGINS, COPIED)
+    ),
+    a_witness_got_a_database_during_the_agreement=compared(
+        contradicted(HEALTHY.seeing(comparison=AGREED.observed.comparison.with_origins(ORIGINS, COPIED)).after_round()),
+        COPIED,
+    ),
     too_early=contradicted(AGREED, seconds=29),
     not_compared=LEAVING.seeing(comparison=NOT_ASKED),
     not_proven_again=reading_all(LEAVING, reading(A, 900), reading(B, 900, 995), reading(C, 895, 995)),

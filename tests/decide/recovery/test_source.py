@@ -25,7 +25,7 @@ from tests.kit.examples.cluster import (
     seed,
     snapshot_name,
 )
-from tests.kit.examples.differences import differing, marked
+from tests.kit.examples.differences import compared, differing, marked
 
 NEWER = snapshot_name(900, generation=2, minutes_ago=1)
 
@@ -89,7 +89,8 @@ def test_beside_an_agent_that_knows_no_such_preference_all_keep_its_order() -> N
     assert order(data_report(B, differing=None), data_report(C, differing=(MEMBERS[C],))) == [C, B]
 
 
-def test_a_report_names_the_agents_findings_and_its_marked_member() -> None:
-    findings = differing(a_healthy_three(), B).memory.cluster.differing
-    example = marked(a_lost_three(A)).remembering(differing=findings)
-    assert example.action_as(FileReport).report.differing == (MEMBERS[A], MEMBERS[B])
+def test_a_report_names_a_member_that_has_changed_but_none_that_was_only_outvoted() -> None:
+    proven = differing(compared(a_healthy_three()), B).memory.cluster.differing
+    outvoted = differing(a_healthy_three(), A).memory.cluster.differing
+    example = marked(a_lost_three(A)).remembering(differing={**proven, **outvoted})
+    assert example.action_as(FileReport).report.differing == (MEMBERS[B],)

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import replace
 from datetime import timedelta
 
+from agent.model.etcd.cluster import DatabaseOrigin
 from agent.model.etcd.comparison import compare
-from agent.model.ids import InstanceId
-from tests.kit.examples.cluster import Example, status
+from agent.model.ids import InstanceId, MemberId
+from tests.kit.examples.cluster import MEMBERS, Example, status
 from tests.kit.examples.successors import FIT
+
+ORIGIN = DatabaseOrigin(started_at=1.7e9, databases_received=1)
+ORIGINS = dict.fromkeys(MEMBERS.values(), ORIGIN)
 
 
 def at_revision(example: Example, name: InstanceId, revision: int) -> Example:
@@ -19,10 +24,11 @@ def at_revision(example: Example, name: InstanceId, revision: int) -> Example:
     )
 
 
-def compared(example: Example) -> Example:
+def compared(example: Example, origins: Mapping[MemberId, DatabaseOrigin] = ORIGINS) -> Example:
     """Return the example after a round in which each member has repeated its answer."""
     answers = example.observed.answers.of.values()
-    return example.seeing(comparison=compare(example.observed.membership.members, answers, answers)).after_round()
+    comparison = compare(example.observed.membership.members, answers, answers)
+    return example.seeing(comparison=comparison.with_origins(origins, origins)).after_round()
 
 
 def differing(example: Example, name: InstanceId, revision: int = 895) -> Example:

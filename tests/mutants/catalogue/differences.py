@@ -86,7 +86,6 @@ MUTANTS = (
         "After the crash that made it differ, it ships until its agent's next look at the others.",
         "test_the_others_make_the_backups_until_it_has_joined_again",
         never("_with_member_check", "is_new"),
-        never("_with_member_check", "lacks_agreement"),
     ),
     Mutant(
         "the-lead-goes-to-a-member-that-differs",
@@ -144,26 +143,26 @@ MUTANTS = (
         "a-member-leaves-on-the-word-of-any-majority",
         "Once wrong data has the majority, the last member with the right data leaves.",
         "test_the_right_member_stays_although_a_voter_has_got_the_wrong_leaders_database",
-        replaces("_is_contradicted", "finding.agreed_earlier", "finding.witnesses"),
-        replaces("check_remove_differing", "finding.agreed_earlier", "finding.witnesses"),
+        returns("Agreement.proves_changed", "True"),
+        replaces("check_remove_differing", "contradicting & voters & unchanged", "contradicting & voters"),
     ),
     Mutant(
         "the-check-takes-any-majority-for-witnesses",
         "A mistake in the rule is enough to remove the last member with the right data.",
         LEAVING,
-        replaces("check_remove_differing", "finding.agreed_earlier", "finding.witnesses"),
+        replaces("check_remove_differing", "contradicting & voters & unchanged", "contradicting & voters"),
     ),
     Mutant(
-        "a-voter-that-fell-behind-stays-a-witness",
+        "a-voter-that-got-a-database-stays-a-witness",
         "It got a wrong leader's database, and the two make the right member leave.",
         LEAVING,
-        returns("differences._keeps_up", "True"),
+        replaces("Agreement.proves_changed", "self.origins.get(...)", "reading.origin"),
     ),
     Mutant(
-        "an-agreement-survives-a-frozen-agent",
-        "Wrong data spreads unseen, and the right member leaves.",
+        "an-origin-counts-although-it-changed-during-the-comparison",
+        "Wrong data spreads between two reads, and the right member leaves.",
         LEAVING,
-        never("Agreement.after", "LONGEST_UNWATCHED"),
+        replaces("Comparison.with_origins", "after.get(...)", "origin"),
     ),
     Mutant(
         "no-contradiction-is-an-agreement",
@@ -197,9 +196,9 @@ MUTANTS = (
     ),
     Mutant(
         "a-restarted-agent-drops-the-mark",
-        "The data that differs may then expire, or become a recovery's source.",
+        "The data that differs may then expire.",
         LEAVING,
-        always("mark_differing_data", "agreement"),
+        replaces("mark_differing_data", "identity.differs and all_agree", "identity.differs and not differs"),
     ),
     Mutant(
         "data-that-differs-expires",
@@ -212,6 +211,12 @@ MUTANTS = (
         "Its wrong data becomes the cluster's, although another log is as long.",
         "tests/decide/recovery/test_source.py",
         replaces("best_survivors", "report.member_id in differing", "False"),
+    ),
+    Mutant(
+        "a-recovery-avoids-a-member-that-was-only-outvoted",
+        "After wrong data has spread, a recovery prefers it to the last right data.",
+        "tests/decide/recovery/test_source.py",
+        replaces("reports._differing", "finding.is_proven", "True"),
     ),
     Mutant(
         "a-slow-clock-makes-a-finding-the-oldest",

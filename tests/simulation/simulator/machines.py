@@ -115,6 +115,7 @@ class Machine:
     blocked_at: int | None = None  # its applied index when a sync of its database hung, which blocks Status
     syncs: tuple[int, float] = (0, 0.0)  # their number and seconds since its start
     transfers: int = 0  # requests to transfer its leadership, likewise
+    databases_received: int = 0  # from a leader, likewise
     answers: bool = False  # its client port answers once it has seen a leader since its start
     publishes_after: int = 0  # it has installed a snapshot of this index, and proposes nothing before a later entry
     republishes_at: datetime | None = None  # its publication is in its first snapshot, so it serves no earlier
@@ -203,7 +204,7 @@ class Machine:
         self.running, self.frozen, self.answers, self.exit_code = False, False, False, exit_code
         self.blocked, self.followed, self.last_words = False, None, last_words
         self.stuck, self.killed, self.blocked_at, self.syncs = False, False, None, (0, 0.0)
-        self.transfers = 0
+        self.transfers, self.databases_received = 0, 0
 
     def sync(self) -> bool:
         """Sync the raft log. Return False if that does not end."""

@@ -198,6 +198,7 @@ class Raft:
                 if data.committed is not None and each.data.position[1] + 1 < data.purged_before:
                     each.data.purged_before = data.committed.index + 1  # it receives raft's snapshot instead
                     each.data.revision_offset = data.revision_offset
+                    each.databases_received += 1
                 if each.data.revision_offset:
                     self.sim.promises.made_wrong.add(each.data.member)
                 each.data.appended, each.data.committed = data.appended, data.committed

@@ -103,6 +103,7 @@ def test_the_quarantined_data_is_named_until_it_is_deleted(scene, volume, ends_w
     assert summary.verdict == (
         f"Healthy, but a member on i-c had other data: it is in quarantine/{folder}, and ends with {ends_with}."
     )
+    assert f"`etcd-asg-agent quarantine delete {folder}`" in summary.advice[0].what
     assert "differing-copy" in scene.exported()
     scene.quiet_round(C, disk=disk)
     assert not scene.summary(B).problems

@@ -7,7 +7,7 @@ from dataclasses import replace
 from datetime import timedelta
 from itertools import takewhile
 
-from agent.model.etcd.cluster import Alarm, Member, MemberMetrics, Membership, MemberStatus, quorum_of
+from agent.model.etcd.cluster import Alarm, DatabaseOrigin, Member, MemberMetrics, Membership, MemberStatus, quorum_of
 from agent.model.etcd.members import MemberEntry
 from agent.model.etcd.startup import Startup
 from agent.model.etcd.versions import dotted, is_newer_minor, number_of
@@ -130,7 +130,9 @@ class SimEtcd(Fake):
         count, seconds = machine.syncs
         has_leader = self.sim.raft.seen_by(machine) is not None
         index = machine.blocked_at or applied.index
-        return MemberMetrics(index, has_leader, machine.blocked, count, timedelta(seconds=seconds), machine.transfers)
+        origin = DatabaseOrigin(machine.starts, machine.databases_received)
+        sync_time = timedelta(seconds=seconds)
+        return MemberMetrics(index, has_leader, machine.blocked, count, sync_time, machine.transfers, origin)
 
     def listening(self, endpoints: Sequence[ClientUrl]) -> frozenset[ClientUrl]:
         """Return the endpoints that accept a connection. Any failure looks like a closed port."""

@@ -73,8 +73,7 @@ class ArchivePromises:
         # A member with wrong data ships its own revision until its agent finds the difference. In a walk, other faults
         # can delay that for any time.
         shipper = self.sim.machines.get(header.instance)
-        disks = (shipper.data, *shipper.quarantine) if shipper else ()
-        is_wrong = any(each and each.member in self.sim.promises.made_wrong for each in disks)
+        is_wrong = shipper and shipper.data and shipper.data.member in self.sim.promises.made_wrong
         is_excused = is_wrong and not self.sim.promises.no_other_faults
         if header.revision > last.revision and not is_excused:
             raise Broken(f"{header} promises revision {header.revision}, and ends at {last.revision}")

@@ -61,7 +61,8 @@ class Promises:
         self.no_other_faults = True  # False in walks: a voter may fail during a root volume replacement
         self.said_vanished: set[str] = set()  # the backups that any status has named
         self.made_wrong: set[MemberId] = set()  # the members that have had wrong data, also as a copy
-        self.left_differing: set[MemberId] = set()  # those of them that their agents have removed
+        self.wrong_had_majority = False
+        self.left_differing: set[MemberId] = set()  # the members with wrong data that their agents have removed
 
     # ---- (1) and (5): after every round
 
@@ -82,13 +83,19 @@ class Promises:
         self.written_once.update(kept)
 
     def only_the_wrong_differ(self, agent: Agent) -> None:
-        """Check the findings. Once several members have had wrong data, they may outvote one with the right data."""
+        """Check the findings. Once wrong data has had the majority, it may have outvoted a right member."""
         if not agent.memory.cluster.differing:
             return
         disks = (data for each in self.sim.machines.values() for data in (each.data, *each.quarantine) if data)
         self.made_wrong.update(each.member for each in disks if each.revision_offset)
+        wrong = [each.data for each in self.sim.machines.values() if each.data and each.data.revision_offset]
+        for data in wrong:
+            voters = {voter.id for voter in data.lineage.voters}
+            self.wrong_had_majority |= 2 * len(voters & {each.member for each in wrong}) > len(voters)
+
+        # A finding outlasts its cause, so it may name a member that has since got the right leader's database.
         blamed = agent.memory.cluster.differing.keys() - self.made_wrong
-        if blamed and len(self.made_wrong) < 2:
+        if blamed and not self.wrong_had_majority:
             raise Broken(f"{agent.name} says that member {min(blamed)} differs, and it has the cluster's data")
 
     def at_effect(self, agent: Agent, service: str) -> None:
@@ -334,7 +341,7 @@ class Promises:
             return  # a terminating member removes itself
         if any(each.data and each.data.unfit and each.id == entry.name and each is by for each in with_data):
             return  # etcd cannot run on its data
-        if by in with_data and entry.name == by.id and entry.id in self.made_wrong:
+        if by in with_data and entry.name == by.id and by.data.revision_offset:
             self.left_differing.add(entry.id)
             return
         serving = [each for each in with_data if each.speaks and each.reaches(by) and not each.locked_out]

@@ -109,8 +109,8 @@ class DifferenceFaults(Walk):
                 self.sim.purge_log(leader.id)
             self.sim.heal(behind.id)
 
-        # An agent looks every 15 s, and may be frozen for 30 s. The design says that it can miss a shorter absence.
-        seconds = self.random.uniform(50, 60)
+        # Most absences are so short that they may fall between two looks of a follower's agent.
+        seconds = self.random.uniform(1, self.random.choice((5, 15, 60)))
         self.sim.after(seconds, returns)
         self._last_for(seconds + LEAVES_WITHIN)
 
