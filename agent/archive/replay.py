@@ -519,8 +519,8 @@ class _Stages(Generic[D]):
         if not cursor.least_revision <= database.revision <= most:
             database.discard()
             why = f"etcd reached revision {database.revision}, expected {cursor.least_revision} to {most}"
-            error = _TooFewRevisions if database.revision < cursor.least_revision else Refused
-            raise error(why, UnknownReason.FAILED)
+            refusal = _TooFewRevisions if database.revision < cursor.least_revision else Refused
+            raise refusal(why, UnknownReason.FAILED)
 
         return replace(done, database=database, index=cursor.index, header=cursor.header)
 

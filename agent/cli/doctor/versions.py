@@ -49,7 +49,7 @@ TOOL_TIMEOUT_SECONDS = 10
 
 SPLITS_THE_CLUSTER = (
     "with several voters, a transaction whose read fails is refused by one member and applied by the others, "
-    "so their data differs, and no replay can mend that"
+    "so their data differs, and no replay can repair that"
 )
 UPGRADE_THE_LINE = "upgrade to etcd 3.7, one minor version at a time (docs/tasks/change.md#upgrade-etcd)"
 

@@ -99,12 +99,12 @@ def _save(args: argparse.Namespace) -> int:
     doubts = () if backups is None else backups.doubts
     warnings = list(doubts)
 
-    def warn(line: str) -> None:
+    def keep_warning(line: str) -> None:
         console.note(line)
         warnings.append(line.removeprefix("warning: "))
 
     # 2. Get the state into a temporary file, measure it, and copy it to the target.
-    with _wanted(clients, args, States(clients, warn), doubts) as (copy, lack):
+    with _wanted(clients, args, States(clients, keep_warning), doubts) as (copy, lack):
         # Index all keys at the newest revision, to count them. Closing the index drops only its tables: its revision,
         # time and description are still used below.
         with copy.index(revision=None, wanted=lambda _: True) as index:
@@ -128,7 +128,7 @@ def _save(args: argparse.Namespace) -> int:
     # 3. Describe the result.
     etcd_line = minor_of(version)  # such as (3, 6); None: unknown
     if lack is not None:
-        warn(one_line(f"warning: {lack.why}"))
+        keep_warning(one_line(f"warning: {lack.why}"))
     if accounts.root_needs_a_certificate:
         warnings.append(NEEDS_A_CERTIFICATE.replace("\n", " "))
 

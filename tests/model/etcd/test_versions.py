@@ -74,3 +74,8 @@ def test_revisions_can_be_bumped_from_3_5_10_and_by_an_unknown_version() -> None
 def test_the_versions_never_to_use() -> None:
     candidates = [f"3.{minor}.{patch}" for minor in (5, 6, 7) for patch in range(6)]
     assert list(filter(fatal_bug, candidates)) == ["3.5.0", "3.5.1", "3.5.2", "3.6.0", "3.6.1", "3.6.2", "3.6.3"]
+
+
+@pytest.mark.parametrize(("version", "skips"), [("3.5.37", True), ("3.6.18", True), ("3.7.0", False)])
+def test_only_lines_before_3_7_skip_the_reads_of_a_transaction(version: str, skips: bool) -> None:
+    assert versions.skips_reads(version) is skips

@@ -178,7 +178,7 @@ MUTANTS = (
         "a-stage-is-not-checked",
         "An etcd that skipped entries looks healthy.",
         "test_an_etcd_that_skips_entries_is_noticed",
-        always("_Stages._stage", "least_revision"),
+        always("_Stages._stage", "least_revision", "most"),
     ),
     Mutant(
         "a-replay-passes-its-revision",
