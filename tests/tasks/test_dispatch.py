@@ -612,12 +612,12 @@ def test_a_backup_is_inspected_for_its_size_users_key_and_archive(version: EtcdV
         **where, Body=client("s3").get_object(**where)["Body"].read(), ServerSideEncryption="aws:kms", SSEKMSKeyId=key
     )
     before = rig.store.inspect(plain)
-    expected = BackupInspection(None, 1, None, key, cluster_version=f"3.{version.number[1]}.0")
+    expected = BackupInspection(None, 1, None, key, format_version=f"3.{version.number[1]}.0")
     assert replace(before, accounts=Accounts(), size_bytes=None) == expected
     assert 0 < before.size_bytes < plain.size_bytes, "only the pages in use count"
     client("s3").put_object(Bucket=REAL, Key=file.name, Body=file.read_bytes())
     after = rig.store.inspect(url)
-    expected = BackupInspection(bolt.used_bytes(file), 1, ("root",), cluster_version=expected.cluster_version)
+    expected = BackupInspection(bolt.used_bytes(file), 1, ("root",), format_version=expected.format_version)
     assert replace(after, accounts=Accounts()) == expected
     root = before.accounts.users["root"]
     assert (before.accounts.enabled, root.password[:2], root.roles) == (False, b"$2", frozenset())
