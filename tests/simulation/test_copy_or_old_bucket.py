@@ -16,6 +16,7 @@ def sites() -> Sites:
     """The old site has more than its copy."""
     old = Site("old", "eu-west-1")
     old.run_until(old.whole, within=120)
+    old.run(5)  # so that the archive has writes that the first snapshot lacks
     old.archive_promises.catches_up(within=120)
     found = Sites(old, Site("new", "eu-north-1", old))
     found.buckets["copy"] = SimS3(old, {COPY_TAG: f"{ACCOUNT}/eu-west-1/old"})
