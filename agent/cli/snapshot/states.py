@@ -29,6 +29,7 @@ from agent.cli.snapshot.point_replay import reach
 from agent.cli.snapshot.points import generation_at, newest_before, oldest_after, oldest_hint
 from agent.cli.snapshot.reach import has_no_chunk_between, periods
 from agent.etcd.files import space_alarms
+from agent.etcd.files.member_list import replace_members
 from agent.host.scratch import translate_copy_errors
 from agent.model.bucket.generation import FIRST_GENERATION
 from agent.model.bucket.log_archive import AtRevision, AtTime, ChunkHeader, Point, UnreadEnd
@@ -296,7 +297,7 @@ class States:
             yield copy, stopped
 
     def _finished(self, replay: Replay[ScratchDatabase], warnings: Iterable[str]) -> Replay[ScratchDatabase]:
-        """Print a replay's warnings, and return it without the alarm of a write stop."""
+        """Print a replay's warnings, and return it with the cluster's members, and without a write stop's alarm."""
         for warning in warnings:
             self._print_warning(one_line(f"warning: {warning}"))
 
@@ -305,6 +306,9 @@ class States:
         # member ID of its own, so real alarms stay.
         with translate_copy_errors("the replayed database"):
             space_alarms.drop(replay.database.path, only_of=STOP_ALARM.member)
+
+            # Otherwise `recover --from` would take a saved copy for another cluster's, and let the locks go back.
+            replace_members(replay.database.path, replay.base.members)
         return replay
 
     @contextmanager

@@ -97,6 +97,14 @@ def test_the_newest_state_is_saved_by_default(rig, version, tmp_path, capsys):
     assert (said["keys"], said["lacks"], said["warnings"]) == (3, None, [])
 
 
+def test_a_replayed_file_lists_the_members_by_which_recover_knows_its_cluster(rig, tmp_path):
+    with_two_archived_writes(rig)
+    newest, snapshot = tmp_path / "out" / "newest.db", tmp_path / "out" / "snapshot.db"
+    assert save(rig, newest) == 0
+    assert save(rig, snapshot, "--from", "latest") == 0
+    assert bolt.read(newest).members == bolt.read(snapshot).members
+
+
 def test_without_etcd_the_snapshot_is_saved_with_what_it_lacks(rig, tmp_path, capsys):
     revision = with_two_archived_writes(rig)
     assert save(rig, tmp_path / "out" / "text.db", NO_ETCD) == 0
