@@ -16,10 +16,10 @@ from agent.archive.search import archive_end
 from agent.cli.keys.download import Source
 from agent.cli.shared.snapshot_names import latest
 from agent.cli.snapshot.states import Copy, States
-from agent.model.bucket.catalogue import newest_unrecorded, reach_beyond
+from agent.model.bucket.catalogue import newest_first, newest_unrecorded, reach_beyond
 from agent.model.bucket.log_archive import ChunkHeader, UnreadEnd
-from agent.model.faults import CallError, try_read
-from agent.model.known import Unknown
+from agent.model.faults import CallError, Refused, try_read
+from agent.model.known import Unknown, UnknownReason
 from agent.model.units import counted, duration
 from agent.settings.problems import SettingsError
 
@@ -74,6 +74,9 @@ def newest_state(states: States) -> Iterator[tuple[Copy, Lack | None]]:
                 lack = Lack(f"the replay ends early: {stopped}", header) if stopped else None
 
         if copy is None:
+            # A young generation may have all its data in the log archive.
+            if lack is not None and not newest_first(states.snapshots.listed):
+                raise Refused(f"{lack.why}; and there is no valid snapshot to save instead", UnknownReason.OURS)
             copy, _ = stack.enter_context(states.named(Source("latest")))
         yield copy, lack
 

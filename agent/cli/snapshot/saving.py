@@ -47,9 +47,10 @@ is verified, and only its owner may read it. It needs as much room again in
 TMPDIR (default: /var/tmp). The cluster is not touched.
 
 A state that is no snapshot needs a replay of the log archive, and so etcd and
-etcdutl on this machine. If the newest state cannot be replayed, the command
-saves the newest snapshot, and exits with 0. Its first line, and `lacks` in the
-JSON, then say how much the file lacks."""
+etcdutl on this machine, and room for twice the database. On an instance, root
+replays below etcd.data_root. If the newest state cannot be replayed, the
+command saves the newest snapshot, and exits with 0. Its first line, and `lacks`
+in the JSON, then say how much the file lacks."""
 
 BY_HAND = """\
 To restore it by hand:

@@ -15,6 +15,7 @@ from agent.model.bucket.generation import Cause, GenerationRecord
 from agent.model.decision.tasks import ReplayArchive
 from agent.model.etcd.cluster import STOP_ALARM
 from tests.kit.archive_rig import ArchiveRig, data_in
+from tests.kit.aws.bucket_contents import record
 from tests.kit.aws.moto_server import REAL, REGION, client, s3_error
 from tests.kit.etcd.calls import etcdctl
 from tests.kit.etcd.cluster import running
@@ -143,6 +144,14 @@ def test_an_unreadable_log_archive_costs_no_backup_and_is_no_proof_of_the_newest
     said = json.loads(capsys.readouterr().out)
     assert said["revision"] == revision
     assert (said["lacks"]["seconds"], said["lacks"]["revisions"]) == (None, None)
+
+
+def test_without_a_snapshot_to_stand_in_the_error_says_why_the_replay_failed(rig, tmp_path, capsys):
+    with_two_archived_writes(rig)
+    rig.bucket.create_generation(record(cluster=rig.where.cluster))
+    rig.bucket.expire([snapshot.name for snapshot in rig.store.listed()])
+    assert save(rig, tmp_path / "out" / "none.db", NO_ETCD) == 1
+    assert re.search("was not replayed: .*there is no valid snapshot", capsys.readouterr().err)
 
 
 def test_the_json_warns_that_root_has_no_password(rig, version, tmp_path, capsys):
