@@ -31,10 +31,10 @@ MAY_DELETE = re.compile(rb"[\x12\x1a][\x80-\xff]{0,4}[\x00-\x7f]\x1a[\x80-\xff]{
 A value may have the same bytes, which costs only the time to parse that transaction.
 """
 
-# The operators of a Compare, and some of its fields.
+# The operators of a Compare, and some of its fields. Those from VERSION on are the operands of the targets 0 to 4.
 EQUAL = 0
 GREATER = 1
-MOD_REVISION, VALUE, RANGE_END = 6, 7, 64
+VERSION, MOD_REVISION, VALUE, RANGE_END = 4, 6, 7, 64
 NEGATIVE = 1 << 63  # a negative int64 is encoded as a number from here on
 
 
@@ -135,16 +135,17 @@ def _needed_by(comparison: bytes) -> tuple[bytes, int] | None:
 
     Return None if the comparison may hold for a missing key, or is of a whole range.
     """
-    # The fields of Compare: 1 is the operator, and 3 the key. The operand is in 4 (the version), 5 (the revision of
-    # creation), 6 (the revision of the last write) or 7 (the value).
+    # The fields of Compare: 1 is the operator, 2 the target, and 3 the key. etcd reads only the target's operand: field
+    # 4 (the version), 5 (the revision of creation), 6 (the revision of the last write), 7 (the value) or 8 (the lease).
     numbers = int_fields(comparison)
     strings = bytes_fields(comparison)
     operator = numbers.get(1, EQUAL)
-    operand = max(numbers.get(field, 0) for field in (4, 5, 6))
+    compared = VERSION + numbers.get(2, 0)
+    operand = numbers.get(compared, 0)
 
-    # For a missing key the version and both revisions are 0. So "equal to" fails for any other number, and "greater
-    # than" for any that is not negative. Any comparison of the value fails too.
+    # For a missing key all those numbers are 0. So "equal to" fails for any other number, and "greater than" for any
+    # that is not negative. Any comparison of the value fails too.
     fails_for_zero = (operator == GREATER and operand < NEGATIVE) or (operator == EQUAL and operand != 0)
-    fails_without_key = VALUE in strings or fails_for_zero
-    expects = numbers.get(MOD_REVISION, 0) if operator == EQUAL else 0
+    fails_without_key = compared == VALUE or fails_for_zero
+    expects = operand if compared == MOD_REVISION and operator == EQUAL else 0
     return (strings.get(3, b""), expects) if fails_without_key and RANGE_END not in strings else None

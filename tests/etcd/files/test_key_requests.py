@@ -32,8 +32,25 @@ def test_a_transaction_that_only_puts_other_keys_is_skipped() -> None:
     assert key_requests(transaction(field(2, field(2, field(1, b"/other") + field(2, b"v")))), [b"/shop/"]) == []
 
 
+def put_if(comparison: bytes) -> KeyRequest:
+    """Return the put of a key that has this condition on the same key."""
+    put = field(2, field(2, field(1, b"k") + field(2, b"v")))
+    (request,) = key_requests(transaction(field(1, comparison + field(3, b"k")), put), [b"k"])
+    return request
+
+
+@pytest.mark.parametrize(
+    ("target", "operand"), [(0, 4), (1, 5), (2, 6), (4, 8)], ids=["version", "create", "mod", "lease"]
+)
 @pytest.mark.parametrize(("above", "needs_key"), [(-1, False), (0, True), (3, True)])
-def test_a_missing_keys_version_is_above_a_negative_number(above: int, needs_key: bool) -> None:
-    comparison = field(1, field(1, 1) + field(3, b"k") + field(4, above))
-    (request,) = key_requests(transaction(comparison, field(2, field(2, field(1, b"k") + field(2, b"v")))), [b"k"])
-    assert request.needs_key is needs_key
+def test_a_missing_keys_numbers_are_above_a_negative_one(
+    target: int, operand: int, above: int, needs_key: bool
+) -> None:
+    assert put_if(field(1, 1) + field(2, target) + field(operand, above)).needs_key is needs_key
+
+
+def test_only_the_operand_of_the_comparisons_target_counts() -> None:
+    assert put_if(field(2, 2) + field(6, 7)).expects == 7
+    # Without a target, etcd compares the version with 0, which holds for a missing key.
+    assert put_if(field(6, 7)) == KeyRequest(b"k", b"v", is_conditional=True)
+    assert not put_if(field(7, b"old")).needs_key
