@@ -11,7 +11,7 @@ from agent.archive.search import archive_end
 from agent.archive.shipper import Shipper
 from agent.etcd.files.btree import Tree
 from agent.etcd.files.tail import LogTail
-from agent.model.bucket.log_archive import Assignment, ChunkHeader
+from agent.model.bucket.log_archive import Assignment, ChunkHeader, Series
 from agent.model.bucket.snapshot import Manifest
 from agent.model.decision.tasks import ReplayArchive
 from agent.model.ids import GenerationNumber, InstanceId
@@ -68,6 +68,14 @@ class ArchiveRig(TaskRig):
 
         wait_until(has_all, "the archive stays behind")
         return self.end_of(generation)
+
+    def show_a_rollback(self) -> None:
+        """Begin a new series, as the shipper does once it has noticed a rollback of all disks."""
+        last = self.end
+        (chunk,) = self.chunks.chunks(last.generation, [last.number])
+        series = Series(last.number + 1, last.first_index, last.series.cluster_id, last.series.etcd_version, last.at)
+        first = replace(last, number=last.number + 1, series=series, at=last.at + timedelta(milliseconds=1))
+        assert self.chunks.put(replace(chunk, header=first))
 
     def replay(self, end: ChunkHeader) -> Manifest | None:
         return self.run(ReplayArchive(end, max(each.name for each in self.store.listed())))

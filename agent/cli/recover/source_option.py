@@ -103,11 +103,13 @@ def _open_point(point: Point, here: ThisMachine, report: RecoveryReport, who: st
     replayed = here.replay(point)
 
     # If the point's generation still serves, the plan shows its number of keys at that point and now. `members.via` is
-    # the member that has answered, and revision 0 means the current one.
+    # the member that has answered, and revision 0 means the current one. Since a rollback, the members have other data
+    # at the same revision.
     members = report.observed.membership
     head = report.head
     reached = replayed.reached
-    if isinstance(members, Membership) and head is not None and head.generation == reached.generation:
+    is_of_the_members = head is not None and head.generation == reached.generation and not reached.is_before_rollback
+    if isinstance(members, Membership) and is_of_the_members:
         with suppress(CallError):  # etcd may have compacted that revision
             count = partial(here.clients.etcd.count_keys, members.via)
             reached = replace(reached, keys=(count(reached.revision), count(0)))

@@ -22,7 +22,7 @@ from agent.cli.shared.local_programs import room_for_etcd
 from agent.cli.shared.progress import progress
 from agent.cli.snapshot import clocks
 from agent.cli.snapshot.point_argument import describe_point
-from agent.cli.snapshot.points import Reached, gap_warnings, generation_at, newest_before, oldest_hint
+from agent.cli.snapshot.points import Reached, gap_warnings, generation_at, newest_before, oldest_hint, replay_option
 from agent.cli.snapshot.reach import Period, periods
 from agent.model.bucket.generation import FIRST_GENERATION
 from agent.model.bucket.log_archive import AtTime, ChunkHeader, Point
@@ -100,7 +100,8 @@ def reach(
 
     # A replay that ended early is another state than the operator asked for. `stopped` has the reason, or is "".
     if replay.stopped:
-        nearest = f"the nearest point before it is --at {replay.database.revision}"
+        option = replay_option(replay.database.revision, replay.facts.at, is_before_rollback=replay.is_before_rollback)
+        nearest = f"the nearest point before it is {option}"
         raise Refused(f"{describe_point(point)} cannot be reached: {replay.stopped}; {nearest}")
 
     # Check the clocks behind this result. It was selected by the chunks' times, so compare those with S3's dates.

@@ -36,11 +36,16 @@ class Reached:
     @property
     def option(self) -> str:
         """The option that names this state in a later command."""
-        return f"--at {time_argument(self.at, exact=True) if self.is_before_rollback else self.revision}"
+        return replay_option(self.revision, self.at, is_before_rollback=self.is_before_rollback)
 
     @property
     def generation(self) -> GenerationNumber:
         return self.base.generation
+
+
+def replay_option(revision: int, at: datetime, *, is_before_rollback: bool) -> str:
+    """Return the option that names a replayed state. A revision would mean the history since the last rollback."""
+    return f"--at {time_argument(at, exact=True) if is_before_rollback else revision}"
 
 
 def generation_at(time: datetime, records: Iterable[GenerationRecord | Unknown]) -> GenerationNumber | None:

@@ -26,7 +26,7 @@ from agent.cli.shared.local_programs import room_for_etcd
 from agent.cli.snapshot import clocks
 from agent.cli.snapshot.point_argument import Selector, describe_point
 from agent.cli.snapshot.point_replay import reach
-from agent.cli.snapshot.points import generation_at, newest_before, oldest_after, oldest_hint
+from agent.cli.snapshot.points import generation_at, newest_before, oldest_after, oldest_hint, replay_option
 from agent.cli.snapshot.reach import has_no_chunk_between, periods
 from agent.etcd.files import space_alarms
 from agent.etcd.files.member_list import replace_members
@@ -37,7 +37,7 @@ from agent.model.bucket.snapshot import ListedSnapshot, Manifest, SnapshotName
 from agent.model.etcd.cluster import STOP_ALARM
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import GenerationNumber
-from agent.model.units import time_argument, timestamp
+from agent.model.units import timestamp
 from agent.system.terminal import one_line
 
 if TYPE_CHECKING:
@@ -233,9 +233,9 @@ class Copy:
 
         A replay from before a rollback has only its time for a name, so that names its newest revision.
         """
-        if self.replayed_until and self.is_before_rollback:
-            return f"--at {time_argument(self.replayed_until, exact=True)}"
-        return f"--at {revision}" if self.replayed_until else f"--from {self.base.name}@{revision}"
+        if self.replayed_until is None:
+            return f"--from {self.base.name}@{revision}"
+        return replay_option(revision, self.replayed_until, is_before_rollback=self.is_before_rollback)
 
 
 class States:

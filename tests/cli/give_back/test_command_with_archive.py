@@ -8,7 +8,7 @@ import shlex
 from collections.abc import Callable
 from contextlib import closing
 from dataclasses import dataclass, replace
-from datetime import datetime, timedelta
+from datetime import datetime
 from pathlib import Path
 
 import pytest
@@ -18,7 +18,7 @@ from agent.cli.give_back.newer_warning import MOST_SECONDS, NewerCheck, Selectio
 from agent.cli.give_back.source import Past
 from agent.cli.keys.download import Source
 from agent.cli.main import parser_for
-from agent.model.bucket.log_archive import AtTime, Series
+from agent.model.bucket.log_archive import AtTime
 from agent.settings import loading
 from agent.wiring.clients import Wiring
 from tests.cli.give_back.dialogue import asked
@@ -304,10 +304,7 @@ def test_a_history_from_before_a_rollback_is_given_back_only_by_its_time(rig: Ri
     then = rig.archive.ship().at.isoformat()
     rig.delete_shop()
     last = rig.archive.ship()
-    (chunk,) = rig.archive.chunks.chunks(last.generation, [last.number])
-    series = Series(last.number + 1, last.first_index, last.series.cluster_id, last.series.etcd_version, last.at)
-    first = replace(last, number=last.number + 1, series=series, at=last.at + timedelta(milliseconds=1))
-    assert rig.archive.chunks.put(replace(chunk, header=first))
+    rig.archive.show_a_rollback()
 
     searched = rig.shop()
     assert (searched.code, rig.keys.values()) == (1, {})

@@ -15,7 +15,7 @@ from agent.model.faults import Refused, Unavailable
 from agent.model.hold import Hold
 from tests.kit.aws.simulated_aws import SimulatedAws
 from tests.kit.examples.cluster import NOW, SILENT, A, B, C, all_terminated, manifest, next_record, snapshot_name
-from tests.kit.examples.points import LAST, OF_THE_POINT, SERIES, living, seeing_too, with_archive
+from tests.kit.examples.points import LAST, OF_THE_POINT, POINT, SERIES, living, seeing_too, with_archive
 from tests.kit.examples.recovery import recovery_report_of
 from tests.kit.recover.desk import SURE, typing
 from tests.kit.recover.write_stop import World, assert_undone, recover_living, release_by_hand, steps
@@ -62,6 +62,13 @@ def test_a_dry_run_shows_what_would_be_undone_and_writes_nothing(capsys: pytest.
         "undone_revisions": 80,
         "keys": {"then": 5, "now": 7},
     }
+
+
+def test_the_members_do_not_count_the_keys_of_a_state_from_before_a_rollback(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    assert recover_living(World(), point=replace(POINT, is_before_rollback=True), dry_run=True, as_json=True) == 0
+    assert json.loads(capsys.readouterr().out)["point"]["keys"] is None
 
 
 def test_nothing_happens_without_the_clusters_name() -> None:

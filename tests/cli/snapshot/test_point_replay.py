@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta, timezone
 from pathlib import Path
@@ -76,6 +77,24 @@ def test_a_time_and_a_revision_become_imported_snapshots(rig: ArchiveRig, capsys
     out = capsys.readouterr().out
     assert out.count("replay of generation 1 as of") == 2
     assert out.endswith(f"revisions {base.name.revision} to {last}\n")
+
+
+def test_the_nearest_point_before_a_rollback_is_named_by_its_time(
+    rig: ArchiveRig, capsys: pytest.CaptureFixture[str]
+) -> None:
+    rig.begin()
+    nearest = write(rig, "a")
+    write(rig, "lost")
+    lost = rig.end
+    write(rig, "behind the gap")
+    last = rig.end
+    rig.chunks.delete(lost.generation, [lost.number])
+    rig.show_a_rollback()
+
+    assert snapshot(rig, "take", "--at", last.at.isoformat()) == 1
+    (advised,) = re.findall(r"nearest point before it is --at (\S+)", capsys.readouterr().err)
+    assert snapshot(rig, "take", "--at", advised, "--json") == 0
+    assert Manifest.from_json(capsys.readouterr().out).name.revision == nearest
 
 
 class SteppedClock(SystemClock):

@@ -13,6 +13,7 @@ from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.request import Operator
 from agent.cli.recover.write_stop import WriteStopper
 from agent.cli.snapshot.point_replay import ReplayedPoint
+from agent.cli.snapshot.points import Reached
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.log_archive import AtRevision, Series
 from agent.model.bucket.snapshot import BackupInspection, Manifest
@@ -139,7 +140,9 @@ class World:
         return DEFAULT
 
 
-def recover_living(world: World, *looks: RecoveryReport, operator: Operator = CERTAIN, **request: Any) -> int:
+def recover_living(
+    world: World, *looks: RecoveryReport, operator: Operator = CERTAIN, point: Reached = POINT, **request: Any
+) -> int:
     report = seeing_too(living(), membership=membership(*map(voter, world.voters)))
     desk = Desk(list(looks or [report]), world.aws)
 
@@ -147,7 +150,7 @@ def recover_living(world: World, *looks: RecoveryReport, operator: Operator = CE
         world.steps.append("snapshot")
         return desk.store_snapshot(OF_THE_POINT)
 
-    replayed, at = ReplayedPoint(POINT, BackupInspection(), store, Path("then")), AtRevision(POINT.revision)
+    replayed, at = ReplayedPoint(point, BackupInspection(), store, Path("then")), AtRevision(POINT.revision)
     return desk.recover(operator, at=at, replay=lambda _: replayed, stopper=world.stopper, **request)
 
 

@@ -405,8 +405,8 @@ def _present(
     # Try the log archive even though a member answers. Step 3 will need it while the cluster is stopped, so a failure
     # should show before the stop.
     failed_replay = None
-    # The archive is usable if it could bring back the last write. `revision` only fills in a message, unused here.
-    archive_is_usable = why_the_end_is_not_kept(report, revision=0) is None
+    # The archive is usable if it could bring back the last write.
+    archive_is_usable = why_the_end_is_not_kept(report) is None
     if archive_is_usable:
         try:
             archived = reading.enter_context(_last_state(files, report, report.last_chunk))

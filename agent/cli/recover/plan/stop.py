@@ -48,7 +48,7 @@ def why_not_archived(facts: RecoveryReport) -> str | None:
         return "it is off"
     if facts.last_chunk is None:
         return "it is empty or unreadable"
-    if why_the_end_is_not_kept(facts, revision=0):  # the revision only fills in a message
+    if why_the_end_is_not_kept(facts):
         return "it does not continue the newest snapshot: run `snapshot take` first"
     return None
 

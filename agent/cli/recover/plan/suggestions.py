@@ -151,7 +151,7 @@ def option_to_reach(facts: RecoveryReport, end: ChunkHeader) -> str | None:
         return None
 
     # `--at` refuses to replace a living cluster unless the log archive could also undo that.
-    if living_cluster(facts) is not None and why_the_end_is_not_kept(facts, end.revision):
+    if living_cluster(facts) is not None and why_the_end_is_not_kept(facts):
         return None
     return replacing(facts, at_option(end))
 
