@@ -213,7 +213,7 @@ def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int
 
         # 2. Open the source, and index its selected keys. If it is the very state that the operator has named, and not
         # the result of a search, warn if the bucket has newer values of those keys. `notes` are shown in step 5.
-        found = stack.enter_context(_source(past, selection, source, members))
+        found = stack.enter_context(_source(past, selection, source, members, args))
         index = stack.enter_context(found.copy.index(found.revision, selection.has))
         notes = found.notes + _without_keys(index, selection)
         with_leases = args.leases not in (None, Leases.SKIP)  # for the warning and for a namespace; step 5 may yet ask
@@ -263,7 +263,9 @@ def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int
 
 
 @contextmanager
-def _source(past: Past, selection: Selection, source: Source | Point | None, members: Members) -> Iterator[Found]:
+def _source(
+    past: Past, selection: Selection, source: Source | Point | None, members: Members, args: argparse.Namespace
+) -> Iterator[Found]:
     """Provide the state to give back: the named one or, for a namespace, the one that the search finds."""
     if selection.namespace is None:
         assert source is not None  # without a namespace or a source, `_give_back` only lists deletions
@@ -273,6 +275,12 @@ def _source(past: Past, selection: Selection, source: Source | Point | None, mem
         # If a Namespace of this name exists again, a search without a source begins before that one was created.
         current = current_namespace(selection.namespace, members.get)
         with Search(past, selection.namespace).find(source, current.create_revision if current else None) as found:
+            # The search warns of what it could not read, but with `--yes` no operator reads that before the writes.
+            if source is None and args.yes and not args.dry_run and past.may_be_abandoned(found.copy.generation):
+                assert found.revision is not None  # a search names the revision that it has found
+                why = f"the cluster may have abandoned {found.copy.describe(found.revision)}: see the warning above"
+                option = found.copy.option(found.revision)
+                raise Refused(f"nothing was changed, because {why}. If you want that state, pass {option}")
             yield found
 
 

@@ -54,6 +54,7 @@ class Past(States):
         super().__init__(clients, warn=console.say)
         self.chunks = RememberingChunkStore(clients.objects)  # the log archive
         self._warned_of: set[int] = set()  # the generations for which `UNKNOWN_SOURCE` was printed
+        self._unknown_rollbacks: set[int] = set()  # and those for which `UNKNOWN_ROLLBACK` was
 
     @cached_property
     def stretches(self) -> list[Stretch]:
@@ -88,6 +89,7 @@ class Past(States):
             rollback = try_read(partial(last_rollback, self.chunks, listed, generation))
             if isinstance(rollback, Unknown):
                 console.say(UNKNOWN_ROLLBACK.format(generation, rollback.detail))
+                self._unknown_rollbacks.add(generation)
                 rollback = present_since(listed, generation, None)  # the snapshots' marks may still show one
 
             own = list(of_generation)
@@ -115,6 +117,10 @@ class Past(States):
             console.say(UNKNOWN_SOURCE.format(number))
         self._warned_of.update(unknown)
         return ends
+
+    def may_be_abandoned(self, generation: int) -> bool:
+        """Return whether a search could not rule out that a rollback or a recovery undid writes of this generation."""
+        return generation in self._unknown_rollbacks or any(later > generation for later in self._warned_of)
 
     @contextmanager
     def open(self, place: Place) -> Iterator[Copy]:

@@ -24,6 +24,7 @@ from agent.wiring.clients import Wiring
 from tests.cli.give_back.dialogue import asked
 from tests.cli.give_back.recoveries import recovered_at
 from tests.kit.archive_rig import ArchiveRig
+from tests.kit.aws.moto_server import Gateway, s3_error
 from tests.kit.examples.cluster import next_record
 from tests.kit.examples.shop import ACTIVE, EVENTS, NAMESPACE, SERVICE, SHOP, TERMINATING, as_json, only
 from tests.kit.keys_rig import KeysRig, Ran, encoded
@@ -317,6 +318,29 @@ def test_a_history_from_before_a_rollback_is_given_back_only_by_its_time(rig: Ri
     past = Past(Wiring(loading.load(rig.keys.config)))
     with past.named(AtTime(datetime.fromisoformat(then))) as (copy, _):
         option = copy.option(revision)
+    assert rig.shop(*option.split()).code == 0
+    assert rig.keys.values() == SHOP
+
+
+@pytest.mark.parametrize("unknown", ["a rollback", "a recovery's source"])
+def test_a_script_must_name_a_state_that_may_be_abandoned(
+    rig: Rig, gateway: Gateway, request: pytest.FixtureRequest, unknown: str
+) -> None:
+    rig.keys.put(SHOP)
+    rig.delete_shop()
+    rig.keys.snapshot()
+    if unknown == "a rollback":
+        gateway.spoil(r"log(/|%2F)", 403, s3_error("AccessDenied"), times=99)
+        request.addfinalizer(gateway.clear)
+    else:
+        settings = loading.load(rig.keys.config)
+        after_a_lost_record = replace(recovered_at(3, 2, 1).record, cluster=settings.cluster.name)
+        assert Wiring(settings).bucket.create_generation(after_a_lost_record)
+
+    assert rig.shop("--dry-run").code == 0
+    refused = rig.shop()
+    assert (refused.code, rig.keys.values()) == (1, {})
+    option = refused.err.partition("If you want that state, pass ")[2]
     assert rig.shop(*option.split()).code == 0
     assert rig.keys.values() == SHOP
 
