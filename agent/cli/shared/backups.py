@@ -10,7 +10,7 @@ from __future__ import annotations
 import argparse
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
 from agent.cli.shared import console
@@ -18,6 +18,7 @@ from agent.cli.shared.own_clock import own_clock_warnings
 from agent.cli.shared.progress import counting, progress
 from agent.cli.shared.times import EXAMPLES, describe_time, read_time
 from agent.model.bucket.catalogue import newest_first
+from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.log_archive import AtTime
 from agent.model.faults import Refused, try_read
 from agent.model.known import Unknown, UnknownReason
@@ -136,8 +137,8 @@ def require_newest_state(backups: Backups | None, time: datetime | None, wanted:
     if backups is None or time is None or wanted is not None or not backups.doubts:
         return
     raise Refused(
-        f"nothing was changed, because {backups.name} may lack writes: see the warnings above. To restore what it "
-        f"still has, name that state: add --from {time_argument(time)}, or a point from `snapshot list --as-of`",
+        f"nothing was changed, because {backups.name} may lack writes. If a warning above names an earlier --as-of, "
+        f"try that. To restore what is left, add --from {time_argument(time)}, or a point from `snapshot list --as-of`",
         UnknownReason.OURS,
     )
 
@@ -158,7 +159,15 @@ def _deleted_earlier(view: PastObjects, past: Wiring) -> Iterator[str]:
 
     # The time in the name is by an instance's clock. If that was ahead, S3's date of the upload is the earlier one.
     taken_at = min(newest.taken_at, view.stored_at(newest.data_key) or newest.taken_at)
-    if deletion_began := view.first_deletion(chunk_folder(newest.generation), stored_since=taken_at):
+    deletions = [view.first_deletion(chunk_folder(newest.generation), stored_since=taken_at)]
+
+    # A later generation without a snapshot has all its writes in its own chunks. An unreadable record gives no warning
+    # here, because a command that restores the newest state must read that record too.
+    head = try_read(lambda: past.bucket.newest_records()[0])
+    if isinstance(head, GenerationRecord) and head.generation > newest.generation:
+        deletions.append(view.first_deletion(chunk_folder(head.generation), datetime.min.replace(tzinfo=UTC)))
+
+    if deletion_began := min(filter(None, deletions), default=None):
         why = "chunks of the log archive that follow the newest snapshot were deleted before that time"
         yield f"WRITES MAY BE MISSING: {why}. To keep them, use --as-of {time_argument(deletion_began)}"
 

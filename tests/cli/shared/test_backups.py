@@ -120,6 +120,21 @@ def test_a_snapshot_of_a_fast_clock_hides_no_deletion_of_the_chunks_after_it(con
     assert any("WRITES MAY BE MISSING" in doubt for doubt in backups.doubts)
 
 
+def test_the_deleted_chunks_of_a_generation_without_a_snapshot_are_noticed(config):
+    live = Wiring(load_settings(parsed_arguments(config=config)))
+    cluster = live.settings.cluster.name
+    live.store.commit(manifest(upload(live.store), NAME, cluster))
+    later = record(NAME.generation + 1, cluster=cluster)
+    live.bucket.create_generation(later)
+    Folder("etcd", cluster).place(chunk_key(later.generation, 1))
+    whole = next_second()
+    live.objects.delete(chunk_key(later.generation, 1))
+
+    assert backups_as_of(live, whole).doubts == ()
+    (doubt,) = backups_as_of(live, datetime.now(UTC) + timedelta(seconds=1)).doubts
+    assert doubt.startswith("WRITES MAY BE MISSING")
+
+
 @pytest.mark.parametrize("doubt", ["deleted chunks", "unknown rules"])
 def test_the_newest_state_of_a_past_that_may_lack_chunks_is_restored_only_by_name(config, run, gateway, doubt):
     live = Wiring(load_settings(parsed_arguments(config=config)))
