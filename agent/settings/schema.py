@@ -672,6 +672,10 @@ class Settings:
         section, name = key.split(".")
         return getattr(getattr(self, section), name)
 
+    def is_only_of_this_process(self, key: str) -> bool:
+        """Return whether a flag or the environment has given this dotted key, so that no other process shares it."""
+        return self.origins[key].startswith(("flag", "environment"))
+
     def toml(self, key: str) -> str:
         """Return the value of a dotted key as it is written in a config file."""
         return DECLARED[key].kind.toml(self.value(key))

@@ -82,12 +82,7 @@ def examine_old_cluster(
         if membership is not None:
             findings += [
                 *group.check_overlap(group_facts, facts.members),
-                *settings_comparison.check_history(
-                    facts.members,
-                    settings.etcd.auto_compaction_retention,
-                    settings.origins[settings_comparison.RETENTION],
-                    group_facts.retentions,
-                ),
+                *_check_history(settings, facts, group_facts),
                 *_check_join(settings, clients, facts, membership),
             ]
             # The probe changes the member list, so it is made only if no other check has failed (exit code 0).
@@ -114,6 +109,13 @@ def _read(settings: Settings, clients: Wiring, endpoints: Sequence[ClientUrl], t
     with closing(EtcdClient(tls, login=login(settings))) as etcd:
         operator = None if tls is None else old_cluster.Reader(etcd, tls)
         return old_cluster.read(endpoints, agents, operator, old_cluster.peer_tls_files(settings))
+
+
+def _check_history(settings: Settings, facts: ClusterFacts, group_facts: group.GroupFacts) -> Iterator[Finding]:
+    key = settings_comparison.RETENTION
+    chosen = None if settings.origins[key] == "default" else settings.etcd.auto_compaction_retention
+    is_in_a_file = not settings.is_only_of_this_process(key)
+    return settings_comparison.check_history(facts.members, chosen, group_facts.retentions, is_in_a_file=is_in_a_file)
 
 
 def _check_join(settings: Settings, clients: Wiring, facts: ClusterFacts, membership: Membership) -> Iterator[Finding]:

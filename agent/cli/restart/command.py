@@ -132,7 +132,7 @@ def _read_order(clients: Wiring, agents: Agents, wanted: Sequence[str]) -> _Orde
 
     # Find the settings that came from `--set` or from the environment. An operator may expect those of etcd to reach
     # the members, so the plan warns that they do not.
-    given = [key for key, origin in clients.settings.origins.items() if origin.startswith(("flag", "environment"))]
+    given = list(filter(clients.settings.is_only_of_this_process, clients.settings.origins))
     return _Order(targets, summary, (*plan.effects(targets, answers, given), *notices.doubts))
 
 

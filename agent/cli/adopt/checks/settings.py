@@ -81,28 +81,33 @@ def check(members: Sequence[OldMember], etcd: Etcd) -> Iterator[Finding]:
 
 
 def check_history(
-    members: Sequence[OldMember], chosen: timedelta, origin: str, of_agents: Mapping[InstanceId, timedelta | None]
+    members: Sequence[OldMember],
+    chosen: timedelta | None,
+    of_agents: Mapping[InstanceId, timedelta | None],
+    *,
+    is_in_a_file: bool,
 ) -> Iterator[Finding]:
     """Fail if the group may compact history that the old members keep, and the operator has not chosen that.
 
-    `chosen` is this command's value of `RETENTION`, and `origin` is where that comes from. `of_agents` has the value
-    that each agent has loaded, or None if the agent does not tell.
+    `chosen` is this command's value of `RETENTION`, or None if it has only the default. `of_agents` has the value that
+    each agent has loaded, or None if the agent does not tell. Such an agent is assumed to have `chosen` only if that
+    `is_in_a_file`, because no agent sees this command's flags or environment.
     """
     impact = "once a member of the group leads, it deletes older revisions for good"
-    if origin == "default":
-        if keeping := _keeping_more(members, chosen):
-            found = f"the group keeps {_retention(chosen)} of history by default, and {listed(keeping)} may keep more"
+    assumed = chosen if chosen is not None and is_in_a_file else DEFAULT_RETENTION
+    loaded = {name: assumed if retention is None else retention for name, retention in of_agents.items()}
+
+    if chosen is None:
+        # An agent with another value has it from the operator, as through its unit's environment.
+        if DEFAULT_RETENTION in loaded.values() and (keeping := _keeping_more(members, DEFAULT_RETENTION)):
+            default = _retention(DEFAULT_RETENTION)
+            found = f"the group keeps {default} of history by default, and {listed(keeping)} may keep more"
             fix = (
                 f'set {RETENTION} in the settings of all instances ("0s" keeps all), and restart their agents; '
-                f"or accept the default with --set {RETENTION}={_retention(chosen)}"
+                f"or accept the default with --set {RETENTION}={default}"
             )
             yield failure(CHECK, found, impact, fix)
-        return
-
-    # The choice counts only where an agent has loaded it. No agent sees this command's flags or environment.
-    assumed = DEFAULT_RETENTION if origin.startswith(("flag", "environment")) else chosen
-    loaded = {name: assumed if retention is None else retention for name, retention in of_agents.items()}
-    if short := [name for name, own in loaded.items() if _is_shorter(own, chosen) and _keeping_more(members, own)]:
+    elif short := [name for name, own in loaded.items() if _is_shorter(own, chosen) and _keeping_more(members, own)]:
         found = f"{RETENTION} is {_retention(chosen)} here, but the agent on {listed(short)} keeps less history"
         yield failure(CHECK, found, impact, "set it in the settings of all instances, and restart their agents")
 

@@ -11,7 +11,7 @@ from agent.cli.adopt.checks import settings
 from agent.cli.doctor.finding import Level
 from agent.model.limits import GIB
 from agent.settings.schema import Etcd
-from tests.kit.examples.cluster import A
+from tests.kit.examples.cluster import A, B
 from tests.kit.examples.old_cluster import old
 from tests.kit.finding_levels import FAILURE, OK, UNKNOWN, WARNING, says
 
@@ -51,7 +51,8 @@ def test_the_groups_own_settings_are_compared() -> None:
 
 
 HOUR, DAY, ALL = timedelta(hours=1), timedelta(days=1), timedelta(0)
-FILE = "/etc/etcd-asg-agent/config.toml"
+FILE, FLAG = True, False
+KEEPS_ALL = replace(old(1), command_line=["etcd"])
 
 
 @pytest.mark.parametrize(
@@ -69,7 +70,7 @@ FILE = "/etc/etcd-asg-agent/config.toml"
 )
 def test_the_default_compacts_no_history_that_an_old_member_may_keep(flags: str, may_keep_more: bool) -> None:
     members = [replace(old(1), command_line=SAME.split()), replace(old(2), command_line=["etcd", *flags.split()])]
-    found = list(settings.check_history(members, HOUR, "default", {A: HOUR}))
+    found = list(settings.check_history(members, None, {A: HOUR}, is_in_a_file=False))
     if may_keep_more:
         says(found, FAILURE, "keeps 1h of history by default, and old-2 may keep more")
     else:
@@ -77,25 +78,30 @@ def test_the_default_compacts_no_history_that_an_old_member_may_keep(flags: str,
 
 
 @pytest.mark.parametrize(
-    ("chosen", "origin", "loaded", "passes"),
+    ("chosen", "is_in_a_file", "loaded", "passes"),
     [
         (HOUR, FILE, HOUR, True),
-        (HOUR, "flag", HOUR, True),
-        (HOUR, "flag", None, True),
+        (HOUR, FLAG, HOUR, True),
+        (HOUR, FLAG, None, True),
         (HOUR, FILE, ALL, True),
         (ALL, FILE, None, True),
-        (ALL, "flag", ALL, True),
+        (ALL, FLAG, ALL, True),
         (ALL, FILE, HOUR, False),  # the agent was not restarted, or has another file
         (DAY, FILE, HOUR, False),
-        (ALL, "flag", None, False),
-        (DAY, "environment ETCD_ASG_AGENT_ETCD_AUTO_COMPACTION_RETENTION", None, False),
+        (ALL, FLAG, None, False),
+        (DAY, FLAG, None, False),
     ],
 )
 def test_a_choice_counts_only_if_the_agents_keep_that_much(
-    chosen: timedelta, origin: str, loaded: timedelta | None, passes: bool
+    chosen: timedelta, is_in_a_file: bool, loaded: timedelta | None, passes: bool
 ) -> None:
-    found = list(settings.check_history([replace(old(1), command_line=["etcd"])], chosen, origin, {A: loaded}))
+    found = list(settings.check_history([KEEPS_ALL], chosen, {A: loaded}, is_in_a_file=is_in_a_file))
     if passes:
         assert found == []
     else:
         says(found, FAILURE, f"the agent on {A} keeps less history")
+
+
+def test_a_command_with_the_default_passes_only_if_no_agent_has_that() -> None:
+    assert list(settings.check_history([KEEPS_ALL], None, {A: ALL, B: DAY}, is_in_a_file=False)) == []
+    says(settings.check_history([KEEPS_ALL], None, {A: ALL, B: None}, is_in_a_file=False), FAILURE, "by default")
