@@ -310,7 +310,7 @@ def test_a_command_for_one_machine_names_an_instance(prod, command, route):
     assert_names_an_instance(prod, prod.type(command, {"NAME": "20261122T070000Z-generation-1-fenced"}, route=route))
 
 
-@types(["adopt --back", "adopt --finish", "recover --exclude VOLUME", "tls init", "upgrade back"])
+@types(["adopt --back", "adopt --finish", "release --back", "recover --exclude VOLUME", "tls init", "upgrade back"])
 def test_a_command_with_nothing_to_do_ends_as_on_an_instance(prod, command):
     def ending(done):
         return done.returncode, (done.stderr or done.stdout).splitlines()[-1]
