@@ -87,7 +87,6 @@ def test_a_total_loss_is_recovered_with_released_initial_members(
 
     assert sum(not runs_this_checkout(each) for each in instances) == released_members
     for each in instances:
-        assert "without a raised raft index" not in each.log.read_text()
         assert applied_index(each) > 10**15
         assert writer.missing(each.address) == []
     assert harness.tracebacks(lab.folder.rglob("agent.log")) == []

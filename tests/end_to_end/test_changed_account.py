@@ -139,16 +139,16 @@ def test_a_deleted_ca(production: Production) -> None:
 
 
 @pytest.mark.parametrize(
-    "action",
+    ("action", "consequence"),
     [
-        {"NoncurrentVersionTransitions": [{"NoncurrentDays": 365, "StorageClass": "GLACIER"}]},
-        {"Expiration": {"Days": 365}},
+        ({"NoncurrentVersionTransitions": [{"NoncurrentDays": 365, "StorageClass": "GLACIER"}]}, "a deleted record"),
+        ({"Expiration": {"Days": 365}}, "joins and recoveries stop"),
     ],
     ids=["old-versions", "current-objects"],
 )
-def test_a_rule_for_the_whole_bucket(production: Production, action: dict[str, Any]) -> None:
+def test_a_rule_for_the_whole_bucket(production: Production, action: dict[str, Any], consequence: str) -> None:
     put_rule(production, action)
-    warning_of(production, "lifecycle rule 'save-money'", "0.5.0")
+    warning_of(production, "lifecycle rule 'save-money'", consequence)
 
     # No recovery reads an old version. So of a rule that only expires those, only `doctor` warns.
     put_rule(production, {"NoncurrentVersionExpiration": {"NoncurrentDays": 365}})
