@@ -13,7 +13,7 @@ from __future__ import annotations
 from agent.model.bucket.generation import GenerationRecord, Report
 from agent.model.bucket.snapshot import Manifest
 from agent.model.decision.tasks import TaskEnded
-from agent.model.etcd.versions import number_of
+from agent.model.etcd.versions import UNDETERMINED, number_of
 from agent.model.host.disk import Disk
 from agent.model.known import Unknown
 from agent.model.memory import Memory
@@ -83,7 +83,27 @@ def _can_read(observed: Observation, report: Report, record: GenerationRecord) -
     if report.instance not in record.founders or not isinstance(manifest, Manifest) or record.seed is None:
         return True
     is_source = record.seed.manifest == manifest.name.manifest_key
-    return not is_source or is_new_enough(report.etcd_version, manifest, observed)
+    version = report.etcd_version
+    return not is_source or (
+        is_new_enough(version, manifest, observed) and not _is_too_new(version, manifest, observed)
+    )
+
+
+def _is_too_new(etcd_version: str, manifest: Manifest, observed: Observation) -> bool:
+    """Return whether this etcd is known to be over one minor version ahead of the manifest or of the fetched file.
+
+    No agent starts it on that data, and a record cannot be taken back.
+    """
+    installed = number_of(etcd_version)
+
+    def skips_a_line(data_version: str) -> bool:
+        data = number_of(data_version)
+        if installed is None or data is None or data[:2] == UNDETERMINED:
+            return False
+        return installed[:2] > (data[0], data[1] + 1)
+
+    by_the_file = given(observed.disk, lambda disk: skips_a_line(dict(disk.source_versions).get(manifest.sha256, "")))
+    return skips_a_line(manifest.etcd_version) or by_the_file.proven
 
 
 def is_new_enough(etcd_version: str, manifest: Manifest, observed: Observation) -> bool:

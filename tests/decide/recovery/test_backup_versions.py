@@ -8,7 +8,7 @@ import pytest
 
 from agent.model.bucket.generation import Report
 from agent.model.bucket.snapshot import Manifest
-from agent.model.decision.actions import AlertOperator
+from agent.model.decision.actions import AlertOperator, CreateGeneration
 from agent.model.decision.reasons import Reason
 from agent.model.decision.tasks import FetchSource, TakeSnapshot
 from agent.model.etcd.versions import version_needed
@@ -28,6 +28,7 @@ from tests.kit.examples.cluster import (
     empty_report,
     fresh,
     manifest,
+    peer,
     rescue_of,
     seed,
 )
@@ -124,6 +125,23 @@ def test_an_etcd_that_is_two_versions_newer_than_the_source_is_no_initial_member
     alert = recovering(too_new, empty_report(E, etcd_version="3.7.5"), source).action_as(AlertOperator)
     assert alert.reason is Reason.UPGRADE_PATH
     assert "install etcd 3.6 first" in alert.hint
+
+
+@pytest.mark.parametrize(
+    ("source", "in_file", "passes"),
+    [
+        pytest.param(manifest(), "", False, id="by the manifest"),
+        pytest.param(LABELLED, "3.5.0", False, id="by the file"),
+        pytest.param(LABELLED, "3.6.0", True, id="one version"),
+        pytest.param(LABELLED, "3.0.0", True, id="the cluster had no version yet"),
+    ],
+)
+def test_the_check_rejects_an_initial_member_that_skips_a_version(source: Manifest, in_file: str, passes: bool) -> None:
+    example = recovering(empty_report(D, etcd_version="3.6.18"), empty_report(E, etcd_version="3.7.5"), source)
+    example = example.seeing(disk=replace(fetched(source), source_versions=((source.sha256, in_file),)))
+    both = replace(next_of(example), founders={name: peer(name) for name in (D, E)})
+    objections = example.checks_against(CreateGeneration(both))
+    assert objections == (() if passes else ("cannot confirm that initial members can read the source",))
 
 
 @pytest.mark.parametrize("stops_any_start", [True, False])

@@ -47,6 +47,12 @@ MUTANTS = (
         sets("check_successor", "initial_members_can_read_the_source", "True"),
     ),
     Mutant(
+        "the-check-accepts-a-skipped-version",
+        "No safety check rejects a record whose initial members refuse to start on so old a source.",
+        "test_the_check_rejects_an_initial_member_that_skips_a_version",
+        returns("next_generation._is_too_new", "False"),
+    ),
+    Mutant(
         "a-source-skips-a-version",
         "`recover` stops a healthy cluster for a snapshot on which no agent starts etcd.",
         "tests/decide/recovery/test_start_conditions.py",
