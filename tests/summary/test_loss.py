@@ -24,7 +24,7 @@ from agent.telemetry.gauges import SUMMARY_GAUGES
 from agent.telemetry.json_values import plain
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import A, B, C
-from tests.kit.examples.log_archive import SERIES, header
+from tests.kit.examples.log_archive import SERIES, ending_with, header
 from tests.summary.scene import IDLE, STATEMENTS, Scene
 
 SNAPSHOT_AGE = 300
@@ -408,7 +408,6 @@ def test_the_changes_and_the_verdict_say_that_a_source_was_passed_over(scene: Sc
 
 
 def test_before_the_first_snapshot_the_archive_counts_only_if_every_agent_would_replay_it(scene: Scene) -> None:
-    """An agent of release 0.7.0 never says that the archive continues a generation's start."""
     series = replace(SERIES, first_index=1, cluster_id=ex.record(A, B, C).initial_cluster_id)
 
     def ships(name: InstanceId, shipping: Shipping) -> None:
@@ -419,6 +418,13 @@ def test_before_the_first_snapshot_the_archive_counts_only_if_every_agent_would_
         ships(name, Shipping(State.SHIPPING, header(1000, series=series)))
     assert (scene.summary().backups.protected, found(scene)) == (True, (0, State.SHIPPING))
 
+    # An agent of release 0.7.0 could lead the recovery, even if its member is down.
+    scene.omitted[C] = "replays_on_start"
+    scene.answers[C] = ex.SILENT
+    assert scene.summary().backups.protected is False
+
+    scene.omitted.clear()
+    scene.reports(C)
     ships(C, Shipping(State.WAITING))
     assert scene.summary().backups.protected is False
 
@@ -432,3 +438,30 @@ def test_without_a_quorum_or_a_snapshot_an_archive_that_was_not_read_yet_is_not_
     scene.loses(A)
     scene.loses(C)
     assert line(scene, "at risk") == "unknown"
+
+
+def has_lost_its_quorum_without_a_snapshot(scene: Scene) -> None:
+    """Only the agents run, and they have read the log archive."""
+    series = replace(SERIES, first_index=1, cluster_id=ex.record(A, B, C).initial_cluster_id)
+    scene.has_snapshots()
+    for name in (A, B, C):
+        example = ex.a_lost_three(name).remembering(manifest=None, listed=())
+        scene.plays(example.seeing(snapshots=(), manifest=None, log_archive=ending_with(header(series=series))))
+        scene.answers[name] = ex.SILENT
+    scene.listing = ex.fleet(*map(ex.instance, (A, B, C)))
+
+
+def test_without_a_quorum_the_archive_alone_counts_only_if_every_agent_would_replay_it(scene: Scene) -> None:
+    has_lost_its_quorum_without_a_snapshot(scene)
+    assert line(scene, "at risk").startswith("writes until ")
+
+    scene.omitted[C] = "replays_on_start"
+    assert line(scene, "at risk").startswith("all writes of this generation")
+    assert scene.summary().saved_until == ex.record(A, B, C).created_at
+
+
+def test_an_agent_that_ignores_the_archive_alone_is_not_told_that_it_has_the_writes(scene: Scene) -> None:
+    """An agent of release 0.7.0 takes `archive_until` from any view, and shows it as `saved_until`."""
+    has_lost_its_quorum_without_a_snapshot(scene)
+    scene.summary()
+    assert scene.agents[B].view(scene.now).facts.restorable.archive_until is None
