@@ -277,6 +277,13 @@ class Replayer(Generic[D]):
         on an older snapshot stops before the alarm, so a result with the alarm is only the last resort.
         Raise Refused if there is no result, and a snapshot was proven unusable or is from before a rollback.
         """
+        # The start needs the generation's record, whose read may fail. That must not hide an older generation.
+        has_snapshot = any(
+            listed.name.revision <= point.revision for listed in newest_first(self.listed, end.generation)
+        )
+        if not has_snapshot and self._begins_above(point, end):
+            return None
+
         problems: list[str] = []
         alarmed: Replay[D] | None = None  # the first result that has the revision, but with the alarm
         end_after = reach_finder(self.store, end, whole_past=True)
@@ -326,6 +333,14 @@ class Replayer(Generic[D]):
             return name.revision <= point.revision and self._is_before_rollback(name, end) == before_rollback
 
         return self._manifests(end.generation, fits)
+
+    def _begins_above(self, point: AtRevision, end: ChunkHeader) -> bool:
+        """Return whether the archive that ends with this chunk shows that its first entry came after the revision."""
+        # An entry raises the revision by at most one.
+        first = self.store.header(end.generation, 1)
+        return (
+            isinstance(first, ChunkHeader) and end.revision - (end.end.index - first.first_index + 1) > point.revision
+        )
 
     def _is_before_rollback(self, name: SnapshotName, end: ChunkHeader) -> bool:
         """Return whether the snapshot may be of an abandoned history. `end` is its generation's last chunk."""

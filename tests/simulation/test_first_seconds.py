@@ -8,10 +8,11 @@ import pytest
 from botocore.exceptions import ClientError
 
 from agent.archive.expiry import expired_chunks
-from agent.archive.replay import Replay
+from agent.archive.replay import Replay, Replayer
 from agent.archive.search import archive_end
 from agent.bucket.client import record_key
 from agent.model.bucket.catalogue import source_snapshot_of
+from agent.model.bucket.log_archive import AtRevision
 from agent.model.decision.reasons import Reason
 from agent.model.faults import CallError, Refused, Unusable
 from agent.summary import wording
@@ -178,11 +179,14 @@ class Unreadable:
         return self.s3.answer(operation, asked)
 
 
+def replayer_of(sim: Sim, record_fails_with: ClientError | None) -> Replayer:
+    bucket = bucket_on(_Session(Unreadable(SimS3(sim), record_key(sim.newest().generation), record_fails_with)))
+    return replayer(sim, SimChunks(sim), bucket, sim.machines[sim.live()[0]].etcd)
+
+
 def replay_to_end(sim: Sim, record_fails_with: ClientError | None = None) -> Replay | None:
-    generation = sim.newest().generation
-    bucket = bucket_on(_Session(Unreadable(SimS3(sim), record_key(generation), record_fails_with)))
-    store = SimChunks(sim)
-    return replayer(sim, store, bucket, sim.machines[sim.live()[0]].etcd).to_end(archive_end(store, generation).header)
+    end = archive_end(SimChunks(sim), sim.newest().generation).header
+    return replayer_of(sim, record_fails_with).to_end(end)
 
 
 @pytest.mark.parametrize("trouble", ["denied", "404", "missing", "invalid"])
@@ -221,6 +225,18 @@ def test_a_replay_needs_the_record_only_if_the_start_may_help(begin: Begin) -> N
     sim.archive.harm(1, 1, "missing")
     with pytest.raises(Unusable):
         replay_to_end(sim, DENIED)
+
+
+def test_a_revision_of_an_older_generation_needs_no_newer_record(begin: Begin) -> None:
+    sim = new_generation(begin, 0, 2)
+    in_the_first = sim.newest().seed.revision - 1
+    in_the_second = sim.current().last_acknowledged.revision
+    sim.run(5)
+
+    replay = replayer_of(sim, DENIED).to_point(AtRevision(in_the_first))
+    assert (replay.wanted.generation, replay.database.revision) == (1, in_the_first)
+    with pytest.raises(Refused, match="generations/000002"):
+        replayer_of(sim, DENIED).to_point(AtRevision(in_the_second))
 
 
 def test_without_its_first_chunk_a_restored_generation_falls_back_to_its_source_and_says_so(begin: Begin) -> None:
