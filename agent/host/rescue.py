@@ -20,9 +20,11 @@ from typing import IO, Final
 
 from agent.etcd.files import bolt
 from agent.etcd.files.empty_database import empty_snapshot
-from agent.etcd.files.records import without_login
+from agent.etcd.files.records import entry_header, without_login
+from agent.etcd.files.refused_transactions import without_reads
 from agent.etcd.files.rescuable import Database, Rescuable
 from agent.host.scratch_database import ReplayEtcd, ScratchDatabase
+from agent.model.etcd.versions import skips_reads
 from agent.model.faults import CallError, Refused, Unavailable, Unusable
 from agent.model.host.needs import HEADROOM_BYTES
 from agent.model.known import UnknownReason
@@ -52,8 +54,7 @@ def rescued_database(files: Rescuable, folder: Path, etcd: ReplayEtcd) -> Scratc
             # The member has no database, or one that has applied nothing. Its whole raft log is replayed then.
             path.write_bytes(empty_snapshot()[0])
 
-    # The copy is private, so etcd may change it in place, which saves the space for a second copy. Logins lose their
-    # content, as in the log archive. That changes nothing in the database.
+    # The copy is private, so etcd may change it in place, which saves the space for a second copy.
     copy = ScratchDatabase.open(replace(etcd, in_place=True), path)
 
     # The voters decide which transactions the member has refused. The log has them for certain: old releases of etcd
@@ -64,12 +65,30 @@ def rescued_database(files: Rescuable, folder: Path, etcd: ReplayEtcd) -> Scratc
     # If it runs with that, the disk may still have every write, and only an operator may go on without it.
     damage = bolt.damage_in_pages(path, math.inf)
     with _checking_the_original(files.database):
-        rescued = replace(copy, is_checked=True).with_entries(map(without_login, files.entries()))
+        rescued = replace(copy, is_checked=True).with_entries(entries_as_applied(files))
     if damage is not None:
         rescued.discard()
         raise Refused(f"etcd runs with this member's data, but may lack keys: {damage}", UnknownReason.MALFORMED)
 
     return rescued
+
+
+def entries_as_applied(files: Rescuable) -> Iterator[bytes]:
+    """Yield `files.entries` in the form in which the member last applied them. Raise Damage or OSError.
+
+    Logins lose their content, as in the log archive. That changes nothing in the database.
+    """
+    # A single voter begins a new term only when it restarts, and it then applies again all that its database lacks. No
+    # client waits for those entries, so etcd skips their reads (`refused_transactions`). Of several voters, the
+    # majority skips them in any case. Without a database, nothing shows which entries a restart has repeated.
+    database = files.database
+    has_skipped_reads = database.index > 0 and skips_reads(database.contents.cluster_version or "")
+    last_term = files.end.term
+
+    for entry in map(without_login, files.entries()):
+        _, term, index, _ = entry_header(entry)
+        was_repeated = index > database.index and term < last_term
+        yield from without_reads([entry]) if has_skipped_reads and was_repeated else [entry]
 
 
 @contextmanager

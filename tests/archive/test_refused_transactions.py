@@ -151,6 +151,26 @@ def test_what_a_single_voter_applied_at_its_restart_is_replayed(version: EtcdVer
     assert bool(doubt) == ("refused" in expected)
 
 
+def test_what_a_single_voter_applied_at_its_restart_is_rescued(
+    version: EtcdVersion, cluster: Cluster, tmp_path: Path
+) -> None:
+    """It crashes again before its database has the entries. It has refused one transaction in each of its lives."""
+    (server,) = cluster.servers
+    refuse(server.client_url, "before the restart", COMPACTED, "compacted")
+    server.kill()
+    lagging = shutil.copy(server.data / DB, tmp_path / "lagging.db")
+    server.start([server])
+    wait_until(server.healthy, "it does not serve again")
+    refuse(server.client_url, "after the restart", COMPACTED, "compacted")
+    swap(server.client_url)
+
+    expected = served(server.client_url)
+    assert ("before the restart" in expected) == (version.number < (3, 7, 0))
+    server.kill()
+    shutil.copy(lagging, server.data / DB)
+    assert rescued_values(version, server.data) == expected
+
+
 @pytest.mark.parametrize("line", ["3.6"], indirect=True)
 def test_a_newer_etcd_replays_what_the_majority_applied(version: EtcdVersion, tmp_path: Path) -> None:
     with running(version.etcd, tmp_path, 3) as cluster:

@@ -10,8 +10,8 @@ such a member. So what the cluster did depends on its voters at that entry:
 - Of several voters, all but one have skipped the reads. The replay gets the entry unchanged, and does as they did.
 
 A single voter skips the reads too if its client no longer waits: after a timeout, or when it applies its last entries
-again after a crash. The log does not show that. Only the cluster's later revisions do, so the caller compares those,
-and may repeat the replay with `without_reads`.
+again after a crash. The log alone does not show that. A replay compares the cluster's later revisions, and may be
+repeated with `without_reads`. A rescue has the member's database, which shows what a restart has applied again.
 """
 
 from __future__ import annotations
