@@ -37,10 +37,18 @@ PAGES_SECONDS: Final = 600.0
 """How long a failed rescue searches the original for a damaged page. A task has more time for that than a round."""
 
 
+class DamagedRecords(Refused):
+    """The member's database fails the agent's check, although etcd runs with it. It may still have every write."""
+
+    def __init__(self, detail: str) -> None:
+        super().__init__(detail, UnknownReason.MALFORMED)
+
+
 def rescued_database(files: Rescuable, folder: Path, etcd: ReplayEtcd) -> ScratchDatabase:
     """Return the rescued database, which lies in this working folder. Raise Refused, Unavailable, Damage or OSError.
 
     Unusable, which is a kind of Refused, means that the member's own database is damaged, and that etcd fails on it.
+    DamagedRecords, another kind, means that etcd does not.
 
     It needs some headroom, and space for one copy unless the filesystem shares blocks, as XFS and Btrfs do. A temporary
     etcd runs even without entries, which proves that the database can be used.
@@ -68,12 +76,12 @@ def rescued_database(files: Rescuable, folder: Path, etcd: ReplayEtcd) -> Scratc
         rescued = replace(copy, is_checked=True).with_entries(entries_as_applied(files))
     if damage is not None:
         rescued.discard()
-        raise Refused(f"etcd runs with this member's data, but may lack keys: {damage}", UnknownReason.MALFORMED)
+        raise DamagedRecords(f"etcd runs with this member's data, but may lack keys: {damage}")
 
     return rescued
 
 
-def entries_as_applied(files: Rescuable) -> Iterator[bytes]:
+def entries_as_applied(files: Rescuable, after: int | None = None) -> Iterator[bytes]:
     """Yield `files.entries` in the form in which the member last applied them. Raise Damage or OSError.
 
     Logins lose their content, as in the log archive. That changes nothing in the database.
@@ -85,7 +93,7 @@ def entries_as_applied(files: Rescuable) -> Iterator[bytes]:
     has_skipped_reads = database.index > 0 and skips_reads(database.contents.cluster_version or "")
     last_term = files.end.term
 
-    for entry in map(without_login, files.entries()):
+    for entry in map(without_login, files.entries(after)):
         _, term, index, _ = entry_header(entry)
         was_repeated = index > database.index and term < last_term
         yield from without_reads([entry]) if has_skipped_reads and was_repeated else [entry]

@@ -65,7 +65,7 @@ class Tasks:
         self._store = store
         self._etcd = etcd
         self._root = root
-        self._snapshots = SnapshotTasks(context, clock, store, etcd, root)
+        self._snapshots = SnapshotTasks(context, clock, store, etcd, root, archive)
         self._restore_tests = RestoreTests(context, bucket, store, etcd, root, archive, paced_by=clock)
         self._prepared = PreparedRescue(self._snapshots, clock, store, root)
         self._replayed: Manifest | None = None  # the result of this agent's last replay

@@ -9,8 +9,9 @@ The member's data directory is only read. `rescue` replays the log on a copy of 
 from __future__ import annotations
 
 import logging
+import math
 from collections.abc import Iterator, Sequence
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from datetime import timedelta
 from itertools import chain
 from pathlib import Path
@@ -25,7 +26,7 @@ from agent.etcd.files.inspection import SegmentCache, inspect_files
 from agent.etcd.fingerprints import fingerprint_at, is_brief_to_scan, read_into_cache
 from agent.host.disk import DataRoot
 from agent.host.etcd_binary import EtcdBinary
-from agent.host.rescue import rescued_database
+from agent.host.rescue import DamagedRecords, rescued_database
 from agent.host.scratch import translate_copy_errors, working_folder
 from agent.host.scratch_database import ReplayEtcd
 from agent.host.source_copy import SourceCopy
@@ -35,11 +36,14 @@ from agent.model.bucket.snapshot import Fingerprint, ListedSnapshot, Manifest, O
 from agent.model.etcd.cluster import MemberStatus
 from agent.model.etcd.members import Damaged, DataInspection
 from agent.model.etcd.versions import version_needed
-from agent.model.faults import Unavailable, Unusable, try_read
+from agent.model.faults import Refused, Unavailable, Unusable, try_read
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId
 from agent.model.known import Unknown, UnknownReason, known_or
+from agent.model.limits import clipped
 from agent.tasks.comparison import compare_with, refuse_if_it_differs
 from agent.tasks.context import TaskContext
+from agent.tasks.replay import ArchiveTasks
+from agent.tasks.rescue_on_backup import rescue_on_backup
 from agent.tasks.runner import OnBytes
 
 log = logging.getLogger(__name__)
@@ -49,8 +53,15 @@ class SnapshotTasks:
     """The snapshot and rescue tasks. Both upload the data first and write the manifest last."""
 
     def __init__(
-        self, context: TaskContext, clock: Clock, store: SnapshotStore, etcd: EtcdClient, root: DataRoot | None
+        self,
+        context: TaskContext,
+        clock: Clock,
+        store: SnapshotStore,
+        etcd: EtcdClient,
+        root: DataRoot | None,
+        archive: ArchiveTasks | None = None,  # None: the log archive is off, or the caller rescues nothing
     ) -> None:
+        self._archive = archive
         self._context = context
         self._clock = clock
         self._store = store
@@ -146,12 +157,20 @@ class SnapshotTasks:
     ) -> Uploaded:
         """Upload the stream, and keep a copy on this disk as the source snapshot, which saves its download.
 
-        If the disk is full or fails, only that copy is lost.
+        If the disk is full or fails, only that copy is lost. Raise Unusable if the copy shows damage.
         """
         assert self._root is not None
         with SourceCopy(self._root, size_bytes) as copy:
             uploaded = self._store.upload(name, map(copy.write, blobs), on_bytes)
             copy.keep(uploaded.sha256)
+
+        # etcd streams its pages unread. Every initial member would refuse a damaged source, after the record names it.
+        kept = self._root.source_snapshot(uploaded.sha256)
+        with suppress(OSError):
+            if (damage := bolt.damage_in_pages(kept, math.inf)) is not None:
+                kept.unlink()
+                raise Unusable(f"the snapshot that etcd has sent is damaged: {damage}")
+
         return uploaded
 
     def _version_needed(self, status: MemberStatus) -> str:
@@ -229,7 +248,6 @@ class SnapshotTasks:
         """
         assert self._root is not None
         what = f"the data of {rescued.instance}"
-        etcd = ReplayEtcd(self._context.binary, self._context.timing_flags)
         with working_folder(self._root.scratch, "rescue") as folder, translate_copy_errors(what):
             files, inspection = _usable_files(self._root.data, rescued.instance)
 
@@ -237,9 +255,7 @@ class SnapshotTasks:
             if not commit and not rescued.is_in(inspection):
                 raise Unavailable(UnknownReason.FAILED, f"the raft log has changed since {what} was reported")
 
-            # A temporary etcd applies the raft log to a copy of the database.
-            copy = rescued_database(files, folder, etcd)
-            database = copy.path
+            database = self._apply_log(generation, files, folder, on_bytes)
             contents = bolt.read(database)
             name = self._new_name(generation, contents.revision)
             uploaded = self._store.upload_database(name, database, on_bytes)
@@ -261,6 +277,27 @@ class SnapshotTasks:
         if commit:
             self._store.commit(manifest)
         return manifest
+
+    def _apply_log(
+        self, generation: GenerationNumber, files: rescuable.Rescuable, folder: Path, on_bytes: OnBytes
+    ) -> Path:
+        """Apply the raft log to a copy of the database or, if that is damaged, to a backup. Return the result."""
+        try:
+            return rescued_database(files, folder, ReplayEtcd(self._context.binary, self._context.timing_flags)).path
+        except (DamagedRecords, Unusable) as damage:
+            if self._archive is None:
+                raise
+
+            result = folder / "on-backup.db"
+            try:
+                rescue_on_backup(self._archive, generation, files, result, on_bytes)
+            except Refused as failure:
+                # The kind of damage decides whether the recovery goes on without this disk, or waits for an operator.
+                why = f"{damage}, and no backup can replace it ({failure})"
+                raise (Unusable(clipped(why)) if isinstance(damage, Unusable) else DamagedRecords(why)) from failure
+
+            log.warning("the database is damaged, so its raft log was applied to a backup: %s", damage)
+            return result
 
 
 def _usable_files(data: Path, instance: InstanceId) -> tuple[rescuable.Rescuable, DataInspection]:

@@ -18,13 +18,11 @@ import pytest
 from agent.cli.recover.operators_data import copy_member
 from agent.etcd.client import EtcdClient
 from agent.etcd.files import bolt, records
-from agent.etcd.files.btree import LEAF, PAGE, Tree
 from agent.etcd.files.inspection import inspect_files
 from agent.etcd.library import etcdrpc
-from agent.etcd.protobuf_fields import encode_bytes, int_fields
+from agent.etcd.protobuf_fields import int_fields
 from agent.host.scratch_database import ReplayEtcd
 from agent.model.etcd.members import Damaged
-from agent.model.faults import Refused, Unusable
 from agent.model.host.needs import HEADROOM_BYTES
 from tests.kit.etcd import files
 from tests.kit.etcd.calls import add_when_settled, by_leadership, etcdctl, succeeds
@@ -188,25 +186,3 @@ def test_room_for_one_copy_suffices(version: EtcdVersion, tmp_path: Path) -> Non
         with (disk / "other files").open("wb") as file:
             os.posix_fallocate(file.fileno(), 0, surplus)
         assert by_the_agents(version, data).keys() == set(keys)
-
-
-def test_a_disk_is_not_given_up_for_damage_with_which_etcd_runs(version: EtcdVersion, tmp_path: Path) -> None:
-    """Only a superseded record is damaged, so the disk has every write. Unusable would let a recovery go without it."""
-    with running(version.etcd, tmp_path, 1) as cluster:
-        (server,) = cluster.servers
-        files.put(server.client_url, ["key", "key"])
-        wait_until(lambda: bolt.read(server.data / DB).revision == 3, "the database lacks the writes")
-        server.kill()
-
-    with (server.data / DB).open("r+b") as file:
-        tree = Tree(file.fileno())
-        (leaf,) = tree.pages(tree.buckets()[b"key"])
-        flags, offset, name_length, length = LEAF.unpack_from(leaf.content, PAGE.size)
-        shorter = LEAF.pack(flags, offset, name_length, length - len(encode_bytes(5, b"v")))
-        damaged = leaf.content[: PAGE.size] + shorter + leaf.content[PAGE.size + LEAF.size :]
-        content = file.read().replace(leaf.content, damaged)
-    (server.data / DB).write_bytes(content)
-
-    with pytest.raises(Refused, match="do not match their headers") as refusal:
-        files.rescued_values(version, server.data)
-    assert not isinstance(refusal.value, Unusable)

@@ -52,6 +52,10 @@ MAX_NAMED = 3  # paths that an error suggests
 BACKUP_NAME = re.compile(r"snapshot|^on-demand-|^Full-|(^|\.)(db|zip|t?gz|zst)$")
 """How other tools name the files in their folders of backups."""
 LAST_WITH_V2_STORE = "3.6"  # the last line of etcd whose data directory is searched for data of the v2 API
+ACCEPT_DAMAGE = (
+    "use another member's data. If there is none and etcd runs with this, copy it, run"
+    " `etcdutl defrag --data-dir COPY`, and name the copy: the damaged keys then stay wrong or missing"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -247,7 +251,8 @@ def copy_member(member: Path, folder: Path, etcd: ReplayEtcd) -> Copy:
         # Index 0 means that the database is missing or empty, so there is nothing to check. The log is applied in full.
         members: tuple[Member, ...] = ()
         if data.database.index:
-            _checked(data.database.path)
+            with _reading(str(member), ACCEPT_DAMAGE):
+                _checked(data.database.path)
             members = bolt.members(data.database.path)
 
         with _applying(str(member)):

@@ -106,10 +106,20 @@ class Rescuable:
         """The runs of the log that have the entries after the database. Empty if the log does not continue it."""
         return () if self.is_ahead_of_log else tuple(run for run in self.log.runs if run.last > self.database.index)
 
-    def entries(self) -> Iterator[bytes]:
-        """Yield the entries after the database, up to `end`. Raise Damage or OSError."""
+    def has_entry(self, entry: LogEnd) -> bool:
+        """Return whether the log has this entry or starts at it. It then continues any database that ends there."""
+        is_start = (self.log.start.term, self.log.start.index) == (entry.term, entry.index)
+        return is_start or any(run.term == entry.term and run.first <= entry.index <= run.last for run in self.log.runs)
+
+    def entries(self, after: int | None = None) -> Iterator[bytes]:
+        """Yield the entries after the database, up to `end`. Raise Damage or OSError.
+
+        `after` is the last index of another database to continue, for which `has_entry` holds.
+        """
         member_folder = self.database.path.parent.parent  # the database is in member/snap/
-        return wal.entries(member_folder / "wal", self.runs, after=self.database.index)
+        if after is None:
+            return wal.entries(member_folder / "wal", self.runs, after=self.database.index)
+        return wal.entries(member_folder / "wal", (run for run in self.log.runs if run.last > after), after)
 
 
 def read(data_dir: Path, cache: wal.SegmentLoader = wal.uncached) -> Rescuable:

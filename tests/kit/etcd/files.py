@@ -15,10 +15,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from agent.etcd.files import bolt, kept_keys, rescuable, wal
-from agent.etcd.files.btree import Tree
+from agent.etcd.files.btree import LEAF, PAGE, Tree
 from agent.etcd.files.inspection import inspect_files
 from agent.etcd.files.records import encode_record
+from agent.etcd.key_value import KeyValue
 from agent.etcd.library import Etcd3Client, etcdrpc
+from agent.etcd.protobuf_fields import encode_bytes
 from agent.host.client import InstanceHost
 from agent.host.disk import DataRoot
 from agent.host.etcd_launch import EtcdSettings
@@ -134,6 +136,20 @@ def spoil_first_leaf_of_the_keys(database: Path, bucket: bytes = b"key") -> None
         tree = Tree(file.fileno())
         leaf = next(each for each in tree.pages(tree.buckets()[bucket]) if not each.is_branch)
         os.pwrite(file.fileno(), b"\xa5" * 16, leaf.offset)
+
+
+def drop_the_first_value(database: Path) -> None:
+    """Shorten the first record in its header, also under a running etcd. That serves the key without its value.
+
+    The record must be in a full page: etcd would write any other again, with a valid layout.
+    """
+    with database.open("r+b", buffering=0) as file:
+        tree = Tree(file.fileno())
+        leaf, _, *_ = (page for page in tree.pages(tree.buckets()[b"key"]) if not page.is_branch)
+        value = KeyValue.decode(leaf.pairs()[0][1]).value
+        flags, offset, name_length, length = LEAF.unpack_from(leaf.content, PAGE.size)
+        shorter = LEAF.pack(flags, offset, name_length, length - len(encode_bytes(5, value)))
+        os.pwrite(file.fileno(), shorter, leaf.offset + PAGE.size)
 
 
 def restore_alone(binary: str | Path, snapshot: Path, into: Path, name: str = "x", url: PeerUrl = NO_PEER) -> Path:
