@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -14,8 +15,10 @@ from tests.kit.lab.archive_faults import DEFAULT_POLLING, lose_all_disks, wait_f
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import alert_of, summary_of, wait_until
 from tests.kit.lab.log_archive import SETTINGS, SLOW_DOWN, kill_at_once
-from tests.kit.lab.stored_chunks import chunk_keys, newest_chunk, wait_in_archive
-from tests.kit.load import steady_load
+from tests.kit.lab.mixed_fleet import Versions, runs_this_checkout
+from tests.kit.lab.stored_chunks import chunk_keys, newest_chunk, read_chunk, wait_in_archive
+from tests.kit.load import Writer, steady_load
+from tests.kit.releases import CHECKOUT, Release
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
@@ -77,9 +80,6 @@ def test_generations_that_never_get_a_snapshot_are_protected_and_lose_nothing(ma
     def protected() -> list[bool | None]:
         return [summary_of(each).get("backups", {}).get("protected") for each in lab.instances()]
 
-    def uploads_of(generation: int) -> dict[str, Any]:
-        return {"service": "s3", "operation": "PutObject", "match": f"/snapshots/{generation:06d}/", **SLOW_DOWN}
-
     lab = make_lab(settings=SETTINGS, pace=recovery.PACE, instances=0)
     lab.fault(**uploads_of(1))
     lab.scale(3)
@@ -97,6 +97,52 @@ def test_generations_that_never_get_a_snapshot_are_protected_and_lose_nothing(ma
         lab.fault(**uploads_of(generation + 1))
         recovery.wait_recovered(lab, generation + 1)
         assert load.missing() == []
+
+
+@pytest.mark.parametrize("has_snapshot", [True, False], ids=["with a snapshot", "without"])
+def test_the_release_recovers_what_was_shipped_from_the_first_entry(
+    make_lab: MakeLab, release: Release, tmp_path: Path, has_snapshot: bool
+) -> None:
+    """By itself, the release keeps a generation's source, and its archived writes only once it has a snapshot."""
+    versions = Versions(release, tmp_path)
+    versions.set_default(CHECKOUT)
+    lab = make_lab(**versions.lab, settings=SETTINGS, pace=recovery.PACE, instances=0)
+    lab.fault(**uploads_of(1))
+    lab.scale(3)
+    first = archived_writes(lab, 1)
+    assert read_chunk(lab, chunk_keys(lab, 1)[0]).indexes.start == 1
+
+    kill_at_once(lab, *lab.instances())
+    lab.clear_faults()
+    lab.fault(**uploads_of(2))
+    second = archived_writes(lab, 2)
+    assert recovery.manifests(lab, 2) == []
+    later = []
+    if has_snapshot:
+        lab.clear_faults()
+        recovery.wait_snapshot(lab, 2)
+        later = [second, archived_writes(lab, 2)]
+
+    versions.set_default(versions.released)
+    kill_at_once(lab, *lab.instances())
+    lab.clear_faults()
+    evidence = recovery.wait_recovered(lab, 3)["cause"]["evidence"]
+    assert not any(map(runs_this_checkout, lab.instances()))
+    assert [write for load in (first, *later) for write in load.missing()] == []
+    assert ("no valid snapshot to replay it on" in str(evidence.get("passed_over"))) == (not has_snapshot)
+
+
+def uploads_of(generation: int) -> dict[str, Any]:
+    return {"service": "s3", "operation": "PutObject", "match": f"/snapshots/{generation:06d}/", **SLOW_DOWN}
+
+
+def archived_writes(lab: Lab, generation: int) -> Writer:
+    """Wait for this generation, write to it, and return once the log archive has those writes."""
+    recovery.wait_recovered(lab, generation)
+    with steady_load(lab, 50) as load:
+        load.grows(20)
+    wait_until(partial(is_archived, lab, generation, load.revision), 60, "the last write in the log archive")
+    return load
 
 
 def is_archived(lab: Lab, generation: int, revision: int) -> bool:
