@@ -27,9 +27,9 @@ from pathlib import Path
 from time import perf_counter
 from typing import IO, TypeVar
 
-from agent.etcd.files.btree import LEAF, META_PAGES, Page, Tree, errors_as_damage, packed_bytes
+from agent.etcd.files.btree import LEAF, META_PAGES, Tree, errors_as_damage, packed_bytes
 from agent.etcd.files.damage import Damage
-from agent.etcd.key_value import KeyValue
+from agent.etcd.key_value import check_key_value
 from agent.etcd.protobuf_fields import fields, int_fields
 from agent.model.bucket.snapshot import BackupInspection
 from agent.model.documents import load
@@ -149,9 +149,11 @@ def damage_in_pages(path: Path, seconds: float) -> Damage | None:
     with path.open("rb", buffering=0) as file:
         try:
             with errors_as_damage():
-                for bucket, page in Tree(file.fileno()).checked_pages():
-                    if bucket == b"key" and not page.is_branch:
-                        _check_records(page)
+                for bucket, name, content in Tree(file.fileno()).checked_pairs():
+                    if bucket == b"key":
+                        if not RECORD_NAME.fullmatch(name):
+                            raise Damage(f"database: the name of a record is no revision: {name[:32].hex()}")
+                        check_key_value(content)
                     if perf_counter() >= deadline:
                         break
         except Damage as damage:
@@ -163,14 +165,6 @@ def check_pages(path: Path) -> None:
     """Raise the first damage in the whole of an idle database, or OSError."""
     if (damage := damage_in_pages(path, math.inf)) is not None:
         raise damage
-
-
-def _check_records(leaf: Page) -> None:
-    """Raise Damage, ValueError or IndexError if etcd could not load a record in this leaf of the bucket `key`."""
-    for name, content in leaf.pairs():
-        if not RECORD_NAME.fullmatch(name):
-            raise Damage(f"database: the name of a record is no revision: {name[:32].hex()}")
-        KeyValue.decode(content)
 
 
 def format_version(path: Path) -> str | None:

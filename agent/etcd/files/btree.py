@@ -112,11 +112,6 @@ class Page(NamedTuple):
         """Return the keys and values of this leaf."""
         return [(key, self.content[begin:end]) for _, key, begin, end in self.elements()]
 
-    def keys(self) -> list[bytes]:
-        """Return the keys of this leaf. It is faster than `elements`, and does not check where the values end."""
-        content = self.content
-        return [content[at + offset : at + offset + length] for at, (_, offset, length, _) in self._headers(LEAF)]
-
     def last_key(self) -> bytes:
         """Return the last key of this leaf, or no bytes if it is empty."""
         for at, (_, offset, length, _) in list(self._headers(LEAF))[-1:]:  # only the last header, if there is one
@@ -125,26 +120,18 @@ class Page(NamedTuple):
             return self.content[at + offset : at + offset + length]
         return b""
 
-    def check_layout(self, *, has_buckets: bool) -> None:
-        """Raise Damage unless the elements follow their headers and each other without a gap, as bbolt writes them.
-
-        So a wrong offset, length or number of elements shows, even if the element stays inside the page.
-        `has_buckets` is true for the root bucket, whose values are all buckets. etcd has no bucket in any other.
-        """
+    def check_branch(self, lowest: bytes, limit: bytes | None) -> None:
+        """Raise Damage unless this branch has the layout and the order that `Tree.checked_pairs` describes."""
         number, _, count, _ = PAGE.unpack_from(self.content)
-        end = PAGE.size + count * LEAF.size  # of what was checked so far; a branch's headers have the same size
-        is_valid = True
-        if self.is_branch:
-            for at, (offset, key_length, _) in self._headers(BRANCH):
-                is_valid &= at + offset == end
-                end += key_length
-        else:
-            for at, (flags, offset, key_length, value_length) in self._headers(LEAF):
-                is_valid &= at + offset == end and flags & IS_BUCKET == has_buckets
-                end += key_length + value_length
+        end = PAGE.size + count * BRANCH.size  # of what was checked so far
+        for at, (offset, key_length, _) in self._headers(BRANCH):
+            if at + offset != end or end + key_length > len(self.content):
+                raise _wrong_layout(number)
+            end += key_length
 
-        if not is_valid or end > len(self.content):
-            raise Damage(f"database: the elements of page {number} do not match their headers")
+        keys = [key for key, _ in self.children()]
+        if keys[0] < lowest or not all(map(lt, keys, keys[1:])) or (limit is not None and keys[-1] >= limit):
+            raise _wrong_order(number)
 
     def _headers(self, header: struct.Struct) -> Iterator[tuple[int, tuple[int, ...]]]:
         """Return the offset and the fields of each element's header. `header` is BRANCH or LEAF."""
@@ -218,40 +205,75 @@ class Tree:
             else:
                 path.pop()
 
-    def checked_pages(self) -> Iterator[tuple[bytes | None, Page]]:
-        """Yield each page with the name of its bucket, which is None for the root bucket. Check it on the way.
+    def checked_pairs(self) -> Iterator[tuple[bytes | None, bytes, bytes]]:
+        """Yield the bucket's name, the key and the value of every element in the file. The root bucket's name is None.
 
-        No two pages may overlap, and the keys of each bucket must ascend: bbolt checks that when etcd opens the file.
-        Each page must also pass `Page.check_layout`. `pages` checks only each page's header.
+        `pairs` checks only each page's header. This also raises Damage unless:
+
+        - No two pages overlap, and the keys of each bucket ascend. bbolt checks that when etcd opens the file.
+        - A page's elements follow their headers and each other without a gap, as bbolt writes them. So a wrong offset,
+          length or number of elements shows, even if the element stays inside the page.
+        - The root bucket has only buckets, and no other bucket has one.
         """
-        size = self.meta.page_size
         buckets = self.buckets()  # first, because it shows that the file is as long as its meta page says
         is_used = bytearray(self.meta.pages)
+        page_header, element_header, element_bytes = PAGE.unpack_from, LEAF.unpack_from, LEAF.size
 
+        # A recovery waits for these loops, which run millions of times. So they read each header once, and call little.
         for name, bucket in ((None, self.root), *buckets.items()):
-            for page in self._in_order(self._top(bucket), b"", None, 0):
-                page.check_layout(has_buckets=name is None)
-                if page.offset:  # an inline page lies inside its parent
-                    first = page.offset // size
-                    for number in range(first, first + len(page.content) // size):
-                        if is_used[number]:
-                            raise Damage(f"database: page {number} is in the tree more than once")
-                        is_used[number] = True
-                yield name, page
+            wanted_flag = IS_BUCKET if name is None else 0
+            for content, lowest, limit in self._checked_leaves(bucket, is_used):
+                number, _, count, _ = page_header(content)
+                end = PAGE.size + count * element_bytes  # of what was checked so far
+                previous = None
+                for at in range(PAGE.size, end, element_bytes):
+                    flags, offset, key_length, value_length = element_header(content, at)
+                    begin = end + key_length  # of the value
+                    if at + offset != end or flags & IS_BUCKET != wanted_flag or begin + value_length > len(content):
+                        raise _wrong_layout(number)
 
-    def _in_order(self, page: Page, lowest: bytes, limit: bytes | None, depth: int) -> Iterator[Page]:
-        """Yield this page and those below it. Their keys must ascend from `lowest` on, and stay below `limit`."""
-        children = page.children() if page.is_branch else []
-        keys = [key for key, _ in children] or page.keys()
+                    key = content[end:begin]
+                    if key < lowest or key == previous or (limit is not None and key >= limit):
+                        raise _wrong_order(number)
+                    lowest = previous = key  # noqa: PLW2901 - each key is the lower bound of the next
 
-        is_in_range = not keys or (lowest <= keys[0] and (limit is None or keys[-1] < limit))
-        if not is_in_range or not all(map(lt, keys, keys[1:])):
-            raise Damage(f"database: the keys of page {page.offset // self.meta.page_size} are out of order")
-        yield page
+                    end = begin + value_length
+                    yield name, key, content[begin:end]
 
-        # A child's keys begin at its own key in the branch, and end before the next child's.
-        for (key, child), next_key in zip(children, (*keys[1:], limit), strict=False):
-            yield from self._in_order(self._page(child, depth + 1), key, next_key, depth + 1)
+    def _checked_leaves(self, bucket: bytes, is_used: bytearray) -> Iterator[tuple[bytes, bytes, bytes | None]]:
+        """Yield the content of each leaf, the lowest key that it may have, and the key that it must stay below.
+
+        Check the branches on the way, and note each page in `is_used`.
+        """
+        size = self.meta.page_size
+        top, _ = BUCKET.unpack_from(bucket)
+        if top == 0:  # the only page lies inside its parent
+            if self._top(bucket).is_branch:
+                raise Damage("database: a bucket inside a page has a branch")
+            yield bucket[BUCKET.size :], b"", None
+            return
+
+        # A depth-first walk, as in `pages`. Each level has its remaining pages, with the bounds of their keys.
+        path: list[Iterator[tuple[int, bytes, bytes | None]]] = [iter([(top, b"", None)])]
+        while path:
+            for number, lowest, limit in path[-1]:
+                flags, content = self._read(number, len(path) - 1)
+                for part in (number,) if len(content) == size else range(number, number + len(content) // size):
+                    if is_used[part]:
+                        raise Damage(f"database: page {part} is in the tree more than once")
+                    is_used[part] = True
+                if flags == IS_LEAF:
+                    yield content, lowest, limit
+                    continue
+
+                # A child's keys begin at its own key in the branch, and end before the next child's.
+                branch = Page(number * size, content)
+                branch.check_branch(lowest, limit)
+                keys, children = zip(*branch.children(), strict=True)
+                path.append(zip(children, keys, (*keys[1:], limit), strict=True))
+                break
+            else:
+                path.pop()
 
     def count_leaves(self, bucket: bytes) -> int:
         """Return the number of the bucket's leaves, from its branches.
@@ -299,23 +321,28 @@ class Tree:
 
     def _page(self, number: int, depth: int = 0) -> Page:
         """Read a page with its overflow. Raise Damage if it is no branch or leaf, or if `depth` suggests a cycle."""
-        meta = self.meta
+        return Page(number * self.meta.page_size, self._read(number, depth)[1])
+
+    def _read(self, number: int, depth: int) -> tuple[int, bytes]:
+        """Return the flags and the content of `_page`."""
+        meta = self._meta or self.meta
         size = meta.page_size
         if depth > MAX_DEPTH or not META_PAGES <= number < meta.pages:
             raise Damage(f"database: page {number} is out of range, or too deep in the tree")
 
         head = os.pread(self._file, size, number * size)
         own_number, flags, count, overflow = PAGE.unpack_from(head)
-        has_header = own_number == number and flags in (IS_BRANCH, IS_LEAF) and number + overflow < meta.pages
+        if own_number != number or flags not in (IS_BRANCH, IS_LEAF) or number + overflow >= meta.pages:
+            raise _no_page(number)
+        if not overflow:
+            return flags, head
 
         # One wrong bit in `overflow` could make the agent read gigabytes into its memory. So a large page is read only
         # if its last element confirms that length. Older releases of bbolt may add one page more than is needed.
         length = (1 + overflow) * size
-        is_large = length > LARGE_PAGE_BYTES
-        if not has_header or (is_large and not 0 <= length - self._leaf_bytes(number, count) <= size):
-            raise Damage(f"database: page {number} is not a page of the tree")
-
-        return Page(number * size, os.pread(self._file, length, number * size) if overflow else head)
+        if length > LARGE_PAGE_BYTES and not 0 <= length - self._leaf_bytes(number, count) <= size:
+            raise _no_page(number)
+        return flags, os.pread(self._file, length, number * size)
 
     def _leaf_bytes(self, number: int, count: int) -> int:
         """Return where the last of a leaf's `count` elements ends in its page. Only that element's header is read."""
@@ -353,6 +380,18 @@ def errors_as_damage() -> Iterator[None]:
         yield
     except (struct.error, ValueError, KeyError, TypeError, IndexError) as error:
         raise Damage(f"database: its content is invalid ({type(error).__name__}: {error})") from error
+
+
+def _no_page(number: int) -> Damage:
+    return Damage(f"database: page {number} is not a page of the tree")
+
+
+def _wrong_layout(number: int) -> Damage:
+    return Damage(f"database: the elements of page {number} do not match their headers")
+
+
+def _wrong_order(number: int) -> Damage:
+    return Damage(f"database: the keys of page {number} are out of order")
 
 
 def _meta_at(head: bytes, offset: int) -> Meta | None:
