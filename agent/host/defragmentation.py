@@ -46,14 +46,13 @@ def defragment_copy(binary: str, database: Path, quota_bytes: int) -> None:
         with translate_copy_errors("the database"):
             size_bytes = bolt.size_bytes(database)
             if size_bytes >= NEARLY_FULL * quota_bytes:
-                # Nearly full: estimate the packed size from every key and value. A rewrite is worthwhile for any real
-                # gain, and also for a tiny one that brings the database below the quota.
-                needed = bolt.defragmented_bytes(database)
+                # Nearly full: a rewrite is worthwhile for any real gain, and also for a tiny one that brings the
+                # database below the quota. At the quota, a sample's error could leave a cluster that accepts no write.
+                is_at_quota = size_bytes >= (1 - LEAST_GAIN) * quota_bytes
+                needed = bolt.defragmented_bytes(database, None if is_at_quota else bolt.SAMPLE_RUNS)
                 is_worthwhile = needed <= (1 - LEAST_GAIN) * size_bytes or needed < quota_bytes <= size_bytes
-            elif size_bytes < 2 * bolt.least_used_bytes(database):
-                return  # even this quick lower estimate shows that more than half of the file is in use
             else:
-                # Count the pages in use. At least half of the file must be free.
+                # At least half of the file must be free.
                 needed = bolt.used_bytes(database)
                 is_worthwhile = size_bytes >= max(2 * needed, SMALL_BYTES)
 

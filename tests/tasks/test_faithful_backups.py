@@ -254,7 +254,6 @@ def test_a_nearly_full_database_is_defragmented_once(flooded: ArchiveRig, versio
         return database.stat().st_ino != before
 
     assert [is_rewritten(), is_rewritten()] == [True, False]
-    assert bolt.least_used_bytes(database) == pytest.approx(bolt.used_bytes(database), rel=0.05)
 
 
 @pytest.mark.tier("night")

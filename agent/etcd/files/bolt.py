@@ -19,7 +19,8 @@ from __future__ import annotations
 import math
 import os
 import re
-from collections.abc import Callable, Iterator
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from hashlib import sha256
@@ -27,7 +28,7 @@ from pathlib import Path
 from time import perf_counter
 from typing import IO, TypeVar
 
-from agent.etcd.files.btree import LEAF, META_PAGES, Tree, errors_as_damage, packed_bytes
+from agent.etcd.files.btree import META_PAGES, Tree, errors_as_damage, packed_bytes
 from agent.etcd.files.damage import Damage
 from agent.etcd.key_value import check_key_value
 from agent.etcd.protobuf_fields import fields, int_fields
@@ -48,6 +49,10 @@ CORRUPT = 2
 """The value of the CORRUPT alarm in etcd's AlarmType."""
 RECORD_NAME = re.compile(rb"[\x00-\x7f].{7}_[\x00-\x7f].{7}t?", re.DOTALL)
 """A name in the bucket `key`: the revision and the place within it, neither negative, and the mark of a deletion."""
+
+# The sample of `defragmented_bytes`. Its leaves come in runs, because how an element packs depends on its neighbours.
+SAMPLE_RUNS = 1024
+LEAVES_PER_RUN = 16
 
 T = TypeVar("T")
 
@@ -100,9 +105,18 @@ def backup_inspection(path: Path) -> BackupInspection:
     """Return the size, revision, accounts, CORRUPT alarm and version in this idle database. Raise as `read` does."""
     logins = accounts(path)
     database = read(path)
+    _check_page_headers(path)
     users = tuple(logins.users) if logins.enabled else None
     inspection = BackupInspection(used_bytes(path), database.revision, users, accounts=logins)
     return replace(inspection, corrupt=has_corrupt_alarm(path), format_version=database.format_version or "")
+
+
+def _check_page_headers(path: Path) -> None:
+    """Raise Damage if a page of an idle database is no branch or leaf. It is a small part of `check_pages`."""
+    with path.open("rb", buffering=0) as file, errors_as_damage():
+        tree = Tree(file.fileno())
+        for bucket in tree.buckets().values():
+            deque(tree.pages(bucket), maxlen=0)  # reads each page, and keeps none
 
 
 def has_corrupt_alarm(path: Path) -> bool:
@@ -182,35 +196,44 @@ def size_bytes(path: Path) -> int:
 
 
 def used_bytes(path: Path) -> int:
-    """Return the size of an idle database without its free pages. Raise Damage or OSError."""
+    """Return the size of an idle database without its free pages. It reads no key. Raise Damage or OSError."""
     with path.open("rb", buffering=0) as file, errors_as_damage():
         tree = Tree(file.fileno())
-        pages = (page for bucket in (tree.root, *tree.buckets().values()) for page in tree.pages(bucket))
-        # A page with the offset 0 lies inside its parent's page, which is counted already.
-        return META_PAGES * tree.meta.page_size + sum(len(page.content) for page in pages if page.offset)
+        levels = (level for bucket in (tree.root, *tree.buckets().values()) for level in tree.levels(bucket))
+        return META_PAGES * tree.meta.page_size + sum(map(tree.bytes_of, levels))
 
 
-def least_used_bytes(path: Path) -> int:
-    """Return a quick lower estimate of `used_bytes`, which reads about a hundredth of the file.
+def defragmented_bytes(path: Path, sample_runs: int | None = SAMPLE_RUNS) -> int:
+    """Estimate the size of an idle database after a defragmentation. Raise Damage or OSError.
 
-    It counts one page for each leaf, so it is too low if large values span several. Raise Damage or OSError.
+    The free pages are counted. What a denser packing of the other pages gains is measured on a sample of the leaves,
+    or on all of them if `sample_runs` is None. A leaf gains or loses about a page at most, however large its values
+    are. So a few very large values cannot distort the sample.
     """
-    with path.open("rb", buffering=0) as file, errors_as_damage():
-        tree = Tree(file.fileno())
-        return tree.meta.page_size * sum(map(tree.count_leaves, tree.buckets().values()))
-
-
-def defragmented_bytes(path: Path) -> int:
-    """Estimate the size of an idle database after a defragmentation. Raise Damage or OSError."""
     with path.open("rb", buffering=0) as file, errors_as_damage():
         tree = Tree(file.fileno())
 
         def packed(bucket: bytes) -> int:
             """Return the bytes that this bucket takes in newly filled pages. Its last key serves as a typical key."""
-            sizes = (LEAF.size + len(key) + len(value) for key, value in tree.pairs(bucket))
-            return packed_bytes(sizes, len(tree.last_key(bucket)), tree.meta.page_size)
+            levels = tree.levels(bucket)
+            if not levels:
+                return tree.meta.page_size  # an inline bucket takes less
+
+            leaves = levels[-1]
+            sample = leaves if sample_runs is None else _evenly_spread(leaves, sample_runs)
+            packed_sample = packed_bytes(tree.element_sizes(sample), len(tree.last_key(bucket)), tree.meta.page_size)
+            gain = (tree.bytes_of(sample) - packed_sample) * len(leaves) // len(sample)
+            return tree.bytes_of(leaves) - gain
 
         return sum(map(packed, tree.buckets().values()))
+
+
+def _evenly_spread(leaves: Sequence[int], runs: int) -> Sequence[int]:
+    """Return so many runs of neighbouring leaves at equal distances, or all leaves if there are no more than that."""
+    if len(leaves) <= runs * LEAVES_PER_RUN:
+        return leaves
+    firsts = (run * len(leaves) // runs for run in range(runs))
+    return [leaf for first in firsts for leaf in leaves[first : first + LEAVES_PER_RUN]]
 
 
 def as_snapshot(path: Path) -> Iterator[bytes]:

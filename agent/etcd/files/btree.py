@@ -18,9 +18,11 @@ file is read with `pread` and not mapped, because truncating a mapped file kills
 from __future__ import annotations
 
 import os
+import re
 import struct
+from array import array
 from bisect import bisect_right
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from itertools import repeat
@@ -95,6 +97,11 @@ class Page(NamedTuple):
         if not below:
             raise Damage("database: a branch of the tree without children")
         return below
+
+    def child_numbers(self) -> tuple[int, ...]:
+        """Return the number of each page below this branch. It is faster than `children`."""
+        count = PAGE.unpack_from(self.content)[2]
+        return struct.unpack_from("<" + "8xQ" * count, self.content, PAGE.size)  # BRANCH, without the key's place
 
     def elements(self) -> Iterator[tuple[int, bytes, int, int]]:
         """Yield the flags and the key of each element of this leaf, and where its value begins and ends in the page."""
@@ -275,18 +282,42 @@ class Tree:
             else:
                 path.pop()
 
-    def count_leaves(self, bucket: bytes) -> int:
-        """Return the number of the bucket's leaves, from its branches.
+    def levels(self, bucket: bytes) -> list[Sequence[int]]:
+        """Return the numbers of the bucket's pages, level by level. The last level has the leaves, in order.
 
         All leaves have the same depth, so the first page of a level shows whether that level consists of leaves. Thus
-        only one leaf is read.
+        only one leaf is read. An inline bucket has no level.
         """
-        numbers = [BUCKET.unpack_from(bucket)[0]]  # the pages of one level, from the top down; 0: the bucket is inline
-        depth = 0
-        while numbers[0] and self._page(numbers[0], depth).is_branch:
-            numbers = [child for number in numbers for _, child in self._page(number).children()]
-            depth += 1
-        return len(numbers)
+        top, _ = BUCKET.unpack_from(bucket)
+        levels: list[Sequence[int]] = [[top]] if top else []
+        while levels and self._page(levels[-1][0], len(levels)).is_branch:
+            below = array("Q")  # a list would take five times the memory
+            for branch in levels[-1]:
+                below.extend(self._page(branch).child_numbers())
+                if len(below) > self.meta.pages:
+                    raise Damage("database: its branches name more pages than it has")
+            levels.append(below)
+        return levels
+
+    def bytes_of(self, numbers: Sequence[int]) -> int:
+        """Return the size of these pages with their overflow.
+
+        A page that another of them follows at once has no overflow. So only the other pages' headers are read.
+        """
+        size = self.meta.page_size
+        is_named = bytearray(self.meta.pages + 1)
+        for number in numbers:
+            is_named[number] = True
+
+        before_gaps = (gap.start() for gap in re.finditer(b"\x01\x00", is_named))
+        headers = (PAGE.unpack(os.pread(self._file, PAGE.size, number * size)) for number in before_gaps)
+        return size * (len(numbers) + sum(overflow for _, _, _, overflow in headers))
+
+    def element_sizes(self, leaves: Iterable[int]) -> Iterator[int]:
+        """Yield the size of each element in these leaves: its header, its key and its value."""
+        for number in leaves:
+            for _, key, begin, end in self._page(number).elements():
+                yield LEAF.size + len(key) + end - begin
 
     def last_key(self, bucket: bytes | None) -> bytes:
         """Return the bucket's last key, or b"" if there is none.
