@@ -90,6 +90,8 @@ class ReplayEtcd:
     flags: tuple[tuple[str, str], ...] = ()  # the cluster's timing flags, as names and values
     stage_bytes: int | None = None  # a fixed size for all stages; None: by the instance's memory and free disk space
     in_place: bool = False  # a stage consumes the database file instead of copying it, so it cannot be undone
+    syncs: durable_files.Syncs | None = None
+    """If set, a stage only begins the sync of its result there. The caller must wait for it before it trusts that."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -210,13 +212,20 @@ class ScratchDatabase:
                 return without_reads(step)
             return reads.prepare(step) if skips_reads(installed) else step
 
-        with translate_copy_errors("the log to replay"), tempfile.TemporaryDirectory(dir=self.path.parent) as name:
+        with (
+            translate_copy_errors("the log to replay"),
+            tempfile.TemporaryDirectory(dir=self.path.parent) as name,
+            durable_files.Syncs() as own_syncs,
+        ):
+            syncs = self.etcd.syncs or own_syncs
             data = Path(name) / "data"
             result = Path(f"{name}.db")
             database = data / "member" / "snap" / "db"
 
             # 1. Restore the database as the first of the two members. etcd and its tool miss some damage, which the
             # result would inherit, so the pages are checked first.
+            if self.etcd.in_place:
+                syncs.begin(self.path)  # a download is still mostly in memory, and the disk is idle during the check
             if not self.is_checked:
                 bolt.check_pages(self.path)
             member = NewMember(*MEMBERS[0], token=secrets.token_hex(8), initial_cluster=MEMBERS)
@@ -227,10 +236,8 @@ class ScratchDatabase:
             raft_log = ReplayLog(data, installed)
             timeout = timeout_for(data, MAX_STAGE_BYTES)
             deadline = 10 * timeout  # applying many small entries takes longer than loading a database
-            with (
-                durable_files.syncing_meanwhile(database),  # a download or a copy is still mostly in memory
-                follower(self.etcd.binary, data, member.name, flags, deadline) as etcd,
-            ):
+            syncs.begin(database)  # what the restore has written
+            with follower(self.etcd.binary, data, member.name, flags, deadline) as etcd:
                 stage = _Stage(etcd, raft_log, database, timeout)
                 stage.apply(())  # waits until etcd has loaded the database
                 step: Iterable[bytes] | None = entries
@@ -240,7 +247,8 @@ class ScratchDatabase:
                 stage.wait_until_idle()
 
             # 3. Keep only the database. etcd ran without syncs, so its writes are synced here.
-            durable_files.sync_any(database)
+            syncs.begin(database)
+            own_syncs.wait()  # it has none if they are the caller's
             database.rename(result)
 
         opened = ScratchDatabase.open(self.etcd, result, self.etcd_version)

@@ -10,8 +10,8 @@ from __future__ import annotations
 import errno
 import os
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
 from typing import IO
 
@@ -125,16 +125,46 @@ def sync_any(path: Path) -> None:
         os.close(descriptor)
 
 
+class Syncs(AbstractContextManager["Syncs"]):
+    """Syncs large files on another thread. Leaving the block waits for that thread, but only `wait` raises."""
+
+    def __init__(self) -> None:
+        self._pool = ThreadPoolExecutor(1, "syncing")
+        self._begun: list[Future[None]] = []
+
+    def begin(self, path: Path) -> None:
+        """Begin to sync what the file has now. The caller may then rename the file. Raise OSError."""
+        file = path.open("rb", buffering=0)
+
+        def sync_and_close() -> None:
+            with file:
+                os.fsync(file)
+
+        self._begun.append(self._pool.submit(sync_and_close))
+
+    def wait(self) -> None:
+        """Wait for all syncs, and raise the OSError of the first that has failed.
+
+        Linux reports a failed write only once, so a later sync would not show it. It may also drop the unwritten pages
+        from memory, and a read of the file then returns other bytes without an error.
+        """
+        for syncing in self._begun:
+            syncing.result()
+
+    def __exit__(self, *_: object) -> None:
+        self._pool.shutdown()
+
+
 @contextmanager
 def syncing_meanwhile(path: Path) -> Iterator[None]:
     """Sync a large file on another thread while the block runs, and wait for that at its end. Raise OSError.
 
     The block may rename the file. What the block itself writes needs a further sync, which then has little to do.
     """
-    with path.open("rb", buffering=0) as file, ThreadPoolExecutor(1, "syncing") as pool:
-        syncing = pool.submit(os.fsync, file)
+    with Syncs() as syncs:
+        syncs.begin(path)
         yield
-        syncing.result()  # Linux reports a failed write only once, so a later sync would not show it
+        syncs.wait()
 
 
 def sync_after(folder: Path, doing: str) -> None:

@@ -34,6 +34,7 @@ from agent.model.faults import Refused, Unavailable, Unusable
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import Unknown
 from agent.model.policy import Policy
+from agent.system.durable_files import Syncs
 from agent.tasks.runner import OnBytes
 
 log = logging.getLogger(__name__)
@@ -75,6 +76,7 @@ class ArchiveTasks:
 
             def load(base: Manifest) -> ScratchDatabase:
                 """Put the base into the folder, and open it. The replayer may try several bases."""
+                self._await_syncs()  # an earlier base keeps its space until its sync has ended
                 if base.start is None:
                     fetch(base)
                     return ScratchDatabase.open(self.etcd, path, base.etcd_version).with_promotions(base.members)
@@ -91,6 +93,12 @@ class ArchiveTasks:
 
             yield Replayer(self.chunks, listed, self.manifest, load, self.record)
 
+    def _await_syncs(self) -> None:
+        """Wait for the syncs that the stages have only begun. Raise Refused if one has failed."""
+        if self.etcd.syncs is not None:
+            with translate_copy_errors("the replayed database"):
+                self.etcd.syncs.wait()
+
     def _source(self, name: SnapshotName, sha256: str) -> Manifest:
         """Return the manifest of a generation's source. Raise Unusable unless it has the digest from the record."""
         source = next(valid_manifests(self.manifest, [name]), None)
@@ -106,8 +114,10 @@ class ArchiveTasks:
         `end` is the archive's newest chunk. It is an `UnreadEnd` if that chunk's header is not known, and the replayer
         then searches for the last intact chunk.
         """
-        in_place = replace(self, etcd=replace(self.etcd, in_place=True))  # a replay to the end undoes no stage
-        with in_place.replayer(on_bytes, root) as replayer:
+        # A replay to the end undoes no stage, and uploads its result while that is still being synced.
+        syncs = Syncs()
+        in_place = replace(self, etcd=replace(self.etcd, in_place=True, syncs=syncs))
+        with syncs, in_place.replayer(on_bytes, root) as replayer:
             replay = replayer.to_end(end)
             if replay is None:
                 return None
@@ -126,7 +136,7 @@ class ArchiveTasks:
 
             self.release_free_pages(replay)
             # The origin RESCUE covers whatever is saved without a quorum: a member's raft log, or the log archive.
-            manifest = self.store_snapshot(replay, end.generation, Origin.RESCUE, on_bytes)
+            manifest = in_place.store_snapshot(replay, end.generation, Origin.RESCUE, on_bytes)
             if root is not None:
                 root.keep_as_source(replay.database.path, manifest.sha256)  # saves the download before a restore
             return manifest
@@ -163,6 +173,9 @@ class ArchiveTasks:
                 if generation == IMPORTED_GENERATION:
                     space_alarms.drop(replay.database.path)
                 uploaded = self.store.upload_database(name, replay.database.path, on_bytes)
+
+            # After a failed write to the disk, the upload may have read other bytes than etcd wrote.
+            self._await_syncs()
 
             manifest = Manifest(
                 name=name,

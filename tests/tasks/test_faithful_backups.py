@@ -23,15 +23,16 @@ from agent.host.defragmentation import defragment_copy
 from agent.host.etcd_restore import restore_tool
 from agent.model.bucket.generation import SourceSnapshot
 from agent.model.bucket.log_archive import AtRevision, AtTime, ChunkHeader
-from agent.model.bucket.snapshot import Manifest, RestoreTestResult
+from agent.model.bucket.snapshot import Manifest, Origin, RestoreTestResult
 from agent.model.decision.tasks import FetchSource, ReplayArchive, RestoreSource
 from agent.model.etcd.cluster import STOP_ALARM, Alarm, AlarmKind, MemberStatus
 from agent.model.etcd.versions import dotted, minor_of
-from agent.model.faults import Refused
+from agent.model.faults import Refused, Unavailable
 from agent.model.ids import Nonce, PeerUrl
 from agent.model.known import UnknownReason
 from agent.model.limits import MIB
 from agent.system.clock import SystemClock
+from agent.system.durable_files import Syncs
 from tests.kit.archive_rig import ArchiveRig, data_in
 from tests.kit.aws.moto_server import REAL
 from tests.kit.etcd.calls import etcdctl
@@ -107,6 +108,20 @@ def test_a_replay_begins_on_the_fetched_snapshot_and_its_result_needs_no_downloa
     assert new.keeps_only(manifest)
     rig.objects.put(manifest.name.data_key, "x" * manifest.stored_bytes, once=False)
     assert bolt.read(restored(new, manifest)).revision == first.name.revision + 1
+
+
+def test_no_manifest_names_a_replay_whose_sync_has_failed(stopped: ArchiveRig) -> None:
+    with Syncs() as syncs:
+        tasks = replace(stopped.archive, etcd=replace(stopped.archive.etcd, in_place=True, syncs=syncs))
+        with tasks.replayer(lambda _: None) as replayer:
+            replay = replayer.to_end(stopped.end)
+            assert replay is not None
+            syncs.begin(Path(os.devnull))  # Linux refuses to sync it
+            with pytest.raises(Unavailable, match="Invalid argument"):
+                tasks.store_snapshot(replay, stopped.end.generation, Origin.RESCUE, lambda _: None)
+
+    _, uploaded = sorted(stopped.store.listed(), key=lambda snapshot: snapshot.name)
+    assert not uploaded.committed
 
 
 def test_a_revision_comes_without_the_corrupt_alarm_that_followed_it(version: EtcdVersion, tmp_path: Path) -> None:
