@@ -68,7 +68,7 @@ class Tasks:
         self._snapshots = SnapshotTasks(context, clock, store, etcd, root, archive)
         self._restore_tests = RestoreTests(context, bucket, store, etcd, root, archive, paced_by=clock)
         self._prepared = PreparedRescue(self._snapshots, clock, store, root)
-        self._replayed: Manifest | None = None  # the result of this agent's last replay
+        self._checked: set[str] = set()  # the digests of source snapshots whose manifests say that they are checked
 
     def run(self, task: tasks.Task, on_bytes: OnBytes) -> Manifest | None:
         """Run the task to its end. Return the manifest of its snapshot, or None if it has none to report."""
@@ -80,11 +80,10 @@ class Tasks:
                 return None
             case tasks.ReplayArchive(end=end):
                 assert self._archive is not None, "without an archive, no round observes one"
-                self._replayed = self._archive.replay_to_end(end, on_bytes, self._root)
-                return self._replayed
+                return self._noted(self._archive.replay_to_end(end, on_bytes, self._root))
             case tasks.FetchSource(manifest=manifest):
                 self.fetch(manifest, on_bytes)
-                return manifest
+                return self._noted(manifest)
             case tasks.RestoreSource():
                 self._restore(task)
                 return None
@@ -153,6 +152,12 @@ class Tasks:
             self._store.fetch(manifest, path, on_bytes)
         return path
 
+    def _noted(self, source: Manifest | None) -> Manifest | None:
+        """Remember for `_restore` whether this source snapshot is checked already, and return it."""
+        if source is not None and source.is_checked:
+            self._checked.add(source.sha256)
+        return source
+
     def _restore(self, task: tasks.RestoreSource) -> None:
         """Restore the fetched snapshot into a directory that gets its final name only once it is complete.
 
@@ -162,8 +167,6 @@ class Tasks:
         binary = self._context.binary
         snapshot = self._root.source_snapshot(task.seed.sha256)
         member = NewMember(task.name, task.peer_url, task.token, task.initial_cluster)
-        # A replay has checked the pages of its base, so its result needs no second pass over them.
-        is_replayed_here = self._replayed is not None and self._replayed.sha256 == task.seed.sha256
 
         with working_folder(self._root.scratch, "restore") as folder, translate_copy_errors("the restored data"):
             data = folder / "data"
@@ -176,7 +179,7 @@ class Tasks:
                     member,
                     bump_revision=task.seed.bump_revision,
                     raft_index=task.raft_index,
-                    is_checked=is_replayed_here,
+                    is_checked=task.seed.sha256 in self._checked,
                 )
 
             # Drop the snapshot's free pages, because etcd would count them against its quota.

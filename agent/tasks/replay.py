@@ -192,6 +192,7 @@ class ArchiveTasks:
                 raft_index=replay.index,
                 members=base.members,
                 replayed=replay.facts,
+                checked_sha256=uploaded.sha256 if replay.database.is_checked else "",
             )
             self.store.commit(manifest)
         except Refused as refused:

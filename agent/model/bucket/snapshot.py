@@ -257,6 +257,9 @@ class Manifest:
     # `compact_revision` is used instead.
     compact_revision: int | None = None
 
+    checked_sha256: str = ""
+    """`sha256`, if its writer has checked its pages and records. A flag could be copied to changed data by mistake."""
+
     start: Start | None = None
     """Set if this describes no stored snapshot, but a generation's state before its first raft entry.
 
@@ -267,6 +270,11 @@ class Manifest:
     def in_words(self) -> str:
         """What a message calls it."""
         return _in_words(self.name, is_start=self.start is not None)
+
+    @property
+    def is_checked(self) -> bool:
+        """Whether a restore needs no check of its pages and records, once the file has matched the digest."""
+        return self.checked_sha256 == self.sha256 != ""
 
     def has_revision(self, revision: int) -> bool:
         """Return whether the snapshot is known to have the keys as they were at this revision.
@@ -353,6 +361,7 @@ class Manifest:
             **({} if self.imported is None else {"imported": self.imported.to_document()}),
             **({} if self.kept_from is None else {"kept_from": self.kept_from}),
             **({} if self.compact_revision is None else {"compact_revision": self.compact_revision}),
+            **({"checked_sha256": self.checked_sha256} if self.checked_sha256 else {}),
         )
 
     @classmethod
@@ -383,6 +392,7 @@ class Manifest:
             imported=None if doc.lacks("imported") else Imported.from_document(doc.within("imported")),
             kept_from=None if doc.lacks("kept_from") else GenerationNumber(doc.integer("kept_from")),
             compact_revision=None if doc.lacks("compact_revision") else doc.integer("compact_revision", least=-1),
+            checked_sha256="" if doc.lacks("checked_sha256") else doc.sha256("checked_sha256"),
         )
 
 

@@ -102,8 +102,16 @@ RestoreTestRecord.from_json(sys.argv[2])
 
 def test_a_release_reads_a_scheduled_snapshot_and_its_restore_test(release: Release, tmp_path: Path) -> None:
     release.check_out(tmp_path, "agent")
-    documents = SCHEDULED.to_json(), replace(RESTORE_TEST, compared_keys=False).to_json()
+    checked = replace(SCHEDULED, checked_sha256=SCHEDULED.sha256)
+    documents = checked.to_json(), replace(RESTORE_TEST, compared_keys=False).to_json()
     subprocess.run([sys.executable, "-c", READ_BOTH, *documents], cwd=tmp_path, check=True)
+
+
+def test_only_the_data_that_was_checked_counts_as_checked() -> None:
+    checked = snapshot.Manifest.from_json(replace(manifest(), checked_sha256=manifest().sha256).to_json())
+    assert checked.is_checked
+    assert not replace(checked, sha256="0" * 64).is_checked
+    assert not snapshot.Manifest.from_json(manifest().to_json()).is_checked
 
 
 def test_a_rescue_is_only_of_the_same_members_files_with_the_same_last_entry() -> None:
