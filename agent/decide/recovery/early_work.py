@@ -11,7 +11,7 @@ The work depends on the source that the recovery would choose:
 - The newest snapshot: every agent fetches and verifies it.
 - The log archive: one agent replays it. That is safe before the proof, because the archive has only committed entries.
 
-Two things delay a replay, and the snapshot to replay on is fetched meanwhile:
+Two things delay a replay. Meanwhile the agent that will probably be first fetches the snapshot to replay on.
 
 - An instance is shutting down. Its agent may still store a final snapshot, and a replay with fewer entries must not
   become the newest snapshot after that.
@@ -48,6 +48,7 @@ class _Forecast:
 
     choice: Choice  # `choice.replay` is the replay to do first, if any; `choice.source` is the best source without it
     with_data: Sequence[Report]  # the surviving members' reports
+    booting: Sequence[InstanceId]  # the instances that are taken for replacements with empty disks
 
 
 def replay_early(s: Situation) -> Decision | None:
@@ -111,7 +112,10 @@ def fetch_early(s: Situation) -> Decision | None:
         is_needed = isinstance(forecast.choice.source, Restore)
     else:
         # A task means that this agent will replay on the snapshot, once the stricter forecast of `replay_early` agrees.
-        is_needed = isinstance(replaying.action, BeginTask)
+        # But the turns count only instances that have reported. A booting one with a lower ID will come first, unless
+        # this disk has data.
+        stays_first = s.holds_data or all(s.me.instance < other for other in forecast.booting)
+        is_needed = isinstance(replaying.action, BeginTask) and stays_first
     if not is_needed:
         return None
 
@@ -155,7 +159,8 @@ def _forecast(s: Situation, *, ignore_booting: bool = True, ignore_shutting_down
     if not isinstance(verdict, Lost):
         return None
 
-    return _Forecast(choose(observed, record, verdict.with_data, reporting(s)), verdict.with_data)
+    booting = [instance.id for instance in fleet.staying_with_agent if instance.id not in named]
+    return _Forecast(choose(observed, record, verdict.with_data, reporting(s)), verdict.with_data, booting)
 
 
 def _after_the_grace(filed: FiledReport) -> FiledReport:

@@ -49,6 +49,10 @@ def while_e_boots(example: Example) -> Example:
     return example.seeing(reports=example.observed.reports[:1])
 
 
+def while_d_boots(example: Example) -> Example:
+    return example.seeing(reports=example.observed.reports[1:])
+
+
 def test_the_replay_begins_during_the_grace_period() -> None:
     example = within_the_grace()
     assert (example.rule, example.action) == ("replay-early", BeginTask(REPLAY))
@@ -73,6 +77,7 @@ def test_a_survivor_prepares_the_best_source_while_the_replacements_boot() -> No
     the_grace=WITHOUT_LOG,
     a_shutdown=with_a(InstanceState.SHUTTING_DOWN, WITHOUT_LOG),
     a_boot=while_e_boots(WITHOUT_LOG),
+    a_boot_of_a_lower_id=while_d_boots(within_the_grace(E).seeing(log_archive=None)),
     a_shutdown_before_its_own_replay=with_a(InstanceState.SHUTTING_DOWN, within_the_grace()),
     a_boot_before_its_own_replay=while_e_boots(within_the_grace()),
 )
@@ -87,6 +92,7 @@ def test_the_snapshot_is_fetched_while_the_proof_waits_for(example: Example) -> 
     the_rescue_has_begun=SURVIVOR.seeing(work=task_ended(STREAM, SILENT, seconds_ago=600)).remembering(proven_lost=1),
     a_silent_member_may_return=SURVIVOR.seeing(fleet=fleet(*map(instance, (A, B, C)))),
     another_agent_replays=within_the_grace(E),
+    a_booting_instance_will_replay=while_d_boots(within_the_grace(E)),
     a_leader_is_seen=within_the_grace(sight=LeaderView.LEADER),
     a_member_may_be_alive=with_a(InstanceState.RUNNING, within_the_grace()),
     a_member_has_its_data=with_a(InstanceState.RUNNING, WITHOUT_LOG).seeing(
