@@ -74,7 +74,7 @@ class Tasks:
         """Run the task to its end. Return the manifest of its snapshot, or None if it has none to report."""
         match task:
             case tasks.TakeSnapshot() | tasks.RescueLog():
-                return self._save(task, on_bytes)
+                return self._noted(self._save(task, on_bytes))
             case tasks.PrepareRescue():
                 self._prepared.prepare(task, on_bytes)
                 return None

@@ -121,6 +121,7 @@ class SnapshotTasks:
                 uploaded = self._store.upload(name, blobs, on_bytes)
             else:
                 uploaded = self._upload_and_keep(status.db_size_bytes, name, blobs, on_bytes)
+        is_checked = rescued is not None and self._check_kept_copy(uploaded.sha256)
 
         # 4. Write the manifest. The fingerprint is left out unless the compact revision is known to be unchanged: after
         # a compaction, the snapshot's hash would not match, and its restore test would fail.
@@ -135,6 +136,7 @@ class SnapshotTasks:
             fingerprint=fingerprint if fingerprint and fingerprint.compact_revision == compact_revision else None,
             compact_revision=compact_revision,
             rescued=rescued,
+            checked_sha256=uploaded.sha256 if is_checked else "",
         )
         if commit:
             self._store.commit(manifest)
@@ -157,21 +159,29 @@ class SnapshotTasks:
     ) -> Uploaded:
         """Upload the stream, and keep a copy on this disk as the source snapshot, which saves its download.
 
-        If the disk is full or fails, only that copy is lost. Raise Unusable if the copy shows damage.
+        If the disk is full or fails, only that copy is lost.
         """
         assert self._root is not None
         with SourceCopy(self._root, size_bytes) as copy:
             uploaded = self._store.upload(name, map(copy.write, blobs), on_bytes)
             copy.keep(uploaded.sha256)
+        return uploaded
+
+    def _check_kept_copy(self, sha256: str) -> bool:
+        """Check the pages of a streamed rescue. Return False if its copy cannot be read; raise Unusable for damage."""
+        assert self._root is not None
+        kept = self._root.source_snapshot(sha256)
+        try:
+            damage = bolt.damage_in_pages(kept, math.inf)
+        except OSError:
+            return False
 
         # etcd streams its pages unread. Every initial member would refuse a damaged source, after the record names it.
-        kept = self._root.source_snapshot(uploaded.sha256)
-        with suppress(OSError):
-            if (damage := bolt.damage_in_pages(kept, math.inf)) is not None:
+        if damage is not None:
+            with suppress(OSError):
                 kept.unlink()
-                raise Unusable(f"the snapshot that etcd has sent is damaged: {damage}")
-
-        return uploaded
+            raise Unusable(f"the snapshot that etcd has sent is damaged: {damage}")
+        return True
 
     def _version_needed(self, status: MemberStatus) -> str:
         """Return the oldest etcd version that is known to read this member's data, at worst the member's own.
@@ -273,6 +283,7 @@ class SnapshotTasks:
             members=inspection.members,
             compact_revision=contents.compact_revision,
             rescued=rescued,
+            checked_sha256=uploaded.sha256,  # `_apply_log` has checked the database that it began with
         )
         if commit:
             self._store.commit(manifest)

@@ -76,6 +76,7 @@ def test_the_whole_log_is_prepared_and_only_its_manifest_remains(version: EtcdVe
     assert manifest is not None
     assert [(each.name, each.sound) for each in rig.store.listed()] == [(prepared.name, True)]
     assert rig.keeps_only(manifest)
+    assert manifest.is_checked
     with served_again(rig, version, manifest, tmp_path) as endpoint:
         assert len(files.keys(endpoint)) == 1 + position.last_index - position.committed_index
 
@@ -88,6 +89,7 @@ def test_a_streaming_survivor_keeps_the_bytes_of_its_one_upload(rig: TaskRig, is
     assert manifest is not None
     assert rig.called.count("Snapshot") == 1
     assert rig.keeps_only(manifest)
+    assert manifest.is_checked
     rig.store.verify(manifest)
 
 
