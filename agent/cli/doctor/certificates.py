@@ -15,10 +15,12 @@ from __future__ import annotations
 import ssl
 import stat
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
 from agent.cli.doctor.file_info import Account, FileInfo, entry
@@ -48,6 +50,7 @@ class Handshake:
     valid_from: datetime | None = None
     valid_until: datetime | None = None
     names: tuple[str, ...] = ()  # its subject alternative names
+    skipped: str = ""  # which file has a certificate that etcd would skip, and that this pair does not need
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,12 +115,34 @@ def _files(settings: Settings) -> Mapping[str, Files]:
 
 
 def try_handshake(cert: Path, key: Path, authority: Path, address: str) -> Handshake:
-    """Run the pair's handshake with itself. Raise Refused if the files cannot be loaded together."""
-    # The handshake below uses OpenSSL, which also accepts files that etcd would misread.
+    """Run the pair's handshake with itself. Raise Refused if the agent or etcd cannot load what the pair needs."""
+    # The handshake uses OpenSSL, which also accepts files that etcd would misread.
     _require(authority, partial(pem_blocks.certificates_in, is_bundle=True))
     _require(cert, pem_blocks.certificates_in)
     _require(key, pem_blocks.require_key)
 
+    for path in (authority, cert):
+        if why := pem_blocks.why_misread(pem_blocks.read(path)):
+            with suppress(Refused):  # the skipped certificate says more than OpenSSL's error
+                if not _handshake_as_etcd(cert, key, authority, address).refused:
+                    return replace(_handshake(cert, key, authority, address), skipped=f"{path}: {why}")
+            raise Refused(f"{path} cannot be used: {why}", UnknownReason.OURS)
+
+    return _handshake(cert, key, authority, address)
+
+
+def _handshake_as_etcd(cert: Path, key: Path, authority: Path, address: str) -> Handshake:
+    """Run the handshake without the certificates that etcd would skip."""
+    # OpenSSL loads a chain only from a file. The key is not copied.
+    with TemporaryDirectory() as folder:
+        chain, bundle = Path(folder, "chain.pem"), Path(folder, "bundle.pem")
+        for original, copy in ((cert, chain), (authority, bundle)):
+            copy.write_text("".join(block.pem for block in pem_blocks.certificates_in(pem_blocks.read(original))))
+        return _handshake(chain, key, bundle, address)
+
+
+def _handshake(cert: Path, key: Path, authority: Path, address: str) -> Handshake:
+    """Run the handshake on the files as OpenSSL reads them. Raise Refused if they cannot be loaded together."""
     server = _context(cert, key, authority, server=True)
     client = _context(cert, key, authority, server=False)
 
@@ -147,14 +172,11 @@ def _context(cert: Path, key: Path, authority: Path, *, server: bool) -> ssl.SSL
 
 
 def _require(path: Path, parse: Callable[[bytes], object]) -> None:
-    """Raise Refused if `parse` rejects the file's content, or if etcd would skip one of its certificates."""
-    content = pem_blocks.read(path)
+    """Raise Refused if `parse` rejects the file's content."""
     try:
-        parse(content)
+        parse(pem_blocks.read(path))
     except ValueError as error:
         raise Refused(f"{path} cannot be used: {error}", UnknownReason.OURS) from error
-    if why := pem_blocks.why_misread(content):
-        raise Refused(f"{path} cannot be used: {why}", UnknownReason.OURS)
 
 
 def _run_handshake(client_end: ssl.SSLObject, server_end: ssl.SSLObject) -> None:
@@ -198,6 +220,7 @@ def check(mode: str, pairs: Sequence[Pair], account: Account | None, now: dateti
 
     for pair in pairs:
         yield from _pair(pair, now)
+        yield from _skipped(pair)
         yield from _key(pair, account)
 
 
@@ -244,6 +267,13 @@ def _pair(pair: Pair, now: datetime) -> Iterator[Finding]:
             yield warning(check, summary, impact, "install renewed files: etcd and the agent reload them automatically")
         else:
             yield ok(check, summary)
+
+
+def _skipped(pair: Pair) -> Iterator[Finding]:
+    """Warn of a certificate that etcd would skip. The pair works without it, but only the operator knows its use."""
+    if isinstance(pair.handshake, Handshake) and pair.handshake.skipped:
+        impact = "a member or client that needs that certificate cannot connect, and planned restarts of etcd wait"
+        yield warning("tls", pair.handshake.skipped, impact, "repair the file, or delete that certificate from it")
 
 
 def _key(pair: Pair, account: Account | None) -> Iterator[Finding]:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import textwrap
+from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -57,6 +59,31 @@ def test_a_file_that_only_openssl_can_read_is_refused(authority: Authority, tmp_
     paths[file].write_bytes(BOM + paths[file].read_bytes())
     with pytest.raises(Refused, match=f"{paths[file]} cannot be used: .* byte order mark"):
         try_handshake(pair.cert, pair.key, paths["bundle"], ADDRESS)
+
+
+SKIPPING = {
+    "another CA is indented": ("bundle", lambda own, other: own + textwrap.indent(other, "  "), False),
+    "a BOM before another CA": ("bundle", lambda own, other: BOM.decode() + other + own, False),
+    "a BOM before the own CA": ("bundle", lambda own, other: BOM.decode() + own + other, True),
+    "the agent cannot load a CA that is cut short": ("bundle", lambda own, other: own + other[:-60], True),
+    "a needless issuer is indented": ("cert", lambda own, other: own + textwrap.indent(other, "  "), False),
+    "a BOM before the certificate": ("cert", lambda own, other: BOM.decode() + own + other, True),
+}
+
+
+@pytest.mark.parametrize(("file", "form", "fails"), SKIPPING.values(), ids=SKIPPING)
+def test_a_skipped_certificate_is_only_a_warning_if_the_pair_works(
+    authority: Authority, tmp_path: Path, file: str, form: Callable[[str, str], str], fails: bool
+) -> None:
+    pair = authority.issue("member", (ADDRESS,), valid=timedelta(days=365))
+    paths = {"cert": pair.cert, "bundle": tmp_path / "bundle"}
+    paths["bundle"].write_bytes(authority.cert.read_bytes())
+    paths[file].write_text(form(paths[file].read_text(), Authority(tmp_path, "other").cert.read_text()))
+    pairs = read({"clients": (pair.cert, pair.key, paths["bundle"])}, ADDRESS)
+    said = [finding for finding in check("files", pairs, None, datetime.now(UTC)) if finding.check == "tls"]
+    assert levels(said) == ([Level.FAILURE] if fails else [Level.OK, Level.WARNING])
+    assert str(paths[file]) in said[-1].found
+    assert "etcd would skip 1 of its 2 certificates" in said[-1].found
 
 
 def test_both_pairs_of_the_settings_are_tried(authority: Authority, tmp_path: Path) -> None:
