@@ -305,8 +305,14 @@ def test_a_recovery_prefers_the_equal_log_of_another_member(begin: Begin, odd_is
     assert sim.newest().seed.source == f"survivor {sound}"
 
 
-@pytest.mark.parametrize("seed", range(3))
-def test_no_walk_with_wrong_data_removes_another_member(seed: int) -> None:
-    ended = play(Trial(seed, frozenset({Feature.DIFFERS, Feature.HOOKS})))
-    assert ended.broke is None, "\n".join((ended.broke, *ended.story[-60:]))
-    assert "a member differs" in ended.met
+def test_no_walk_with_wrong_data_removes_another_member() -> None:
+    features = frozenset({Feature.DIFFERS, Feature.HOOKS, Feature.ARCHIVE})
+    met: set[str] = set()
+    for seed in range(5):
+        ended = play(Trial(seed, features, archive_interval=3))
+        assert ended.broke is None, "\n".join((f"seed {seed}: {ended.broke}", *ended.story[-60:]))
+        met |= ended.met
+
+    assert "a member that differs leaves, with wrong clocks" in met
+    assert "wrong data outvotes a right member" in met
+    assert "wrong data outvotes a right member, after a restart of all agents" in met

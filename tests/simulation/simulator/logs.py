@@ -13,6 +13,7 @@ from hashlib import sha1
 
 from agent.model.etcd.cluster import Alarm, Member, quorum_of
 from agent.model.etcd.members import LogEnd
+from agent.model.host.disk import DIFFERS_SUFFIX
 from agent.model.ids import ClusterId, MemberId
 
 Members = Mapping[MemberId, Member]
@@ -122,6 +123,11 @@ class DataDir:
     purged_before: int = 0  # its files lack the entries before this index
     revision_offset: int = 0  # a bug of etcd has made it apply so many writes twice; negative: skip them
     quarantined_as: str = ""  # the end of its folder's name
+
+    @property
+    def has_differed(self) -> bool:
+        """Whether it is in the quarantine as the data of a member that differed."""
+        return DIFFERS_SUFFIX in self.quarantined_as
 
     @property
     def oldest(self) -> int:

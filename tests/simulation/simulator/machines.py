@@ -11,6 +11,7 @@ from agent.model.aws.fleet import SHUTTING_DOWN_OR_TERMINATED, InstanceState, Tr
 from agent.model.aws.lifecycle import TERMINATING_OR_IN_WARM_POOL, LifecyclePhase, phase_of
 from agent.model.aws.spot import SpotNotice
 from agent.model.decision.tasks import RestoreSource
+from agent.model.etcd.cluster import DatabaseOrigin
 from agent.model.faults import Refused
 from agent.model.host.certificates import IssuedCertificates
 from agent.model.host.disk import Identity, StartFailure, StartFailureKind
@@ -205,6 +206,11 @@ class Machine:
         self.blocked, self.followed, self.last_words = False, None, last_words
         self.stuck, self.killed, self.blocked_at, self.syncs = False, False, None, (0, 0.0)
         self.transfers, self.databases_received = 0, 0
+
+    @property
+    def database_origin(self) -> DatabaseOrigin:
+        """Linux derives a process's start from the present wall time, so a step of the clock changes it."""
+        return DatabaseOrigin(self.starts / 100 + self.skew.total_seconds(), self.databases_received)
 
     def sync(self) -> bool:
         """Sync the raft log. Return False if that does not end."""

@@ -199,8 +199,6 @@ class Raft:
                     each.data.purged_before = data.committed.index + 1  # it receives raft's snapshot instead
                     each.data.revision_offset = data.revision_offset
                     each.databases_received += 1
-                if each.data.revision_offset:
-                    self.sim.promises.made_wrong.add(each.data.member)
                 each.data.appended, each.data.committed = data.appended, data.committed
                 if self.sim.random.random() >= SLOW:
                     each.data.applied = data.committed

@@ -159,13 +159,14 @@ class SimChunks:
 
     def put(self, chunk: Chunk) -> bool:
         header, won = chunk.header, list[bool]()
+        offset = self._sim.archive_promises.unnoticed_offset(header.instance)  # now, because the write may land late
 
         def effect() -> None:
             stored = self._archive.of(header.generation)
             if header.number in stored and not self._sim.honours_preconditions:
                 raise Broken(f"{header.instance} overwrites {header}: the bucket ignores conditional writes")
             if header.number not in stored:
-                self._sim.archive_promises.at_put(chunk)
+                self._sim.archive_promises.at_put(chunk, offset)
                 stored[header.number] = StoredChunk(chunk, self._sim.now)
                 won.append(True)
                 anew = ", a new series" * (header.number == header.series.first_chunk)

@@ -7,7 +7,7 @@ from dataclasses import replace
 from datetime import timedelta
 from itertools import takewhile
 
-from agent.model.etcd.cluster import Alarm, DatabaseOrigin, Member, MemberMetrics, Membership, MemberStatus, quorum_of
+from agent.model.etcd.cluster import Alarm, Member, MemberMetrics, Membership, MemberStatus, quorum_of
 from agent.model.etcd.members import MemberEntry
 from agent.model.etcd.startup import Startup
 from agent.model.etcd.versions import dotted, is_newer_minor, number_of
@@ -130,8 +130,7 @@ class SimEtcd(Fake):
         count, seconds = machine.syncs
         has_leader = self.sim.raft.seen_by(machine) is not None
         index = machine.blocked_at or applied.index
-        origin = DatabaseOrigin(machine.starts, machine.databases_received)
-        sync_time = timedelta(seconds=seconds)
+        origin, sync_time = machine.database_origin, timedelta(seconds=seconds)
         return MemberMetrics(index, has_leader, machine.blocked, count, sync_time, machine.transfers, origin)
 
     def listening(self, endpoints: Sequence[ClientUrl]) -> frozenset[ClientUrl]:

@@ -25,7 +25,6 @@ from agent.model.etcd.v2_data import V2Data
 from agent.model.faults import CallError, Refused, Unavailable, Unusable
 from agent.model.host.disk import (
     BROKEN_SUFFIX,
-    DIFFERS_SUFFIX,
     Disk,
     EtcdProcess,
     EtcdRunning,
@@ -63,9 +62,7 @@ class SimHost(Fake):
         seeds, restored = frozenset(machine.seeds), frozenset(machine.restored)
         broken_at, noted = tuple(machine.broken_at), len(machine.noted)
         disk = Disk(machine.identity, data, seeds, restored, broken_at, machine.on_root, machine.volume, noted)
-        differing = [
-            each.quarantined_as for each in machine.quarantine if each and DIFFERS_SUFFIX in each.quarantined_as
-        ]
+        differing = [each.quarantined_as for each in machine.quarantine if each and each.has_differed]
         return replace(disk, differing_copies=tuple(differing)) if differing else disk
 
     def etcd_version(self) -> str:

@@ -21,7 +21,7 @@ from agent.archive.replay import Replay
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.log_archive import Chunk, ChunkHeader, Series, Shipping, ShippingState
 from agent.model.bucket.snapshot import Manifest, SnapshotName
-from agent.model.ids import Nonce
+from agent.model.ids import InstanceId, Nonce
 from agent.model.policy import Policy
 from tests.simulation.simulator.fakes.fake_archive import SimDatabase, StoredChunk
 from tests.simulation.simulator.fakes.fake_bucket import manifest_of
@@ -61,7 +61,15 @@ class ArchivePromises:
 
     # ---- (1) and (2): chunks and replays
 
-    def at_put(self, chunk: Chunk) -> None:
+    def unnoticed_offset(self, shipper: InstanceId) -> int:
+        """Return by how many revisions its member is too high, if a walk's faults have hidden that from its agent."""
+        agent = self.sim.agents.get(shipper)
+        data = None if agent is None else agent.machine.data
+        if data is None or self.sim.promises.no_other_faults or data.member in agent.memory.cluster.differing:
+            return 0
+        return max(0, data.revision_offset)
+
+    def at_put(self, chunk: Chunk, unnoticed_offset: int) -> None:
         header, entries = chunk.header, self._entries(chunk)
         lineage, last = self.sim.lineage_of(self.sim.records[header.generation]), entries[-1]
         if lineage is None or lineage.cluster_id != header.series.cluster_id or not holds(last, lineage.first):
@@ -70,12 +78,7 @@ class ArchivePromises:
             raise Broken(f"{header} has an entry that was not committed")
         if (header.first_index, header.end.term, header.end.index) != (entries[0].index, *last.position):
             raise Broken(f"{header} has other entries than its header says")
-        # A member with wrong data ships its own revision until its agent finds the difference. In a walk, other faults
-        # can delay that for any time.
-        shipper = self.sim.machines.get(header.instance)
-        is_wrong = shipper and shipper.data and shipper.data.member in self.sim.promises.made_wrong
-        is_excused = is_wrong and not self.sim.promises.no_other_faults
-        if header.revision > last.revision and not is_excused:
+        if header.revision > last.revision + unnoticed_offset:
             raise Broken(f"{header} promises revision {header.revision}, and ends at {last.revision}")
         key = header.generation, header.series
         shipped = self.series.setdefault(key, {})
@@ -177,18 +180,16 @@ class ArchivePromises:
     def needs(self, policy: Policy, generation: int) -> Needs:
         """Return what an expiry after a snapshot of this generation must keep, and what it must delete."""
         kept, needed, superfluous = self._kept(policy), set[ChunkId](), set[ChunkId]()
+        # The expiry orders snapshots by revision, so it takes one of wrong data for newer than it is (design.md, 7.1).
+        too_high = {name for name, content in self.sim.sound_snapshots() if name.revision > content.revision}
         for older, stored in self.sim.archive.chunks.items():
             own = [each for each in kept if each.name.generation == older]
-            starts = [(series, each.raft_index) for each in own for series in self._continuing(each)]
             headers = [each.chunk.header for each in stored.values() if each.harm is None]
             begun_at = {each.series.first_chunk: each.series for each in sorted(headers, key=lambda each: each.number)}
             headers = [each for each in headers if each.series == begun_at[each.series.first_chunk]]  # see (4)
-            useful = [
-                each.number
-                for each in headers
-                if any(each.end.index >= index and each.series == series for series, index in starts)
-            ]
-            needed.update((older, number) for number in (stored if older > generation else useful))
+            useful = self._replayed_on(own, headers)
+            of_right_data = self._replayed_on([each for each in own if each.name not in too_high], headers)
+            needed.update((older, number) for number in (stored if older > generation else of_right_data))
             if 1 in stored and self.sim.now - stored[1].at < timedelta(hours=policy.keep_hourly):
                 needed.update((older, number) for number in stored)
                 continue
@@ -201,6 +202,15 @@ class ArchivePromises:
                 superfluous.update((older, number) for number in old if number < min(useful))
         has_start = any(each.name.generation == generation for each in kept)
         return Needs(frozenset(needed), frozenset(superfluous if has_start else ()))
+
+    def _replayed_on(self, snapshots: list[Manifest], headers: list[ChunkHeader]) -> list[int]:
+        """Return the numbers of the chunks that a replay on one of these snapshots reads."""
+        starts = [(series, each.raft_index) for each in snapshots for series in self._continuing(each)]
+        return [
+            each.number
+            for each in headers
+            if any(each.end.index >= index and each.series == series for series, index in starts)
+        ]
 
     def _was_rolled_back(self, generation: int) -> bool:
         lineage = self.sim.lineage_of(next(each for each in self.sim.records.values() if each.generation == generation))

@@ -60,8 +60,6 @@ class Promises:
         self.excluded_ids: set[tuple[GenerationNumber, InstanceId]] = set()  # an operator's exclusions count as true
         self.no_other_faults = True  # False in walks: a voter may fail during a root volume replacement
         self.said_vanished: set[str] = set()  # the backups that any status has named
-        self.made_wrong: set[MemberId] = set()  # the members that have had wrong data, also as a copy
-        self.wrong_had_majority = False
         self.left_differing: set[MemberId] = set()  # the members with wrong data that their agents have removed
 
     # ---- (1) and (5): after every round
@@ -83,20 +81,17 @@ class Promises:
         self.written_once.update(kept)
 
     def only_the_wrong_differ(self, agent: Agent) -> None:
-        """Check the findings. Once wrong data has had the majority, it may have outvoted a right member."""
-        if not agent.memory.cluster.differing:
+        """Check the findings. Only wrong data on most voters may outvote a right member, and never with a proof."""
+        cluster = agent.memory.cluster
+        if not cluster.differing:
             return
         disks = (data for each in self.sim.machines.values() for data in (each.data, *each.quarantine) if data)
-        self.made_wrong.update(each.member for each in disks if each.revision_offset)
-        wrong = [each.data for each in self.sim.machines.values() if each.data and each.data.revision_offset]
-        for data in wrong:
-            voters = {voter.id for voter in data.lineage.voters}
-            self.wrong_had_majority |= 2 * len(voters & {each.member for each in wrong}) > len(voters)
-
-        # A finding outlasts its cause, so it may name a member that has since got the right leader's database.
-        blamed = agent.memory.cluster.differing.keys() - self.made_wrong
-        if blamed and not self.wrong_had_majority:
-            raise Broken(f"{agent.name} says that member {min(blamed)} differs, and it has the cluster's data")
+        right = {each.member for each in disks if not each.revision_offset}
+        wrong_witnesses = {each for finding in cluster.differing.values() for each in finding.witnesses} - right
+        is_outvoted = 2 * len(wrong_witnesses) > len(cluster.membership.voters)
+        for member, finding in cluster.differing.items():
+            if member in right and (finding.is_proven or not is_outvoted):
+                raise Broken(f"{agent.name} says that member {member} differs, and it has the cluster's data")
 
     def at_effect(self, agent: Agent, service: str) -> None:
         """Check that a round has only one effect.

@@ -10,15 +10,14 @@ from __future__ import annotations
 import random
 from dataclasses import replace
 
+from agent.model.memory.differences import RENEW_AFTER
 from tests.simulation.simulator.machines import Machine
 from tests.simulation.simulator.walks.walk import WITHIN, Step, Walk, draw
 
-STEPS = 5
-
-WRONG_DATA = {"differ": 10, "spread_to_a_voter": 2, "spread_to_a_new_member": 2}
+SPREADS = {"spread_to_voters": 3, "spread_to_a_new_member": 1}
 OTHER_FAULTS = {
-    "set_clock": 4,
-    "restart_all_agents": 2,
+    "set_clock": 2,
+    "restart_all_agents": 1,
     "kill_agent": 1,
     "pause_agent": 2,
     "kill_etcd": 1,
@@ -41,33 +40,83 @@ def members_differ(first: Walk) -> None:
         first.fill()
         sim.run_until(sim.whole, WITHIN)
 
-    # Simulated followers lag whenever clients write, so a pause lets most agents see that all voters agree.
-    sim.raft.idle = True
-    sim.run(20)
-    sim.raft.idle = False
-
-    steps = [*draw(chance, 1, WRONG_DATA), *draw(chance, STEPS - 1, WRONG_DATA | OTHER_FAULTS)]
-    steps.insert(chance.randint(0, 1), Step("set_clock", chance.getrandbits(32), 0))
-    walk = DifferenceFaults(sim, tuple(replace(each, pause=each.pause % 100) for each in steps))
+    walk = DifferenceFaults(sim, ())
     walk.met = first.met
-    walk.play()
-    walk.mend_all()
-    sim.run(LEAVES_WITHIN)
+    walk.skew_the_clocks()
 
-    # Agents that have forgotten their findings now see only who is in the majority.
+    # One member gets wrong data. It leaves, unless the other fault ends its agent's proof.
+    walk.take(*draw(chance, 1, {"differ": 1}), *draw(chance, 1, OTHER_FAULTS))
+    walk.remove_what_has_stayed()
+
+    # The leader's wrong data spreads, and usually outvotes the right members. Their agents have seen all agree.
+    walk.take(*draw(chance, 1, SPREADS), *draw(chance, 2, OTHER_FAULTS | {"differ": 2}))
+    if walk.outvotes_a_right_member():
+        walk.met.add("wrong data outvotes a right member")
+
+    # Agents that have forgotten their findings see only who is in the majority.
     if walk.with_wrong_data():
         walk.restart_all_agents()
-        sim.run(LEAVES_WITHIN)
-    if sim.promises.left_differing:
-        walk.met.add("a member that differs leaves")
-    if 2 * len(walk.with_wrong_data()) > len(sim.voters()):
-        walk.met.add("wrong data has the majority, and all agents restart")
-    elif not walk.with_wrong_data():
-        sim.run_until(sim.whole, WITHIN)
+        walk.pause_the_writes(LEAVES_WITHIN)
+        if walk.outvotes_a_right_member():
+            walk.met.add("wrong data outvotes a right member, after a restart of all agents")
 
 
 class DifferenceFaults(Walk):
     faults = 0  # how often it has made a member wrong
+
+    def take(self, *steps: Step) -> None:
+        """Take these steps, and give the agents the time to remove a member."""
+        self._clear_the_way()
+        self.steps, self.taken = tuple(replace(each, pause=each.pause % 100) for each in steps), 0
+        left_before = len(self.sim.promises.left_differing)
+        self.play()
+        self.mend_all()
+        self.pause_the_writes(LEAVES_WITHIN)
+        if not self.with_wrong_data():
+            self.sim.run_until(self.sim.whole, WITHIN)
+
+        if len(self.sim.promises.left_differing) > left_before:
+            self.met.add("a member that differs leaves")
+            if len({each.skew for each in self.machines()}) > 1:
+                self.met.add("a member that differs leaves, with wrong clocks")
+
+    def remove_what_has_stayed(self) -> None:
+        """Remove the one member with wrong data, as the runbook says."""
+        for machine in self.with_wrong_data():
+            self.sim.raft.remove_by_hand(self.sim.current(), machine.data.member)
+        self.sim.run_until(lambda: not self.with_wrong_data() and self.sim.whole(), WITHIN)
+
+    def _clear_the_way(self) -> None:
+        """End what would keep any member from leaving, so that only the proof protects a right one."""
+        for machine in self.machines():  # as `status` advises
+            machine.quarantine = [each for each in machine.quarantine if not (each and each.has_differed)]
+
+        # An agreement from before a voter's restart is renewed only after some minutes.
+        self.sim.raft.idle = True
+        self.sim.run(RENEW_AFTER.total_seconds() + LEAVES_WITHIN, until=self._all_have_agreed)
+        self.sim.raft.idle = False
+
+    def _all_have_agreed(self) -> bool:
+        voters = [each for each in self.machines() if each.id in self.sim.voters() and each.data is not None]
+        origins = {each.data.member: each.database_origin for each in voters}
+        agents = filter(None, (self.sim.agents.get(each.id) for each in voters))
+        return all(origins.items() <= agent.memory.cluster.agreement.origins.items() for agent in agents)
+
+    def pause_the_writes(self, seconds: float) -> None:
+        """Run without writes. Simulated followers lag whenever clients write, which hides a small difference."""
+        self.sim.raft.idle = True
+        self.sim.run(seconds)
+        self.sim.raft.idle = False
+
+    def skew_the_clocks(self) -> None:
+        for machine in self.machines():
+            self.sim.set_clock(machine.id, self.random.choice((-3600, -60, 0, 60, 3600)))
+
+    def outvotes_a_right_member(self) -> bool:
+        """Return whether a member has the right data, and its own agent has found it to differ."""
+        right = (each for each in self.machines() if each.data is not None and not each.data.revision_offset)
+        agents = ((each.data.member, self.sim.agents.get(each.id)) for each in right)
+        return any(agent and member in agent.memory.cluster.differing for member, agent in agents)
 
     def with_wrong_data(self) -> list[Machine]:
         return [each for each in self.machines() if each.data is not None and each.data.revision_offset]
@@ -83,7 +132,6 @@ class DifferenceFaults(Walk):
         """Let it apply writes twice. Each fault has its own power of two, so no two give the same data."""
         machine.data.revision_offset += 2**self.faults
         self.faults += 1
-        self.sim.promises.made_wrong.add(machine.data.member)
         self.met.add("a member differs")
         self.sim.tell(f"{machine.id} has wrong data: {machine.data.revision_offset:+} revisions")
 
@@ -95,19 +143,20 @@ class DifferenceFaults(Walk):
                 self.sim.kill_etcd(machine.id)
             self._make_wrong(machine)
 
-    def spread_to_a_voter(self) -> None:
-        """Give the leader wrong data while a follower is cut off for so long that it needs the leader's database."""
+    def spread_to_voters(self) -> None:
+        """Give the leader wrong data while a minority is cut off for so long that it needs the leader's database."""
         voters = self._voters()
         if len(voters) < 3:
             return
-        leader, behind = voters[:2]
-        self.sim.isolate(behind.id)
+        leader, *behind = voters[: (len(voters) + 1) // 2]
+        self.sim.isolate(*(each.id for each in behind))
 
         def returns() -> None:
             if leader in self._voters()[:1]:
                 self._make_wrong(leader)
                 self.sim.purge_log(leader.id)
-            self.sim.heal(behind.id)
+            for each in behind:
+                self.sim.heal(each.id)
 
         # Most absences are so short that they may fall between two looks of a follower's agent.
         seconds = self.random.uniform(1, self.random.choice((5, 15, 60)))
