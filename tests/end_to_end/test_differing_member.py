@@ -6,6 +6,7 @@ import json
 import shlex
 import subprocess
 import time
+from pathlib import Path
 
 import pytest
 
@@ -23,10 +24,13 @@ from tests.kit.lab.harness import (
     restart_agents,
     summary_of,
     the_leader,
+    tracebacks,
     wait_until,
     wait_whole,
 )
+from tests.kit.lab.mixed_fleet import Versions
 from tests.kit.lab.production import QUICKER, MakeProduction, Production, merged
+from tests.kit.releases import CHECKOUT, Release
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
@@ -98,15 +102,10 @@ def test_it_is_named_makes_no_backup_and_is_replaced_as_advised(make_production:
     assert keys_on(lab, lab.instances()[0]) == early | skipped | later | last
 
 
-@pytest.mark.every_line
-@pytest.mark.tier("release")
-def test_it_leaves_by_itself_if_its_agent_saw_it_agree(make_production: MakeProduction) -> None:
-    prod = make_production(OFTEN)
-    lab = prod.lab
-    sound, odd = the_leader(lab), a_follower(lab)
-    early, skipped = some("early", 20), some("skipped", 5)
-    older = database_at(odd.disk / "data", write(lab, sound, early))
-    database_at(odd.disk / "data", write(lab, sound, skipped))
+def skip_beside_its_agent(lab: Lab, odd: Instance, early: set[str], skipped: set[str]) -> None:
+    """Write both sets of keys, and let the member lose the second in a crash that its agent outlasts."""
+    older = database_at(odd.disk / "data", write(lab, the_leader(lab), early))
+    database_at(odd.disk / "data", write(lab, the_leader(lab), skipped))
     time.sleep(20)  # without writes, so that its agent's next look finds that the voters agree; it does not show that
 
     # The agent is frozen only so that it does not restart etcd before the database is changed.
@@ -114,18 +113,71 @@ def test_it_leaves_by_itself_if_its_agent_saw_it_agree(make_production: MakeProd
     lab.kill_etcd(odd.id)
     skip_writes_since(older, odd.disk / "data")
     lab.thaw(odd.id)
-    assert keys_on(lab, odd) == early
+    assert keys_on(lab, odd).isdisjoint(skipped)
+
+
+def files_in(folder: Path) -> dict[Path, int]:
+    """Return when each file was last changed."""
+    return {path: path.stat().st_mtime_ns for path in folder.rglob("*")}
+
+
+@pytest.mark.every_line
+@pytest.mark.tier("release")
+def test_it_leaves_by_itself_if_its_agent_saw_it_agree(make_production: MakeProduction) -> None:
+    prod = make_production(OFTEN)
+    lab = prod.lab
+    sound, odd = the_leader(lab), a_follower(lab)
+    early, skipped = some("early", 20), some("skipped", 5)
+    skip_beside_its_agent(lab, odd, early, skipped)
 
     (folder,) = wait_until(lambda: quarantined(odd), 120, "its data is kept")
     prod.wait_healthy()
     assert keys_on(lab, odd) == early | skipped
-    assert sorted(path.name for path in folder.iterdir()) == ["data", "identity.json"], "no note lets it expire"
     named = f"quarantine/{folder.name}, and ends with the instance"
     wait_until(lambda: named in json.dumps(summary_of(sound)["problems"]), 60, "status names the copy")
     assert folder.name in prod.type("etcd-asg-agent status --check")
 
     prod.type_on(odd.id, f"etcd-asg-agent quarantine delete {folder.name} --yes")
     wait_until(lambda: folder.name not in json.dumps(summary_of(sound)["problems"]), 60, "the warning ends")
+
+
+@pytest.mark.tier("release")
+def test_it_leaves_beside_released_agents_and_its_instance_can_go_back(
+    make_production: MakeProduction, release: Release, tmp_path: Path
+) -> None:
+    """It has a kept volume, because only there do agents delete quarantined data."""
+    versions = Versions(release, tmp_path)
+    prod = make_production(OFTEN, kept_volumes=True, **versions.lab)
+    lab, released = prod.lab, prod.operator.having(PYTHONPATH=str(versions.released))
+    assert release.name in prod.type("etcd-asg-agent --version", by=released)
+    sound, odd = the_leader(lab), a_follower(lab)
+    versions.switch(lab, odd, CHECKOUT)
+
+    skip_beside_its_agent(lab, odd, some("early", 20), some("skipped", 5))
+    (folder,) = wait_until(lambda: quarantined(odd), 120, "its data is kept")
+    prod.wait_healthy()
+    assert keys_on(lab, odd) == keys_on(lab, sound)
+    assert sorted(path.name for path in folder.iterdir()) == ["data", "identity.json"], "no note lets it expire"
+    assert prod.type("etcd-asg-agent status --check", by=released).startswith("Healthy")
+    kept = files_in(folder)
+
+    # The second member that differs here stays, so the release finds the mark in the identity file as well.
+    skip_beside_its_agent(lab, odd, some("later", 3), some("lost", 5))
+    wait_until(lambda: json.loads((odd.disk / "identity.json").read_text()).get("differs"), 60, "its data is marked")
+    versions.switch(lab, odd, versions.released)
+    named = f"Degraded: {odd.id} has other data than the majority"
+    wait_until(lambda: summary_of(odd).get("verdict", "").startswith(named), 60, "the release names it")
+
+    for step in summary_of(odd)["advice"]:
+        prod.type(shlex.join(step["command"]), by=released)
+    wait_until(lambda: len(quarantined(odd)) == 2, 120, "the release has quarantined its data too")
+    prod.wait_healthy()
+    assert keys_on(lab, odd) == keys_on(lab, sound)
+    versions.command(lab.instance(odd.id), "quarantine", "list")
+    versions.command(lab.instance(odd.id), "history")
+    assert files_in(folder) == kept
+    assert recovery.generations(lab) == [1]
+    assert tracebacks(lab.folder.rglob("agent.log")) == []
 
 
 EARLY, SKIPPED = some("early", 300), some("skipped", 5)
