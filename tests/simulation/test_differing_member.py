@@ -11,7 +11,9 @@ from agent.decide.upkeep.backup_turns import backup_turn
 from agent.model.decision.actions import Wait
 from agent.model.decision.reasons import Blocker
 from agent.model.ids import InstanceId
+from agent.model.memory.differences import Agreement
 from agent.summary.values import Health
+from tests.kit.examples.memories import memory_with
 from tests.simulation.scenes.archive_scenarios import all_are_lost, archived, the_shipper
 from tests.simulation.scenes.fixtures import Kept
 from tests.simulation.scenes.scenarios import (
@@ -68,7 +70,9 @@ def test_an_idle_followers_word_undoes_no_snapshot(begin: Begin) -> None:
 def test_the_others_make_the_backups_until_it_has_joined_again(begin: Begin, chosen, offset: int) -> None:
     sim = archived(begin, 0, has_status=True)
     odd = chosen(sim)
-    differs_and_stays(sim, odd, offset)
+    crashes_into_a_difference(sim, odd, offset)
+    agent = sim.agents[odd]
+    agent.memory = memory_with(agent.memory, agreement=Agreement())  # so it stays, although its agent runs on
     sim.run(60)
     taken, shipped = snapshots(sim), len(sim.archive.of(1))
     sim.run_until(lambda: snapshots(sim)[-1] > taken[-1], within=330)
