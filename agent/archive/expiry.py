@@ -24,7 +24,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 from functools import cache
-from itertools import groupby
+from itertools import groupby, pairwise
 
 from agent.archive.search import archive_end, chunk_with, series_ends, valid_manifests
 from agent.interfaces import ChunkStore
@@ -64,15 +64,16 @@ def expired_chunks(
     `listed` are the bucket's snapshots, and `manifest` reads the manifest of one. Yield nothing until `generation` has
     a valid snapshot: before that, a recovery may need an older archive.
     """
-    bases = starts_of_replays(listed, policy)  # the kept snapshots on which a replay may start, sorted by name
-    if not any(name.generation == generation for name in bases):
+    starts = set(starts_of_replays(listed, policy))  # the kept snapshots on which a replay may start
+    bases = [snapshot for snapshot in listed if snapshot.name in starts]
+    if not any(name.generation == generation for name in starts):
         return
 
     for stored_generation in (stored for stored in store.generations() if stored <= generation):
-        names = [name for name in bases if name.generation == stored_generation]
-        if not names:
+        kept = [snapshot for snapshot in bases if snapshot.name.generation == stored_generation]
+        if not kept:
             chunks = list(store.listed(stored_generation, None))  # without a kept snapshot, all have expired
-        elif (oldest_needed := _oldest_needed(store, stored_generation, names, manifest)) == 1:
+        elif (oldest_needed := _oldest_needed(store, stored_generation, kept, manifest)) == 1:
             continue  # the numbers begin at 1, so every chunk stays
         else:
             chunks = list(store.listed(stored_generation, oldest_needed - 1))
@@ -94,7 +95,7 @@ def _has_recent_start(chunks: Sequence[ListedChunk], policy: Policy) -> bool:
 def _oldest_needed(
     store: ChunkStore,
     generation: GenerationNumber,
-    names: Sequence[SnapshotName],
+    kept: Sequence[ListedSnapshot],
     manifest: Callable[[SnapshotName], Manifest | None],
 ) -> int:
     """Return the number of the first chunk that a replay on one of these snapshots may read. In doubt, return 1."""
@@ -118,12 +119,20 @@ def _oldest_needed(
 
     # The first needed chunk for each snapshot, without the snapshots that no series continues. Each search costs
     # requests, so the iterator is lazy: normally the oldest snapshot needs the earliest chunk, and one search suffices.
+    names = sorted(snapshot.name for snapshot in kept)
     first_chunks = filter(None, map(first_chunk_for, _oldest_first(names, manifest)))
 
-    # A rollback repeats revisions, so the snapshot with the lowest revision may not need the earliest chunk. All
-    # snapshots are searched then.
+    # A rollback repeats revisions, and a member that differs has wrong ones. The snapshot with the lowest revision may
+    # then not need the earliest chunk, so all snapshots are searched.
     spans_a_rollback = len({header.series.rolled_back_at for header in ends}) > 1
-    return min(first_chunks, default=1) if spans_a_rollback else next(first_chunks, 1)
+    revisions_mislead = spans_a_rollback or _revision_has_fallen(kept)
+    return min(first_chunks, default=1) if revisions_mislead else next(first_chunks, 1)
+
+
+def _revision_has_fallen(snapshots: Sequence[ListedSnapshot]) -> bool:
+    """Return whether a snapshot has a lower revision than one that S3 has stored before it."""
+    first_to_last = sorted(snapshots, key=lambda snapshot: (-snapshot.age_seconds, snapshot.name))
+    return any(later.name.revision < earlier.name.revision for earlier, later in pairwise(first_to_last))
 
 
 def _has_archived(store: ChunkStore, generation: GenerationNumber, up_to: int) -> bool:

@@ -50,10 +50,12 @@ class Built:
         del self.log[to + 1 :]
         self.append((writes,) * 100, term=2)
 
-    def snapshot(self, index: int, *, has: int | None = None, skew: float = 0, is_corrupt: bool = False) -> Manifest:
+    def snapshot(
+        self, index: int, *, has: int | None = None, skew: float = 0, is_corrupt: bool = False, revision_offset: int = 0
+    ) -> Manifest:
         """Store a snapshot that began at `index`. By the time it was read, its database may have had more."""
         self.sim.skip(1)
-        name = SnapshotName(ONE, self.log[index].revision, self.sim.now + timedelta(seconds=skew))
+        name = SnapshotName(ONE, self.log[index].revision + revision_offset, self.sim.now + timedelta(seconds=skew))
         made = manifest(name, sha256=f"{len(self.sim.contents):064x}", raft_term=self.log[index].term, raft_index=index)
         self.sim.contents[made.sha256] = self.log[has or index]
         self.sim.objects[name.data_key] = ("corrupt" if is_corrupt else made.sha256, self.sim.now)
@@ -453,6 +455,16 @@ def test_a_snapshot_before_a_rollback_keeps_its_chunks_whatever_its_clock_says(s
 def test_a_snapshot_before_a_rollback_keeps_its_chunks_beside_a_later_one_with_a_lower_revision() -> None:
     built = with_a_rollback(0, writes=False)
     built.snapshot(125)
+    built.sim.skip(60)
+    assert built.expired(keep=2) == [1, 2, 3, 4, 5]
+
+
+@pytest.mark.parametrize("offsets", [(50, 0), (0, -50)], ids=["too high", "too low"])
+def test_a_snapshot_of_a_member_that_differs_costs_no_snapshot_its_chunks(offsets: tuple[int, int]) -> None:
+    built = Built()
+    built.ship(10, 110)
+    built.snapshot(55, revision_offset=offsets[0])
+    built.snapshot(85, revision_offset=offsets[1])
     built.sim.skip(60)
     assert built.expired(keep=2) == [1, 2, 3, 4, 5]
 

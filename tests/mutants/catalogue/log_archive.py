@@ -228,7 +228,7 @@ MUTANTS = (
         "expiry-trusts-revisions-after-a-rollback",
         "A snapshot from before a rollback has the higher revision, and the chunks that follow it are deleted.",
         "test_a_snapshot_before_a_rollback_keeps_its_chunks_beside_a_later_one_with_a_lower_revision",
-        never("_oldest_needed", "spans_a_rollback"),
+        never("_oldest_needed", "revisions_mislead"),
     ),
     Mutant(
         "expiry-trusts-clocks-after-a-rollback",

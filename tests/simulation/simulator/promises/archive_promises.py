@@ -180,16 +180,13 @@ class ArchivePromises:
     def needs(self, policy: Policy, generation: int) -> Needs:
         """Return what an expiry after a snapshot of this generation must keep, and what it must delete."""
         kept, needed, superfluous = self._kept(policy), set[ChunkId](), set[ChunkId]()
-        # The expiry orders snapshots by revision, so it takes one of wrong data for newer than it is (design.md, 7.1).
-        too_high = {name for name, content in self.sim.sound_snapshots() if name.revision > content.revision}
         for older, stored in self.sim.archive.chunks.items():
             own = [each for each in kept if each.name.generation == older]
             headers = [each.chunk.header for each in stored.values() if each.harm is None]
             begun_at = {each.series.first_chunk: each.series for each in sorted(headers, key=lambda each: each.number)}
             headers = [each for each in headers if each.series == begun_at[each.series.first_chunk]]  # see (4)
             useful = self._replayed_on(own, headers)
-            of_right_data = self._replayed_on([each for each in own if each.name not in too_high], headers)
-            needed.update((older, number) for number in (stored if older > generation else of_right_data))
+            needed.update((older, number) for number in (stored if older > generation else useful))
             if 1 in stored and self.sim.now - stored[1].at < timedelta(hours=policy.keep_hourly):
                 needed.update((older, number) for number in stored)
                 continue
