@@ -27,7 +27,7 @@ from datetime import timedelta
 
 from agent.decide.alerts.combinations import alert_on_lockout
 from agent.decide.alerts.settings import alert_if_settings_differ
-from agent.decide.lifecycle.hung_instances import let_group_replace
+from agent.decide.lifecycle.hung_instances.rule import let_group_replace
 from agent.decide.membership.restart import announce_move
 from agent.decide.recovery.outage import alert_if_it_blocks_recovery, describe_outage
 from agent.decide.recovery.volume_rescue import alert_on_parked_handover

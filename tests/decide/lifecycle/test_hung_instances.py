@@ -7,7 +7,7 @@ from datetime import timedelta
 
 import pytest
 
-from agent.decide.lifecycle.hung_instances import terminating_members
+from agent.decide.lifecycle.hung_instances.with_quorum import terminating_members
 from agent.model.aws.fleet import InstanceState
 from agent.model.aws.hazards import Refresh, StatusCheck
 from agent.model.bucket.generation import InitialSlot, LeaderView

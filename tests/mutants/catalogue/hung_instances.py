@@ -10,14 +10,14 @@ MUTANTS = (
         "the-default-grace-ends-disks-that-are-not-kept",
         "The group destroys a majority of the disks, and no operator has allowed that.",
         VALUES,
-        always("hung_instances._grace", "keeps_volumes"),
+        always("without_quorum._grace", "keeps_volumes"),
         replaces("_check_without_a_quorum", "KEPT_VOLUME_GRACE if all_are_kept else ...", "KEPT_VOLUME_GRACE"),
     ),
     Mutant(
         "instances-that-serve-elsewhere-count-as-hung",
         "The group terminates the members that still have a quorum.",
         VALUES,
-        never("let_group_replace", "serving"),
+        never("end_deadlock_without_quorum", "serving"),
     ),
     Mutant(
         "hung-instances-get-no-grace",
@@ -30,7 +30,7 @@ MUTANTS = (
         "members-count-as-hung-between-two-backups",
         "The group terminates members that are cut off from the replacement, and still accept writes.",
         VALUES,
-        returns("_backup_overdue_in", "timedelta(0)"),
+        returns("backup_overdue_in", "timedelta(0)"),
         returns("_missed_a_snapshot", "True"),
     ),
     Mutant(
@@ -51,7 +51,7 @@ MUTANTS = (
         "a-launch-trusts-a-hook-that-may-not-exist",
         "The group terminates a member that woke up, before its writes are on another disk.",
         VALUES,
-        returns("hung_instances._may_have_a_hook", "True"),
+        returns("may_have_a_hook", "True"),
         returns("_with_a_hook", "{each.id for each in fleet.live}"),
     ),
     Mutant(
@@ -65,14 +65,14 @@ MUTANTS = (
         "hung-instances-end-without-a-source",
         "The last disks are destroyed, and there is nothing to recover from.",
         VALUES,
-        returns("_secure_source", "None"),
+        returns("_secure_source", "_SourceIsSafe()"),
         sets("_check_without_a_quorum", "a_source_to_recover_from_remains", "True"),
     ),
     Mutant(
         "a-silent-voter-ends-although-the-others-are-no-quorum",
         "The group destroys a disk that the quorum needs.",
         VALUES,
-        never("_end_silent_members", "why_needed"),
+        never("end_deadlock_with_quorum", "why_needed"),
         returns("check_quorum_remains", "()"),
     ),
     Mutant(

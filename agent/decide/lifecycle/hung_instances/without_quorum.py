@@ -1,0 +1,314 @@
+"""The deadlock without a quorum: the recovery waits for the hung instances' termination.
+
+There is a deadlock if this instance's launching hook waits, its group has an unhealthy instance in service, and only
+these block the proof of loss: hung instances, silent instances that are being terminated, and kept volumes that no
+instance reports. The *grace* is `autoscaling.hung_grace`, the time for which instances must hang before their disks are
+given up.
+
+Members that are only cut off from this instance look hung too, but they go on storing backups. So a hang is believed
+only once their next backup is overdue. The first row that applies decides:
+
+    in a deadlock                                             action
+    a hold, or an agent elsewhere has a quorum                none
+    no instance is hung: the unhealthy ones have no data      complete the hook at once, unless the group may take more
+    there is nothing to recover from                          alert
+    only a snapshot is left                                   fetch and verify it first
+    `autoscaling.hung_grace` is off                           alert, with the command that ends the deadlock
+    the group may take more                                   alert, with that command
+    it takes over an hour until the next backup is overdue    alert, with that command
+    a fact is unknown, or the grace has not passed            wait
+    the next backup is not overdue yet                        wait
+    otherwise                                                 complete the hook
+
+The grace begins when this agent first sees the last hung instance listed as unhealthy. It begins again after a hold,
+and whenever a hung instance writes to the bucket.
+
+The agent can be wrong: a member may wake up later, or may still serve although its backups have just begun to fail.
+That member's data is not lost while its own agent runs, because that agent keeps the terminating hook waiting.
+
+**A member that wakes up** is still listed as unhealthy, so the group may terminate it after the launch. That is
+accepted if its agent runs and can delay the termination by a terminating hook, and one of these is true (a hook that
+`autoscaling.hooks` leaves to other software does not count):
+
+- The member is terminating already, so this launch changes nothing for it.
+- The settings would let the group terminate the member if it still hung.
+
+Such a member may hang again, so it does not count as something to recover from.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from datetime import timedelta
+
+from agent.decide.lifecycle.empty_volume import make_way_for_volume
+from agent.decide.lifecycle.hung_instances.group_choice import (
+    MayTakeMore,
+    may_have_a_hook,
+    what_group_may_take,
+)
+from agent.decide.lifecycle.hung_instances.launching_hook import (
+    NoDecision,
+    alert_with_steps,
+    awaits_replacement,
+    complete_for_group,
+    group_awaits_launch,
+    has_fresh_facts,
+)
+from agent.decide.lifecycle.hung_instances.signs_of_life import backup_overdue_in, silent_for
+from agent.decide.lifecycle.launch import LAUNCH_TIMEOUT
+from agent.decide.recovery.backup_versions import version_in_file
+from agent.decide.recovery.loss import Lost, judge_loss, missing_volumes
+from agent.decide.recovery.next_generation import fetch_snapshot
+from agent.decide.recovery.outage import with_last_known_facts
+from agent.decide.recovery.replay import replay_needed
+from agent.decide.recovery.source import best_survivor
+from agent.decide.recovery.source_choice import snapshot_to_restore
+from agent.decide.recovery.start_conditions import unmet
+from agent.decide.situation import Situation, do, wait
+from agent.model.aws.fleet import Fleet, Instance, InstanceState
+from agent.model.aws.lifecycle import RETAINED
+from agent.model.bucket.catalogue import Reach
+from agent.model.bucket.generation import GenerationRecord, InitialSlot, LeaderView, Report, fresh_reports
+from agent.model.decision import actions
+from agent.model.decision.advice import Step, repair, terminate_hung
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.ids import InstanceId
+from agent.model.known import Unknown, known_or
+from agent.model.observation import Observation
+from agent.model.policy import Policy
+from agent.model.units import duration
+
+GRACE_WITH_KEPT_VOLUMES = timedelta(minutes=5)
+"""The default grace. It applies only if the ledger has a kept volume for every hung instance."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Deadlock:
+    """The facts of a deadlock without a quorum.
+
+    `record` and `fleet` may be from an earlier round. That is enough for a wait or an alert, but not for completing the
+    hook: see `has_fresh_facts`.
+    """
+
+    record: GenerationRecord
+    fleet: Fleet
+    hung: tuple[InstanceId, ...]  # empty if the recovery waits only for a kept volume
+    with_data: tuple[Report, ...]  # the reports of the surviving members
+    keeps_volumes: bool  # every hung instance has a kept volume
+
+    def __str__(self) -> str:
+        return (
+            f"deadlock: the recovery waits for the termination of {' and '.join(self.hung)} "
+            "(silent, and listed as unhealthy), the group waits for this instance's launch, "
+            "and that launch needs a quorum"
+        )
+
+    @property
+    def has_healthy_survivor(self) -> bool:
+        """Whether a usable raft log is on an instance that its group does not list as unhealthy."""
+        unhealthy = {instance.id for instance in self.fleet.instances if instance.healthy is False}
+        return best_survivor([report for report in self.with_data if report.instance not in unhealthy]) is not None
+
+    @property
+    def possible_loss(self) -> str:
+        """What the termination of the hung instances costs, for a message."""
+        if self.keeps_volumes:
+            return "the data is on kept volumes, which move to new instances"
+        survivor = best_survivor(self.with_data)
+        lacking = "the bucket lacks" if survivor is None else f"neither {survivor.instance} nor the bucket has"
+        return f"that destroys disks, and writes that {lacking} are lost"
+
+
+@dataclass(frozen=True, slots=True)
+class _SourceIsSafe:
+    """Something to recover from will outlast the hung instances."""
+
+
+def end_deadlock_without_quorum(s: Situation) -> actions.Decision | NoDecision:
+    """Return the next step out of a deadlock without a quorum, by the module's table."""
+    # `without_a_cluster` is false while an election may still explain the missing quorum.
+    deadlock = _find_deadlock(s, with_last_known_facts(s)) if s.without_a_cluster else None
+    if deadlock is None:
+        return NoDecision.NO_DEADLOCK
+    if known_or(s.observed.serving, ()):
+        return NoDecision.CUT_OFF
+    if make_way_for_volume(s) is not None:
+        return NoDecision.MAKES_WAY
+    return _end_hung_instances(s, deadlock) if deadlock.hung else _end_empty_instance(s, deadlock)
+
+
+def _end_empty_instance(s: Situation, deadlock: _Deadlock) -> actions.Decision | NoDecision:
+    """Return the decision for a deadlock in which no instance hangs, and the recovery only lacks a kept volume.
+
+    The unhealthy instance reports, so it is not hung: an instance with an empty volume marks itself unhealthy to make
+    way for the missing one (`empty_volume`). Its termination destroys no data, so it needs no grace.
+    """
+    choice = what_group_may_take(s, deadlock.fleet, _survivors_at_risk(s, deadlock))
+    if isinstance(choice, MayTakeMore):
+        return NoDecision.DATA_AT_RISK
+    if isinstance(choice, Unknown) or not has_fresh_facts(s):
+        return NoDecision.FACTS_UNREAD
+    return complete_for_group(s, (), "the recovery needs a kept volume, and an empty instance is in its way")
+
+
+def _find_deadlock(s: Situation, observed: Observation) -> _Deadlock | None:
+    """Return the deadlock, or None if there is none. In `observed`, last known facts stand in for unread ones."""
+    record = observed.head
+    fleet = observed.fleet
+    if not isinstance(record, GenerationRecord) or isinstance(fleet, Unknown) or isinstance(observed.reports, Unknown):
+        return None
+
+    # An initial member that may still start could restore the quorum.
+    reports = fresh_reports(observed.reports, s.policy.report_max_age)
+    if not group_awaits_launch(fleet, s.me.instance) or any(report.seat is InitialSlot.OPEN for report in reports):
+        return None
+
+    # `LEADERLESS` means "without a leader for less than `leaderless_grace`", and no report may say that. A roll call
+    # may shorten that wait for a recovery, but not for an action that destroys disks.
+    if any(report.sight is LeaderView.LEADERLESS for report in reports):
+        return None
+
+    # What the recovery waits for: the hung instances, and the kept volumes of instances that file no report.
+    reporting = {report.instance for report in reports}
+    silent = [instance for instance in fleet.instances if instance.id not in reporting]
+    hung = tuple(instance.id for instance in silent if awaits_replacement(instance))
+    volumes = [entry for entry in missing_volumes(observed, record, s.policy) if entry.instance not in reporting]
+
+    # It is a deadlock only if nothing else blocks the recovery. So suppose that these instances and volumes were gone,
+    # with the silent instances that end by themselves, and ask whether the loss would then be proven.
+    gone = {*hung, *(instance.id for instance in silent if _is_ending(instance)), *(entry.volume for entry in volumes)}
+    verdict = judge_loss(observed, s.memory, s.policy, supposed_gone=gone)
+    if not (hung or volumes) or not isinstance(verdict, Lost):
+        return None
+
+    kept = {entry.instance for entry in volumes}
+    return _Deadlock(record, fleet, hung, verdict.with_data, keeps_volumes=kept.issuperset(hung))
+
+
+def _is_ending(instance: Instance) -> bool:
+    """Return whether the instance will be terminated without an operator."""
+    by_group = instance.group_terminates
+    return instance.state is InstanceState.SHUTTING_DOWN or (by_group and instance.lifecycle != RETAINED)
+
+
+def _end_hung_instances(s: Situation, deadlock: _Deadlock) -> actions.Decision | NoDecision:
+    """Return the decision for a deadlock without a quorum, in which some instance hangs: alert, wait or complete."""
+    # 1. Something must remain to recover from.
+    source_step = _secure_source(s, deadlock)
+    if not isinstance(source_step, _SourceIsSafe):
+        return source_step
+
+    # 2. The settings must allow it, and the group must take only the hung instances.
+    grace = _grace(s.policy, keeps_volumes=deadlock.keeps_volumes)
+    if not grace:
+        return _alert_on_deadlock(deadlock, "autoscaling.hung_grace is off")
+
+    choice = what_group_may_take(s, deadlock.fleet, _survivors_at_risk(s, deadlock))
+    if isinstance(choice, MayTakeMore):
+        return _alert_on_deadlock(deadlock, choice.why)
+    if isinstance(choice, Unknown):
+        return wait(Blocker.UNKNOWN_FACT, f"{deadlock}; the group's health checks, hooks and refreshes are {choice}")
+
+    # 3. Members that are only cut off from here go on storing backups. So the grace must pass without one, and their
+    #    next one must be overdue.
+    hung_for = silent_for(s, deadlock.hung)
+    if isinstance(hung_for, Unknown):
+        return wait(Blocker.UNKNOWN_FACT, f"{deadlock}; whether members still write to the bucket is {hung_for}")
+
+    overdue_in = backup_overdue_in(s)
+    # A wait beyond `LAUNCH_TIMEOUT` is too long for a launch, so an operator has to decide.
+    if overdue_in > LAUNCH_TIMEOUT:
+        why = f"they may still serve, and without the log archive that can take {duration(overdue_in)} to show"
+        return _alert_on_deadlock(deadlock, why)
+
+    backup_is_overdue = not overdue_in
+    if hung_for >= grace and backup_is_overdue and has_fresh_facts(s):
+        return complete_for_group(s, deadlock.hung, f"{deadlock}; the grace is over: {deadlock.possible_loss}")
+
+    seconds_left = max(grace - hung_for, overdue_in).total_seconds()
+    then = f"in {seconds_left:.0f} s {s.me.instance} lets its group terminate {' and '.join(deadlock.hung)}"
+    return wait(Blocker.HUNG_INSTANCES, f"{then} (silent, and listed as unhealthy): {deadlock.possible_loss}")
+
+
+def _survivors_at_risk(s: Situation, deadlock: _Deadlock) -> list[InstanceId]:
+    """Without a quorum, return the instances with data that the group must not take."""
+    return [report.instance for report in deadlock.with_data if not _is_left_to_its_hook(s, report, deadlock.fleet)]
+
+
+def _is_left_to_its_hook(s: Situation, survivor: Report, fleet: Fleet) -> bool:
+    """Return whether the group may terminate this surviving member, because its agent can delay that by a hook.
+
+    This is the module's "member that wakes up". Its agent is known to run, because it has filed a fresh report.
+    """
+    instance = fleet.find(survivor.instance)
+    if instance is None or not may_have_a_hook(s, instance):
+        return False
+    would_end_if_hung = bool(_grace(s.policy, keeps_volumes=survivor.volume is not None))
+    return instance.awaits_its_end or (awaits_replacement(instance) and would_end_if_hung)
+
+
+def _secure_source(s: Situation, deadlock: _Deadlock) -> _SourceIsSafe | actions.Decision:
+    """Return that a source will outlast the hung instances, or else the step towards one, or an alert.
+
+    A source is a kept volume for each of them, a raft log on a healthy instance, or a snapshot verified on this disk.
+    """
+    if deadlock.keeps_volumes or deadlock.has_healthy_survivor:
+        return _SourceIsSafe()
+
+    # This is a manifest, None if there is no snapshot, or a decision if the snapshot cannot be chosen yet.
+    snapshot = snapshot_to_restore(s.observed, deadlock.record)
+    installed = s.observed.etcd_version
+    if snapshot is None and (survivor := best_survivor(deadlock.with_data)):
+        return _alert_on_deadlock(deadlock, f"there is no snapshot, and {survivor.instance} is listed as unhealthy too")
+    # The log archive may have the writes without any snapshot. But only a replay would verify it, and none can begin
+    # while the hung instances may have more. So the operator decides.
+    if snapshot is None and _continues_start(s, deadlock.record):
+        return _alert_on_deadlock(deadlock, "there is no snapshot, and the log archive alone is not verified")
+    if snapshot is None:
+        save = f"bring back {' or '.join(deadlock.hung)}, or save its disk: terminating it destroys the only data"
+        alert = actions.AlertOperator.advising(Reason.HUNG_INSTANCES, repair(save, *deadlock.hung))
+        return do(alert, f"{deadlock}; there is nothing else to recover from")
+    if isinstance(snapshot, actions.Decision):
+        return snapshot
+
+    # There is a snapshot. It counts once it is downloaded and verified, and the local etcd can start on it.
+    if isinstance(installed, Unknown):
+        return wait(Blocker.UNKNOWN_FACT, f"{deadlock}; the local etcd version is {installed}")
+    if snapshot.sha256 not in s.disk.seeds:  # `seeds` has the digests of the verified snapshots on this disk
+        return fetch_snapshot(s, snapshot)
+    if (condition := next(unmet(version_in_file(s, snapshot), installed), None)) is not None:
+        # The advice is to bring the hung instances back. "That is impossible" refers to that first step.
+        install = repair(condition.fix, s.me.instance, only_if="that is impossible")
+        alert = actions.AlertOperator.advising(Reason.HUNG_INSTANCES, _bring_back(deadlock.hung), install)
+        return do(alert, f"{deadlock}; the snapshot cannot be restored here: {condition.fact}")
+
+    return _SourceIsSafe()
+
+
+def _continues_start(s: Situation, record: GenerationRecord) -> bool:
+    """Return whether a recovery is expected to replay the log archive of this generation, which has no snapshot."""
+    reach = replay_needed(s.observed, record, None, ())
+    return isinstance(reach, Reach) and reach.expected is not None
+
+
+def _alert_on_deadlock(deadlock: _Deadlock, why: str) -> actions.Decision:
+    """Alert with the advice to revive the hung instances, and as a last resort to terminate them."""
+    end = terminate_hung(*deadlock.hung, effect=deadlock.possible_loss)
+    last_resort = replace(end, only_if="that is impossible", may_lose_writes=not deadlock.keeps_volumes)
+    return alert_with_steps(str(deadlock), why, _bring_back(deadlock.hung), last_resort)
+
+
+def _bring_back(hung: Sequence[str]) -> Step:
+    return repair(f"bring back {' and '.join(hung)}", *hung)
+
+
+def _grace(policy: Policy, *, keeps_volumes: bool) -> timedelta:
+    """Return the grace that applies. Zero means that hung instances are never given up.
+
+    If the setting is unset, there is a grace only with kept volumes, because a termination then destroys no data.
+    """
+    if policy.hung_grace is not None:
+        return policy.hung_grace
+    return GRACE_WITH_KEPT_VOLUMES if keeps_volumes else timedelta(0)
