@@ -1,7 +1,7 @@
 """The client of EC2 and Auto Scaling, as the rounds see it.
 
-`discovery.py` reads the fleet, and `lifecycle_hooks.py` answers the hooks. This file joins the two, and makes the two
-other changes in Auto Scaling: an instance's protection and its health.
+`discovery.py` reads the fleet, and `lifecycle_hooks.py` answers the hooks. This file joins the two, and makes the other
+changes to an instance: its protection, its health, and its start or reboot.
 """
 
 from __future__ import annotations
@@ -58,6 +58,9 @@ class Ec2Cloud:
     def heartbeat_hook(self, transition: Transition) -> None:
         self._hooks.heartbeat(transition)
 
+    def heartbeat_hook_of(self, instance: InstanceId, group: str) -> None:
+        self._hooks.delay_termination_of(instance, group)
+
     def protect(self, protected: bool) -> None:
         group = self._discovery.current_group()
         if group is None:
@@ -80,3 +83,9 @@ class Ec2Cloud:
             HealthStatus="Unhealthy",
             ShouldRespectGracePeriod=True,
         )
+
+    def start_instance(self, instance: InstanceId) -> None:
+        self._aws.call(ApiCall("ec2", "StartInstances", instance), InstanceIds=[instance])
+
+    def reboot_instance(self, instance: InstanceId) -> None:
+        self._aws.call(ApiCall("ec2", "RebootInstances", instance), InstanceIds=[instance])

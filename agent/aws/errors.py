@@ -150,6 +150,10 @@ VOLUME_CALLS = ("CreateVolume", "AttachVolume", "DetachVolume", "DeleteVolume")
 VOLUME_BUSY = frozenset({"VolumeInUse", "IncorrectState", "InvalidVolume.NotFound", "InvalidAttachment.NotFound"})
 OVER_QUOTA = frozenset({"VolumeLimitExceeded", "MaxIOPSLimitExceeded", "AttachmentLimitExceeded"})
 
+BOOT_CALLS = ("StartInstances", "RebootInstances")
+CANNOT_BOOT_NOW = frozenset({"IncorrectInstanceState", "IncorrectState", "InsufficientInstanceCapacity"})
+"""The codes with which EC2 refuses one of `BOOT_CALLS` for the time being. The last comes with a status of 500."""
+
 
 # ---- the errors ------------------------------------------------------------------------------------------------------
 
@@ -306,8 +310,13 @@ def _by_code(error: aws.ClientError, request: ApiCall) -> CallError:
     code, status = _code_of(error)
     message = f"{request}: {code} {_one_line(error.response.get('Error', {}).get('Message') or '')}".rstrip()
 
+    # An instance is booted only once, so a boot that may have taken effect is not repeated. These errors had no effect.
+    is_throttled = code in THROTTLED or status == 429
+    if request.operation in BOOT_CALLS and (is_throttled or code in CANNOT_BOOT_NOW):
+        return Refused(message, UnknownReason.THROTTLED if is_throttled else UnknownReason.FAILED)
+
     # Throttling and a local fault say nothing about the resource, so the caller may try again.
-    if code in THROTTLED or status == 429:
+    if is_throttled:
         return Unavailable(UnknownReason.THROTTLED, message)
     if code in LOCAL_FAULTS:
         credentials = "your credentials, which may have expired," if request.by_a_person else "the instance role"
@@ -544,7 +553,7 @@ def _statement(error: aws.ClientError, request: ApiCall) -> tuple[str, str]:
         need = permission_for_action(match[1], request.service)
 
     # Some statements are only named, and not spelled out. Without their conditions, those for volumes would allow far
-    # too much, and that for metrics would allow every namespace.
+    # too much, that for metrics would allow every namespace, and that for boots every instance.
     if need is not None and need.only is Feature.KEPT_VOLUMES:
         sids = [
             permission.sid
@@ -552,6 +561,8 @@ def _statement(error: aws.ClientError, request: ApiCall) -> tuple[str, str]:
             if permission.only is need.only and action in permission.actions
         ]
         return f"{' and '.join(sids)} from `etcd-asg-agent iam-policy`", ""
+    if need is not None and need.on is Resource.INSTANCES:  # without its grant, a start may succeed and boot nothing
+        return f"{need.sid} and GrantBootKeys from `etcd-asg-agent iam-policy`", ""
     if need is not None and need.on is Resource.METRICS:
         return f"{need.sid} from `etcd-asg-agent iam-policy`", ""
 

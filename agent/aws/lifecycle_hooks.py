@@ -65,6 +65,12 @@ class LifecycleHooks:
         """Complete the terminating hooks of another instance, whose own agent is silent."""
         self._end(self._hooks_of(instance, group, Transition.TERMINATING), "CONTINUE")
 
+    def delay_termination_of(self, instance: InstanceId, group: str) -> None:
+        """Restart the timeout of the terminating hooks of another instance, whose own agent does not run."""
+        for hook in self._hooks_of(instance, group, Transition.TERMINATING):
+            with _ignoring_finished_action():
+                self._aws.call(ApiCall("autoscaling", "RecordLifecycleActionHeartbeat"), **hook)
+
     def abandon_launch(self) -> None:
         """Fail this instance's launch, so that the group terminates it and launches another.
 

@@ -37,6 +37,9 @@ EC2:
   creation. That includes further keys of the agent's own prefix, which CopyUserTags may not add to an existing volume.
 - IAM checks CreateSnapshot for the volume and for the new snapshot. The snapshot has no tags yet, so only the volume's
   tags can confine the call to the cluster.
+- To start an instance, EC2 creates a grant on each volume's KMS key, in the caller's name. The key may come from the
+  image, the launch template or the account's default, so GrantBootKeys covers every key. It works only within a call
+  of EC2 that another statement allows, and a key's own policy can still deny it.
 - DescribeLaunchTemplateVersions shows the user data of every template, and IAM can confine it only to a region. So by
   default only an operator has ReadTemplates. The Terraform module gives it to the role if its user asks for that.
 """
@@ -121,6 +124,7 @@ class Resource(StrEnum):
     VOLUMES = "volumes"  # those that have the cluster's tags
     NEW_VOLUMES = "new volumes"
     VOLUMES_KEY = "the key of volumes"
+    BOOT_KEYS = "boot keys"  # the KMS keys of an instance's volumes, which no setting names
     LAUNCH_VOLUMES = "launch volumes"  # those that the launch template creates and tags
     EBS_SNAPSHOTS = "EBS snapshots"
 
@@ -491,6 +495,21 @@ TABLE = (
         ("kms:CreateGrant",),
         only=Feature.VOLUMES_KMS_KEY,
     ),
+    # ---- a stopped or hung majority ----
+    Permission(
+        "BootInstances",
+        "start or reboot the members of a lost quorum, before their group deletes their disks",
+        Resource.INSTANCES,
+        ("ec2:RebootInstances", "ec2:StartInstances"),
+        informational=True,
+    ),
+    Permission(
+        "GrantBootKeys",
+        "let EC2 decrypt the volumes of an instance that it starts",
+        Resource.BOOT_KEYS,
+        ("kms:CreateGrant",),
+        informational=True,
+    ),
     # ---- only for a viewer ----
     Permission(
         "ReadRecords",
@@ -741,6 +760,11 @@ class Scope:
         prefix, _, cluster = self.root.rstrip("/").rpartition("/")
         return self.volumes or Owner.of(cluster, self.bucket, prefix)
 
+    @property
+    def tags_or_name(self) -> tuple[tuple[str, str], ...]:
+        """`tags`, or else the tag in which the Terraform module puts the cluster's name. It is never empty."""
+        return self.tags or ((MODULES_TAG, self.owner.cluster),)
+
     def has(self, only: Feature | None) -> bool:
         """Return whether the feature is in use. None stands for a permission that is always needed."""
         needed = {
@@ -766,6 +790,7 @@ class Scope:
             Resource.KEY: (self.kms_key_id, "s3"),
             Resource.PARAMETERS_KEY: (self.parameters_key_id, "ssm"),
             Resource.VOLUMES_KEY: (self.volumes_key_id, "ec2"),
+            Resource.BOOT_KEYS: ("*", "ec2"),
         }
 
 
@@ -885,6 +910,7 @@ _FIXED_RESOURCES = {
     Resource.NEW_VOLUMES: ("ec2", "volume/*"),
     Resource.LAUNCH_VOLUMES: ("ec2", "volume/*"),
     Resource.EBS_SNAPSHOTS: ("ec2", "snapshot/*"),
+    Resource.BOOT_KEYS: ("kms", "key/*"),
     Resource.SHELL: ("ssm", "document/SSM-SessionManagerRunShell"),
     Resource.TUNNEL: ("ssm", "document/AWS-StartPortForwardingSession*"),
     Resource.OWN_SESSIONS: ("ssm", "session/*"),
@@ -923,10 +949,8 @@ def _conditions(need: Permission, scope: Scope) -> Mapping[str, Any]:
     if need.on is Resource.METRICS:
         return {"StringEquals": {"cloudwatch:namespace": NAMESPACE}}
     if (need.on is Resource.GROUPS and scope.tags) or need.on is Resource.LAUNCH_VOLUMES:
-        # Without `scope.tags`, the groups are given by name. But no volume has its group's name as a tag, so launch
-        # volumes are then recognised by the tag in which the Terraform module puts the cluster's name.
-        tags = scope.tags or ((MODULES_TAG, scope.owner.cluster),)
-        return {"StringEquals": {f"aws:ResourceTag/{key}": value for key, value in tags}}
+        # Groups can also be given by name. But no volume has its group's name as a tag.
+        return {"StringEquals": {f"aws:ResourceTag/{key}": value for key, value in scope.tags_or_name}}
     if need.on is Resource.INSTANCES:
         return _instance_conditions(need, scope)
     if need.on is Resource.OWN_SESSIONS:  # unlike the session's ID, this tag also identifies a federated user
@@ -962,10 +986,10 @@ def _key_conditions(need: Permission, scope: Scope) -> Mapping[str, Any]:
 
 def _instance_conditions(need: Permission, scope: Scope) -> Mapping[str, Any]:
     """Return the `Condition` block that confines a call to the instances with the cluster's tags, or of its groups."""
-    assert scope.tags or scope.groups  # `iam-policy` refuses an operator's policy without either
     # Session Manager has its own condition key for an instance's tags.
     tag = "ssm:resourceTag" if "ssm:StartSession" in need.calls else "aws:ResourceTag"
-    wanted: Mapping[str, object] = dict(scope.tags) if scope.tags else {GROUP_TAG: list(scope.groups)}
+    by_group = scope.groups and not scope.tags
+    wanted: Mapping[str, object] = {GROUP_TAG: list(scope.groups)} if by_group else dict(scope.tags_or_name)
     return {"StringEquals": {f"{tag}/{key}": value for key, value in wanted.items()}}
 
 

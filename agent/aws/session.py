@@ -96,10 +96,12 @@ METHODS = {
     "PutMetricData": "put_metric_data",
     "PutObject": "put_object",
     "PutParameter": "put_parameter",
+    "RebootInstances": "reboot_instances",
     "RecordLifecycleActionHeartbeat": "record_lifecycle_action_heartbeat",
     "RegisterTargets": "register_targets",
     "SetInstanceHealth": "set_instance_health",
     "SetInstanceProtection": "set_instance_protection",
+    "StartInstances": "start_instances",
 }
 """The AWS operations that the agent makes through `call`, with their boto3 method names."""
 
@@ -131,7 +133,7 @@ BULK = (
 
 WRITES = (
     "Put", "Change", "Complete", "Record", "Set", "Register", "Deregister", "Attach", "Detach", "DeleteVolume",
-    "DeleteObject", "Terminate",
+    "DeleteObject", "Terminate", "Start", "Reboot",
 )  # fmt: skip
 """Prefixes of the operations that are unsafe to repeat blindly.
 

@@ -40,6 +40,10 @@ from tests.kit.aws.moto_server import DROP, HANG, REGION, Gateway, asg_error, cl
 TERMINATING = Transition.TERMINATING
 UNKNOWN_IDS = frozenset({UNKNOWN_ID})
 IPV6 = "<ipv6Address>2001:db8::5</ipv6Address>"
+BOOTS: dict[str, Callable[[Cloud], None]] = {
+    "StartInstances": lambda cloud: cloud.start_instance(UNKNOWN_ID),
+    "RebootInstances": lambda cloud: cloud.reboot_instance(UNKNOWN_ID),
+}
 
 
 @pytest.fixture(scope="module")
@@ -424,6 +428,44 @@ def test_a_denied_change_names_the_statement(moto: MotoFleet, cloud: Cloud) -> N
         moto.gateway.spoil(operation, 403, asg_error("AccessDenied"))
         with pytest.raises(Refused, match=f'"Action":"autoscaling:{operation}"'):
             change()
+
+
+@pytest.mark.parametrize("operation", BOOTS)
+@pytest.mark.parametrize(
+    ("status", "code", "why"),
+    [
+        (400, "IncorrectInstanceState", UnknownReason.FAILED),
+        (400, "IncorrectState", UnknownReason.FAILED),
+        (500, "InsufficientInstanceCapacity", UnknownReason.FAILED),
+        (503, "RequestLimitExceeded", UnknownReason.THROTTLED),
+        (403, "UnauthorizedOperation", UnknownReason.DENIED),
+    ],
+)
+def test_a_boot_without_an_effect_is_refused(
+    moto: MotoFleet, cloud: Cloud, operation: str, status: int, code: str, why: UnknownReason
+) -> None:
+    moto.gateway.spoil(operation, status, ec2_error(code))
+    with pytest.raises(Refused) as raised:
+        BOOTS[operation](cloud)
+    assert raised.value.unknown.why is why
+
+
+@pytest.mark.parametrize("operation", BOOTS)
+@pytest.mark.parametrize("status", [DROP, 500])
+def test_a_boot_that_may_have_taken_effect_is_not_sent_again(
+    moto: MotoFleet, cloud: Cloud, operation: str, status: int | str
+) -> None:
+    moto.gateway.spoil(operation, status, ec2_error("InternalError"))
+    with pytest.raises(Unavailable):
+        BOOTS[operation](cloud)
+    assert len(moto.gateway.requests(operation)) == 1
+
+
+@pytest.mark.parametrize("operation", BOOTS)
+def test_a_denied_boot_advises_no_statement_for_every_instance(moto: MotoFleet, cloud: Cloud, operation: str) -> None:
+    moto.gateway.spoil(operation, 403, ec2_error("UnauthorizedOperation"))
+    with pytest.raises(Refused, match="add BootInstances and GrantBootKeys from `etcd-asg-agent iam-policy` to"):
+        BOOTS[operation](cloud)
 
 
 def test_a_closed_port_and_missing_credentials_are_told_apart(

@@ -109,6 +109,28 @@ def test_hooks_are_limited_to_tagged_or_named_groups() -> None:
 
 
 @pytest.mark.parametrize(
+    ("scope", "tag", "value"),
+    [
+        (replace(SCOPE, tags=(("team", "db"),)), "team", "db"),
+        (replace(SCOPE, tags=(), groups=("etcd-a", "etcd-b")), "aws:autoscaling:groupName", ["etcd-a", "etcd-b"]),
+        (replace(SCOPE, tags=()), "etcd-cluster", "prod"),
+    ],
+    ids=["tags", "groups", "neither"],
+)
+def test_the_role_boots_only_the_clusters_instances(scope: Scope, tag: str, value: object) -> None:
+    boot = statements(scope)["BootInstances"]
+    assert boot["Action"] == ["ec2:RebootInstances", "ec2:StartInstances"]
+    assert boot["Condition"] == {"StringEquals": {f"aws:ResourceTag/{tag}": value}}
+
+
+def test_only_ec2_creates_a_grant_and_only_for_its_own_resource() -> None:
+    assert statements(SCOPE)["GrantBootKeys"]["Condition"] == {
+        "StringLike": {"kms:ViaService": "ec2.*.amazonaws.com"},
+        "Bool": {"kms:GrantIsForAWSResource": "true"},
+    }
+
+
+@pytest.mark.parametrize(
     ("key", "resource", "alias"),
     [
         ("arn:aws:kms:eu-west-1:1:key/abc", "arn:aws:kms:eu-west-1:1:key/abc", None),
