@@ -128,9 +128,10 @@ class Objects:
         try:
             self.put_bytes(key, text.encode(), "application/json", once=etag == "", etag=etag)
         except NotSupported:
-            # The store lacks If-Match. The only object that is swapped is the hold, and an operator must be able to set
-            # it in such a store too. So overwrite it without a condition. That could erase the hold that a running
-            # `recover` relies on, which is why `recover` reads its hold again after it has written its record.
+            # The store lacks If-Match. An operator must be able to set the hold in such a store too. So overwrite the
+            # object without a condition. That could erase the hold that a running `recover` relies on, which is why
+            # `recover` reads its hold again after it has written its record. And two agents could both repeat a refused
+            # boot of an instance.
             self.put(key, text, once=False)
         except (AlreadyExists, NotFound):
             # The condition has failed: the object has another ETag (AlreadyExists), or is gone (NotFound). The cause is

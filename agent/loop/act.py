@@ -21,6 +21,7 @@ from typing import TypeVar, assert_never
 from agent.interfaces import Clients, Etcd
 from agent.model.aws.fleet import Transition
 from agent.model.bucket.kept_volumes import VolumeEntry
+from agent.model.bucket.revival import Boot
 from agent.model.decision import actions
 from agent.model.etcd.cluster import Membership
 from agent.model.faults import CallError, Refused, Unavailable
@@ -135,6 +136,21 @@ def _effect(clients: Clients, action: actions.Action, observed: Observation) -> 
             cloud.set_unhealthy(action.instance)
         case actions.ProtectFromScaleIn():
             cloud.protect(action.protected)
+
+        # Another member's instance
+        case actions.ClaimRevival():
+            return _done_or_stale(
+                bucket.swap_revival(action.generation, action.claim), "another agent's claim came first"
+            )
+        case actions.BootInstance():
+            boot = cloud.start_instance if action.claim.boot is Boot.START else cloud.reboot_instance
+            boot(action.claim.instance)
+        case actions.NoteRevival():
+            return _done_or_stale(
+                bucket.swap_revival(action.generation, action.answered), "the claim has been replaced"
+            )
+        case actions.HeartbeatHookOf():
+            cloud.heartbeat_hook_of(action.instance, action.group)
 
         # DNS, target groups and certificates, whose clients exist only if the settings ask for them
         case actions.PublishRecords():

@@ -28,6 +28,8 @@ ALLOWED_ON_HOLD = (
     actions.AlertOperator,
     actions.FileReport,
     actions.HeartbeatHook,
+    actions.HeartbeatHookOf,
+    actions.NoteRevival,
     actions.WriteFormed,
     actions.WriteLocation,
     actions.RecordVolume,

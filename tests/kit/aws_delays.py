@@ -56,6 +56,11 @@ class Delay(Assumed, Enum):
         *(300, 240, 300),
         "EC2's FAQ on Nitro, and a report in kubernetes-retired/kube-deploy",
     )
+    FORCED_REBOOT = (
+        "EC2 forces the reboot of a hung instance",
+        *(240, 240, 300),
+        "EC2's guide on rebooting an instance says a few minutes, and formerly said four",
+    )
     REGISTRATION = (
         "a new target gets clients",
         *(90, 30, 180),

@@ -18,6 +18,7 @@ from agent.model.aws.fleet import Transition
 from agent.model.aws.location import Location
 from agent.model.bucket.generation import Claim, Formed, GenerationRecord, Report
 from agent.model.bucket.kept_volumes import VolumeEntry
+from agent.model.bucket.revival import Revival
 from agent.model.bucket.snapshot import SnapshotName
 from agent.model.decision.advice import Advice, Step, in_words
 from agent.model.decision.reasons import Blocker, Reason
@@ -478,6 +479,54 @@ class ProtectFromScaleIn(ActionTraits):
     pause = Pause(timedelta(minutes=1), after=(Outcome.REFUSED, Outcome.MAYBE))
 
 
+# Starting or rebooting another member's instance (`agent.decide.lifecycle.revival`)
+
+
+@dataclass(frozen=True, slots=True)
+class ClaimRevival(ActionTraits):
+    """Write that this agent is about to boot an instance, unless the object no longer has the claim's `version`."""
+
+    generation: GenerationNumber
+    claim: Revival
+
+    changes_member = False
+    pause = Pause(timedelta(seconds=10), after=(Outcome.REFUSED, Outcome.MAYBE))  # other rules act in between
+
+
+@dataclass(frozen=True, slots=True)
+class BootInstance(ActionTraits):
+    """Start or reboot the instance that this agent has claimed."""
+
+    claim: Revival
+
+    changes_member = False
+
+
+@dataclass(frozen=True, slots=True)
+class NoteRevival(ActionTraits):
+    """Replace this agent's claim with one that has the answer to its call."""
+
+    generation: GenerationNumber
+    answered: Revival
+
+    runs_on_hold = True
+    changes_member = False
+    pause = ClaimRevival.pause
+
+
+@dataclass(frozen=True, slots=True)
+class HeartbeatHookOf(ActionTraits):
+    """Restart the timeout of the terminating hook of another instance, which is booting."""
+
+    instance: InstanceId
+    group: str  # that instance's Auto Scaling group
+
+    runs_on_hold = True
+    changes_member = False
+    tracked_by_value = True
+    pause = Pause(timedelta(seconds=10))
+
+
 # Addresses: DNS records, target groups and peer URLs
 
 
@@ -655,6 +704,10 @@ Action = (
     | LetGroupReplace
     | CompleteHookOf
     | ProtectFromScaleIn
+    | ClaimRevival
+    | BootInstance
+    | NoteRevival
+    | HeartbeatHookOf
     | PublishRecords
     | CreateAuthority
     | IssueCertificates

@@ -9,7 +9,7 @@ An attempt has *failed* if its outcome is anything but DONE. That includes MAYBE
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from types import UnionType
 
@@ -25,6 +25,7 @@ from agent.model.decision.actions import (
     StampIdentity,
     StartEtcd,
 )
+from agent.model.known import Unknown
 
 Wanted = Action | type[Action] | UnionType
 """Selects attempts: those of an equal action, of a class of actions, or of a union of classes such as `A | B`."""
@@ -37,6 +38,7 @@ class Attempt:
     action: Action
     outcome: Outcome
     at: datetime
+    trouble: Unknown | None = field(default=None, compare=False)  # the client's error, if it raised one
 
     @property
     def done(self) -> bool:

@@ -45,6 +45,8 @@ class PollingMemory:
                 return self.with_due("targets")  # another target group may need a change
             case actions.HeartbeatHook():
                 return self._with_unused_fleet_due(head)
+            case actions.ClaimRevival() | actions.BootInstance() | actions.NoteRevival():
+                return self.with_due("fleet")  # the next step of a revival needs a listing of its own round
             # A report, a new CA and new certificates change no member, so the last case would make nothing due. But the
             # next step may depend on what they have written.
             case actions.FileReport() if attempt.outcome is not actions.Outcome.REFUSED:

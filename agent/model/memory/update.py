@@ -121,7 +121,7 @@ def remember_probe(memory: Memory, observed: Observation) -> Memory:
 
 def remember_result(memory: Memory, decision: Decision, result: Result, now: datetime) -> Memory:
     """Return the memory after an action, which has ended at `now`."""
-    attempt = Attempt(decision.action, result.outcome, now)
+    attempt = Attempt(decision.action, result.outcome, now, result.trouble)
     head = memory.bucket.head
     return replace(
         memory,

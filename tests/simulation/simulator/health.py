@@ -32,6 +32,7 @@ class Health:
         self.sim = sim
         self.launches_first = launches_first
         self.hooks = hooks
+        self.is_suspended = False  # the process `ReplaceUnhealthy`
         self.at_once = 1  # replacements for each group, if it launches first
         self.health_checks = frozenset({"EC2"})  # only listed
         self.refreshes: tuple[Refresh, ...] = ()  # only listed
@@ -91,7 +92,7 @@ class Health:
         if machine.hung_since is not None and now - machine.hung_since >= IMPAIRED_AFTER and not machine.unhealthy:
             machine.unhealthy = True
             self.sim.tell(f"{machine.id} is listed as unhealthy")
-        if machine.unhealthy:
+        if machine.unhealthy and not self.is_suspended:
             self._replace(machine)
 
     def _replace(self, old: Machine) -> None:

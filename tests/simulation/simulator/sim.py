@@ -48,6 +48,7 @@ from agent.model.host.disk import StartFailure, StartFailureKind
 from agent.model.ids import GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
 from agent.model.policy import Policy
 from tests.simulation.simulator.agents import Agent
+from tests.simulation.simulator.boots import Boots
 from tests.simulation.simulator.fakes.fake_archive import StoredArchive
 from tests.simulation.simulator.fakes.fake_auth import Auth
 from tests.simulation.simulator.fakes.fake_services import Faults
@@ -145,6 +146,7 @@ class Sim:
         self.archive, self.archive_promises = StoredArchive(self), ArchivePromises(self)
         self.command_promises = CommandPromises(self)
         self.health = Health(self, launches_first, hooks=hooks)
+        self.boots = Boots(self)
         self.lineages: dict[str, Lineage] = {}
         self.born: set[MemberId] = set()
         self.machines: dict[InstanceId, Machine] = {}
@@ -175,7 +177,8 @@ class Sim:
 
     def groups(self) -> tuple[Group, ...]:
         share, rest = divmod(self.desired, self.group_count)
-        return tuple(Group(f"g{each}", share + (each < rest)) for each in range(self.group_count))
+        replaces = not self.health.is_suspended
+        return tuple(Group(f"g{each}", share + (each < rest), replaces=replaces) for each in range(self.group_count))
 
     def launch(self, *, ip: str | None = None, after: float = 0.0) -> InstanceId:
         """Launch an instance whose agent starts `after` seconds later."""
@@ -620,6 +623,7 @@ class Sim:
         for key in [each for each in self.objects if each.startswith(prefix)]:
             del self.objects[key]
             self.promises.written_once.pop(key, None)
+        self.boots.promises.at_emptying(prefix)
         self.tell(f"the bucket is emptied{f' below {prefix}' if prefix else ''}")
 
     def skip(self, seconds: float) -> None:

@@ -21,6 +21,7 @@ class NoDecision(Enum):
     JOIN_FIRST = auto()  # etcd may still add this instance, so the rule `join` tries
     CUT_OFF = auto()  # a member serves elsewhere, so this instance only fails to reach the quorum
     MAKES_WAY = auto()  # this instance has an empty volume where the recovery needs a kept one, and is replaced itself
+    BOOTING = auto()  # an agent has started or rebooted an instance, so no operator is needed yet
     DATA_AT_RISK = auto()  # the group could terminate an instance whose data is needed
     FACTS_UNREAD = auto()  # this round lacks a fact that the completion needs
     JUST_TRIED = auto()  # the pause after the last completion has not passed

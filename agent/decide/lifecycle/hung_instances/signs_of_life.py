@@ -69,7 +69,12 @@ def backups_have_ceased(s: Situation) -> bool:
 
 
 def backup_overdue_in(s: Situation) -> timedelta:
-    """Return the time until `longest_backup_gap` has passed, or zero once it has.
+    """Return the time until `longest_backup_gap` has passed, or zero once it has."""
+    return max([timedelta(0), *backups_due_in(s)])
+
+
+def backups_due_in(s: Situation) -> list[timedelta]:
+    """Return for each backup the time until `longest_backup_gap` has passed since. It is negative once it has.
 
     The gap counts from the last backup of any instance, as the members' own schedule does.
     """
@@ -79,12 +84,10 @@ def backup_overdue_in(s: Situation) -> timedelta:
     size_bytes = manifest.size_bytes if isinstance(manifest, Manifest) else s.policy.quota_bytes
     gap = longest_backup_gap(s.policy, size_bytes, archives=archive is not None)
 
-    # The youngest backup leaves the most time. Without any backup, the result is zero. So it is with an unread listing
-    # of the snapshots, which the callers must therefore rule out.
+    # An unread listing of the snapshots looks like no backup, so the callers must rule that out.
     snapshots = known_or(s.observed.snapshots, ())
     ages = [snapshot.age_seconds for snapshot in snapshots] if archive is None else [archive.newest.age_seconds]
-    times_left = [gap - timedelta(seconds=age) for age in ages]
-    return max([timedelta(0), *times_left])
+    return [gap - timedelta(seconds=age) for age in ages]
 
 
 def archive_in_use(s: Situation) -> ArchiveEnd | None:

@@ -18,7 +18,10 @@ only once their next backup is overdue. The first row that applies decides:
     it takes over an hour until the next backup is overdue    alert, with that command
     a fact is unknown, or the grace has not passed            wait
     the next backup is not overdue yet                        wait
+    an instance that an agent has booted may still report     wait, for at most `LONGEST_WAIT_FOR_BOOTS`
     otherwise                                                 complete the hook
+
+No alert is raised while such an instance boots (`agent.decide.lifecycle.revival`), because that may end the outage.
 
 The grace begins when this agent first sees the last hung instance listed as unhealthy. It begins again after a hold,
 and whenever a hung instance writes to the bucket.
@@ -56,8 +59,9 @@ from agent.decide.lifecycle.hung_instances.launching_hook import (
     group_awaits_launch,
     has_fresh_facts,
 )
-from agent.decide.lifecycle.hung_instances.signs_of_life import backup_overdue_in, silent_for
+from agent.decide.lifecycle.hung_instances.signs_of_life import backup_overdue_in, backups_due_in, silent_for
 from agent.decide.lifecycle.launch import LAUNCH_TIMEOUT
+from agent.decide.lifecycle.revival.progress import boots_end_in
 from agent.decide.recovery.backup_versions import version_in_file
 from agent.decide.recovery.loss import Lost, judge_loss, missing_volumes
 from agent.decide.recovery.next_generation import fetch_snapshot
@@ -82,6 +86,9 @@ from agent.model.units import duration
 
 GRACE_WITH_KEPT_VOLUMES = timedelta(minutes=5)
 """The default grace. It applies only if the ledger has a kept volume for every hung instance."""
+
+LONGEST_WAIT_FOR_BOOTS = timedelta(minutes=4, seconds=40)
+"""How far a reboot can delay the end of the grace. If it cures nothing, the outage is less than five minutes longer."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,7 +143,12 @@ def end_deadlock_without_quorum(s: Situation) -> actions.Decision | NoDecision:
         return NoDecision.CUT_OFF
     if make_way_for_volume(s) is not None:
         return NoDecision.MAKES_WAY
-    return _end_hung_instances(s, deadlock) if deadlock.hung else _end_empty_instance(s, deadlock)
+    if not deadlock.hung:
+        return _end_empty_instance(s, deadlock)
+
+    outcome = _end_hung_instances(s, deadlock)
+    is_alert = isinstance(outcome, actions.Decision) and isinstance(outcome.action, actions.AlertOperator)
+    return NoDecision.BOOTING if is_alert and boots_end_in(s.observed, s.memory) else outcome
 
 
 def _end_empty_instance(s: Situation, deadlock: _Deadlock) -> actions.Decision | NoDecision:
@@ -223,11 +235,16 @@ def _end_hung_instances(s: Situation, deadlock: _Deadlock) -> actions.Decision |
         why = f"they may still serve, and without the log archive that can take {duration(overdue_in)} to show"
         return _alert_on_deadlock(deadlock, why)
 
+    # 4. A reboot may still bring the instances back. If the revivals could not be read, one may be under way.
+    longest_wait = max([grace - hung_for, *backups_due_in(s)]) + LONGEST_WAIT_FOR_BOOTS
+    may_be_booting = "revivals" in s.observed.failed_reads()
+    boot_wait = longest_wait if may_be_booting else min(boots_end_in(s.observed, s.memory), longest_wait)
+
     backup_is_overdue = not overdue_in
-    if hung_for >= grace and backup_is_overdue and has_fresh_facts(s):
+    if hung_for >= grace and backup_is_overdue and boot_wait <= timedelta(0) and has_fresh_facts(s):
         return complete_for_group(s, deadlock.hung, f"{deadlock}; the grace is over: {deadlock.possible_loss}")
 
-    seconds_left = max(grace - hung_for, overdue_in).total_seconds()
+    seconds_left = max(grace - hung_for, overdue_in, boot_wait).total_seconds()
     then = f"in {seconds_left:.0f} s {s.me.instance} lets its group terminate {' and '.join(deadlock.hung)}"
     return wait(Blocker.HUNG_INSTANCES, f"{then} (silent, and listed as unhealthy): {deadlock.possible_loss}")
 

@@ -288,6 +288,15 @@ class SimCloud(Fake):
     def heartbeat_hook(self, transition: Transition) -> None:
         self.write(lambda: setattr(self.machine, "beaten_at", self.sim.now))
 
+    def heartbeat_hook_of(self, instance: InstanceId, group: str) -> None:
+        self.write(lambda: self.sim.boots.heartbeat(self.sim.machines[instance], group))
+
+    def start_instance(self, instance: InstanceId) -> None:
+        self.write(lambda: self.sim.boots.start(self.sim.machines[instance], self.agent))
+
+    def reboot_instance(self, instance: InstanceId) -> None:
+        self.write(lambda: self.sim.boots.reboot(self.sim.machines[instance], self.agent))
+
     def protect(self, protected: bool) -> None:
         self.write(lambda: self.sim.protect(self.agent.name, protected))
 

@@ -21,6 +21,7 @@
 10. No wait for a fact that is never read (`unread_facts`).
 11. No defragmentation begins outside the maintenance window, unless its member is short of room (`maintenance_window`).
 12. A voter that serves, and whose instance stays, is removed only by its own agent, and only if it has wrong data.
+13. An agent boots an instance at most once in an outage, and never against an operator or a quorum (`boot_promises`).
 """
 
 from __future__ import annotations

@@ -1,0 +1,145 @@
+"""Chooses the instances that an agent may start or reboot.
+
+    the instance                                              boot
+    is stopped, and waits in its terminating hook             start
+    runs, files no report, and is listed as unhealthy         reboot, if it is in service or waits in that hook
+
+That leaves out an instance in standby and a retained one. A stopped instance in service is left out too: its group
+has not decided to delete it, and an operator may be about to start it.
+
+No instance is chosen in these cases:
+
+- This round has not read every fact, or a read has failed.
+- An operator is at work: there is a hold or a handover, or a group does not replace instances (`_may_be_deliberate`).
+- The members may have a quorum that this instance cannot reach (`_may_have_a_quorum`). A reboot would stop its clients.
+
+Nor is an instance chosen that has no member of the newest generation, or that an operator has excluded from it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from datetime import timedelta
+
+from agent.decide.lifecycle.hung_instances.signs_of_life import backups_have_ceased
+from agent.decide.lifecycle.revival.progress import BOOT_TIME
+from agent.decide.shared.hold import reason_to_pause
+from agent.decide.shared.missing_generation import lacks_own_generation
+from agent.decide.situation import Situation
+from agent.model.aws.fleet import Fleet, Instance, InstanceState
+from agent.model.bucket.generation import GenerationRecord, LeaderView, Report, fresh_reports
+from agent.model.bucket.handover import may_have_unmanaged_members
+from agent.model.bucket.member_instance import instance_of
+from agent.model.bucket.revival import Boot
+from agent.model.bucket.snapshot import Manifest
+from agent.model.etcd.cluster import quorum_of
+from agent.model.etcd.members import MemberEntry
+from agent.model.hold import in_force
+from agent.model.ids import InstanceId
+from agent.model.known import Unknown, known_or
+
+SILENT_AFTER = timedelta(minutes=1)
+"""An agent that has reported within this time may only be restarting, so its instance does not hang."""
+
+NEEDED_FACTS = frozenset(
+    {"formed", "reports", "exclusions", "revivals", "snapshots", "manifest", "log_archive", "hold", "handover"}
+)
+"""The facts, beside the record and the fleet, of which no read may have failed."""
+
+
+def boots_wanted(s: Situation) -> Mapping[InstanceId, Boot]:
+    """Return the instances that a boot may bring back, whether or not an agent has tried that."""
+    record = s.observed.head
+    fleet = s.observed.fleet
+    if not isinstance(record, GenerationRecord) or not isinstance(fleet, Fleet) or not _has_every_fact(s):
+        return {}
+    # The bucket's record is not that of the fleet's cluster: it is outdated, or the cluster has moved to another site.
+    if lacks_own_generation(s.observed, s.memory) or record.move is not None:
+        return {}
+
+    reports = fresh_reports(known_or(s.observed.reports, ()), s.policy.report_max_age)
+    votes = _votes_by_instance(s, record, reports)
+    if _may_be_deliberate(s, record, fleet) or _may_have_a_quorum(s, fleet, reports, votes):
+        return {}
+
+    # Even a lapsed exclusion counts: the operator may have stopped the instance to keep it from serving.
+    excluded = {exclusion.instance for exclusion in known_or(s.observed.exclusions, ())}
+    members = (instance for instance in fleet.live if instance.id in votes and instance.id not in excluded)
+    return {instance.id: boot for instance in members if (boot := _boot_for(s, instance, fleet)) is not None}
+
+
+def _has_every_fact(s: Situation) -> bool:
+    """Return whether this round has read the groups and the revivals, and no needed read has failed.
+
+    The hold may be unread. The loop reads it before the action, and decides again.
+    """
+    has_read_groups = s.memory.ec2.groups_read_at == s.observed.now
+    has_failed = not NEEDED_FACTS.isdisjoint(s.observed.failed_reads())
+    return has_read_groups and not isinstance(s.observed.revivals, Unknown) and not has_failed
+
+
+def _votes_by_instance(s: Situation, record: GenerationRecord, reports: Iterable[Report]) -> Mapping[InstanceId, bool]:
+    """Return the instances of this generation's members, each with whether its member is a voter.
+
+    The newest member lists count: those of the surviving members, or else that of the newest snapshot, or else the
+    record's. So a member that has been removed and replaced is not among them.
+    """
+    entries: list[MemberEntry] = [entry for report in reports for entry in report.members]
+    manifest = s.observed.manifest
+    if not entries and isinstance(manifest, Manifest) and manifest.name.generation == record.generation:
+        entries = list(manifest.members)
+    if not entries:
+        return dict.fromkeys(record.founders, True)
+    return {instance_of(entry, record, s.memory.bucket.formed): not entry.is_learner for entry in entries}
+
+
+def _may_be_deliberate(s: Situation, record: GenerationRecord, fleet: Fleet) -> bool:
+    """Return whether an operator may want the instances to stay as they are."""
+    # A hold tag usually pauses only that instance's agent. Here any counts, because a stopped instance has no agent.
+    has_hold_tag = bool(in_force(*(instance.hold for instance in fleet.live), has_generation=True))
+    is_held = has_hold_tag or reason_to_pause(s.observed, s.memory) is not None
+
+    # An operator suspends the replacement of unhealthy instances in order to stop some.
+    is_suspended = not all(group.replaces for group in fleet.agent_groups)
+
+    # If this instance is terminating too, the whole fleet may be scaling to zero.
+    return is_held or is_suspended or s.terminating or may_have_unmanaged_members(record, s.handover)
+
+
+def _may_have_a_quorum(s: Situation, fleet: Fleet, reports: Iterable[Report], votes: Mapping[InstanceId, bool]) -> bool:
+    """Return whether the members may only be cut off from this instance, or may be about to elect a leader."""
+    # 1. This agent has seen no leader for `leaderless_grace`, and no other agent says that it has one, or may have.
+    views = {report.instance: report.sight for report in reports}
+    if views.get(s.me.instance) is not LeaderView.LONG_LEADERLESS or s.observed.leader_seen is not False:
+        return True
+    if known_or(s.observed.serving, ()) or not {LeaderView.LEADER, LeaderView.UNKNOWN}.isdisjoint(views.values()):
+        return True
+
+    # 2. Members with a quorum file no reports. So AWS must know of a fault on enough of the silent voters.
+    silent = (instance for instance in fleet.up if votes.get(instance.id) and instance.id not in views)
+    without_fault = [instance for instance in silent if instance.healthy is not False and not instance.awaits_its_end]
+    if len(without_fault) >= quorum_of(sum(votes.values())):
+        return True
+
+    # 3. A member that has woken up stays unhealthy while it serves. It then stores backups.
+    return not backups_have_ceased(s)
+
+
+def _boot_for(s: Situation, instance: Instance, fleet: Fleet) -> Boot | None:
+    """Return the boot that the module's table has for this instance, or None."""
+    # A group that retains instances deletes no disk. After a boot the agent would complete the hook, and it would.
+    if not any(group.name == instance.group and not group.retains for group in fleet.groups):
+        return None
+    if instance.state is InstanceState.STOPPED:
+        return Boot.START if instance.lifecycle == "Terminating:Wait" else None
+
+    is_given_up = instance.healthy is False and instance.lifecycle in ("InService", "Terminating:Wait")
+    return Boot.REBOOT if is_given_up and instance.state is InstanceState.RUNNING and _hangs(s, instance) else None
+
+
+def _hangs(s: Situation, instance: Instance) -> bool:
+    """Return whether the instance's agent has had the time to report, and has not."""
+    # An operator may just have started it. EC2 then renews its launch time.
+    is_booting = s.observed.wall - instance.launched_at < BOOT_TIME[Boot.START]
+    recent = fresh_reports(known_or(s.observed.reports, ()), max(SILENT_AFTER, s.policy.report_max_age))
+    return not is_booting and all(report.instance != instance.id for report in recent)

@@ -1,0 +1,99 @@
+"""Tells what has come of each revival in this outage."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from enum import StrEnum
+
+from agent.model.aws.fleet import Fleet, Instance
+from agent.model.bucket.revival import Boot, BootAnswer, Revival
+from agent.model.bucket.snapshot import Manifest
+from agent.model.known import Unknown, known_or
+from agent.model.memory import Memory
+from agent.model.observation import Observation
+
+BOOT_TIME = {Boot.START: timedelta(minutes=3), Boot.REBOOT: timedelta(minutes=6)}
+"""How long an instance gets from the call to its agent's report. EC2 forces a reboot only after about four minutes."""
+
+LISTED_AS_STARTED_AFTER = timedelta(minutes=1)
+"""EC2 is eventually consistent, so it may list a started instance as stopped for this long."""
+
+LAPSES_AFTER_SERVICE = timedelta(hours=1)
+"""A revival belongs to an earlier outage once a serving member has stored a snapshot this much later. A shorter time
+could mistake an upload that began before the outage, and would let an instance that keeps hanging be rebooted anew."""
+
+
+class Progress(StrEnum):
+    """What has come of a revival."""
+
+    BOOTING = "booting"  # the call may have been accepted, and the instance still has time to report
+    BACK = "back"  # its agent has reported since the call
+    STOPPED_AGAIN = "stopped-again"  # EC2 accepted its start, and it is stopped: often EC2 cannot use a volume's key
+    NOT_CURED = "not-cured"  # its time is over, and its agent has not reported
+    REFUSED = "refused"  # the call had no effect, and is repeated
+    DENIED = "denied"  # the instance role lacks the right; the call is repeated in case that changes
+
+
+@dataclass(frozen=True, slots=True)
+class RevivalState:
+    """One revival, and what has come of it. The times are by the monotonic clock: see `Observation.dated`."""
+
+    revival: Revival
+    progress: Progress
+    since: datetime  # the last call
+    until: datetime  # the end of the time for its boot
+
+
+def may_have_revivals(fleet: Fleet) -> bool:
+    """Return whether an instance may need a revival, or may have had one. Only then does the loop read them."""
+    return any(instance.is_stopped or instance.healthy is False or instance.awaits_its_end for instance in fleet.live)
+
+
+def revivals_of_this_outage(observed: Observation) -> list[Revival]:
+    """Return the revivals that this round has read, without those that have lapsed."""
+    served = observed.served_manifest
+    listed = known_or(observed.snapshots, ())
+    served_ages = [
+        snapshot.age_seconds for snapshot in listed if isinstance(served, Manifest) and snapshot.name == served.name
+    ]
+    lapses_at_age = min(served_ages, default=float("inf")) + LAPSES_AFTER_SERVICE.total_seconds()
+    return [revival for revival in known_or(observed.revivals, ()) if revival.age_seconds < lapses_at_age]
+
+
+def revival_states(observed: Observation, memory: Memory) -> tuple[RevivalState, ...]:
+    """Return the state of each revival in this outage whose instance still exists. Empty while a fact is unread."""
+    fleet = known_or(observed.fleet, memory.ec2.fleet)
+    if fleet is None or isinstance(observed.reports, Unknown):
+        return ()
+
+    states = []
+    for revival in revivals_of_this_outage(observed):
+        instance = fleet.find(revival.instance)
+        if instance is not None and instance.live and revival.answer is not BootAnswer.WITHDRAWN:
+            since = observed.now - timedelta(seconds=revival.age_seconds)
+            progress = _progress(revival, instance, observed)
+            states.append(RevivalState(revival, progress, since, since + BOOT_TIME[revival.boot]))
+    return tuple(states)
+
+
+def _progress(revival: Revival, instance: Instance, observed: Observation) -> Progress:
+    if not revival.may_have_booted:
+        return Progress.DENIED if revival.answer is BootAnswer.DENIED else Progress.REFUSED
+
+    # Without EC2's answer, a stopped instance may never have been started.
+    age = timedelta(seconds=revival.age_seconds)
+    if instance.is_stopped and age >= LISTED_AS_STARTED_AFTER:
+        was_started = revival.boot is Boot.START and revival.answer is BootAnswer.ACCEPTED
+        return Progress.STOPPED_AGAIN if was_started else Progress.NOT_CURED
+
+    reports = (filed for filed in known_or(observed.reports, ()) if filed.report.instance == instance.id)
+    if any(filed.age_seconds < revival.age_seconds for filed in reports):
+        return Progress.BACK
+    return Progress.BOOTING if age < BOOT_TIME[revival.boot] else Progress.NOT_CURED
+
+
+def boots_end_in(observed: Observation, memory: Memory) -> timedelta:
+    """Return how much longer a revived instance may take to report. Zero if none is known to be booting."""
+    booting = (state for state in revival_states(observed, memory) if state.progress is Progress.BOOTING)
+    return max((state.until - observed.now for state in booting), default=timedelta(0))

@@ -1,0 +1,157 @@
+"""Safety checks for starting or rebooting another member's instance, and for keeping its hook waiting meanwhile.
+
+A boot deletes nothing, but it can do two kinds of harm. A reboot stops a member that may serve clients, and a start
+undoes a stop that an operator may have made on purpose. So a boot needs a lost quorum, an instance that its group has
+given up, no sign of an operator, and a claim in the bucket, which lets it happen only once.
+"""
+
+from __future__ import annotations
+
+from agent.model.aws.fleet import Fleet, Instance, InstanceState
+from agent.model.bucket.generation import GenerationRecord, LeaderView
+from agent.model.bucket.revival import Boot, BootAnswer, Revival
+from agent.model.bucket.snapshot import Manifest
+from agent.model.decision.actions import BootInstance, ClaimRevival, HeartbeatHookOf, NoteRevival, Outcome
+from agent.model.ids import InstanceId
+from agent.model.known import Unknown, known_or
+from agent.model.memory import Memory
+from agent.model.observation import Observation
+from agent.safety.handover import has_open_handover, tag_holds
+from agent.safety.shared import seen
+from agent.safety.truth import Truth, exists, failing, given
+
+RECENT_SECONDS = 10
+"""A younger report or chunk shows a running agent or member. The rule waits longer."""
+
+LONGEST_BOOT_SECONDS = 400
+LAPSES_AFTER_SECONDS = 3600
+
+
+def check_claim_revival(action: ClaimRevival, observed: Observation, memory: Memory) -> tuple[str, ...]:
+    """Require all that the call will need, and that the claim replaces no call that may have booted the instance."""
+    claim = action.claim
+
+    def is_free(revivals: tuple[Revival, ...]) -> bool:
+        earlier = [revival for revival in revivals if revival.instance == claim.instance]
+        is_first = all(not revival.may_have_booted or _has_lapsed(revival, observed) for revival in earlier)
+        return is_first and all(revival.version == claim.version for revival in earlier)
+
+    return _check_boot(claim, observed, memory) + failing(
+        no_agent_has_booted_it_in_this_outage=given(observed.revivals, is_free)
+    )
+
+
+def check_boot_instance(action: BootInstance, observed: Observation, memory: Memory) -> tuple[str, ...]:
+    """Require that the instance may be booted, and that this process has claimed the call and not yet made it."""
+    claim = action.claim
+    last_claim = memory.attempts.last(ClaimRevival)
+    has_claimed = (
+        last_claim is not None and isinstance(last_claim.action, ClaimRevival) and last_claim.action.claim == claim
+    )
+    return _check_boot(claim, observed, memory) + failing(
+        the_bucket_has_this_agents_claim=given(observed.revivals, lambda revivals: claim in revivals) & has_claimed,
+        the_call_has_not_been_made=claim.answer is BootAnswer.NONE and memory.attempts.last(action) is None,
+    )
+
+
+def check_note_revival(action: NoteRevival, observed: Observation, memory: Memory) -> tuple[str, ...]:
+    """Require that the answer is to this agent's claim, and allows another call only if its own has had no effect."""
+    note = action.answered
+    claim = Revival(note.instance, note.boot, observed.me.instance, note.nonce)
+    may_have_had_effect = memory.attempts.last(BootInstance(claim), Outcome.DONE, Outcome.MAYBE) is not None
+    return failing(
+        the_bucket_has_this_agents_claim=given(observed.revivals, lambda revivals: claim in revivals),
+        no_accepted_call_can_be_repeated=note.may_have_booted or not may_have_had_effect,
+    )
+
+
+def check_heartbeat_hook_of(action: HeartbeatHookOf, observed: Observation) -> tuple[str, ...]:
+    """Require that the instance is booting, and that its hook ends soon. Other heartbeats only prolong an outage."""
+
+    def is_booting(revival: Revival) -> bool:
+        is_recent = revival.age_seconds < LONGEST_BOOT_SECONDS
+        return revival.instance == action.instance and revival.may_have_booted and is_recent
+
+    def ends_soon(instance: Instance) -> Truth:
+        return exists(
+            instance.hook, lambda hook: (hook.times_out_at - observed.wall).total_seconds() < LONGEST_BOOT_SECONDS
+        )
+
+    return failing(
+        an_agent_has_just_booted_it=given(observed.revivals, lambda revivals: any(map(is_booting, revivals))),
+        its_hook_ends_during_the_boot=given(
+            observed.fleet, lambda fleet: exists(fleet.find(action.instance), ends_soon)
+        ),
+    )
+
+
+def _check_boot(claim: Revival, observed: Observation, memory: Memory) -> tuple[str, ...]:
+    """Require a lost quorum, a member that its group has given up, and no sign that an operator wants it as it is."""
+    fleet = observed.fleet
+    record = observed.head
+    if (
+        not isinstance(fleet, Fleet)
+        or not isinstance(record, GenerationRecord)
+        or memory.ec2.groups_read_at != observed.now
+    ):
+        return ("the newest generation, the fleet or its groups were not read in this round",)
+    instance = fleet.find(claim.instance)
+    if instance is None or isinstance(observed.reports, Unknown):
+        return ("the instance is not listed, or the reports are unknown",)
+
+    # 1. No quorum serves, as far as agents and backups show.
+    recent = [filed.report for filed in observed.reports if filed.age_seconds < RECENT_SECONDS]
+    own_views = [filed.report.sight for filed in observed.reports if filed.report.instance == observed.me.instance]
+    is_leaderless = own_views == [LeaderView.LONG_LEADERLESS] and observed.leader_seen is False
+    failures = failing(
+        this_agent_has_long_seen_no_leader=is_leaderless and not seen.has_quorum(observed).proven,
+        no_agent_reports_a_quorum=not known_or(observed.serving, ())
+        and all(report.sight is not LeaderView.LEADER for report in recent),
+        no_member_stores_backups=_backups_are_old(observed),
+    )
+
+    # 2. The instance is a member's, and its group is going to delete it.
+    is_stopped_in_hook = instance.state is InstanceState.STOPPED and instance.lifecycle == "Terminating:Wait"
+    is_silent = all(report.instance != instance.id for report in recent)
+    is_unhealthy = instance.healthy is False and instance.lifecycle in ("InService", "Terminating:Wait")
+    is_hung = instance.state is InstanceState.RUNNING and is_unhealthy and is_silent
+    deleting_groups = {group.name for group in fleet.groups if group.replaces and not group.retains}
+    failures += failing(
+        it_is_stopped_in_its_hook_or_hangs=is_stopped_in_hook if claim.boot is Boot.START else is_hung,
+        its_group_is_going_to_delete_it=instance.group in deleting_groups,
+        it_has_a_member_of_the_newest_generation=_is_named(instance.id, record, observed),
+    )
+
+    # 3. No operator is at work. `observed.hold` is None only if this round has read that there is none.
+    has_hold_tag = any(tag_holds(other.hold, observed, memory) for other in fleet.live)
+    has_no_handover = not isinstance(observed.handover, Unknown) and not has_open_handover(observed, memory)
+    return failures + failing(
+        no_hold_is_set_now=observed.hold is None and not has_hold_tag,
+        no_handover_is_open=has_no_handover,
+        it_is_not_excluded=given(
+            observed.exclusions, lambda exclusions: all(exclusion.instance != instance.id for exclusion in exclusions)
+        ),
+    )
+
+
+def _backups_are_old(observed: Observation) -> Truth:
+    """Return whether the log archive has no recent chunk, and the snapshots are known.
+
+    The rule also judges the snapshots' ages. That needs the settings, which no check reads.
+    """
+    has_recent_chunk = exists(observed.log_archive, lambda archive: archive.newest.age_seconds < RECENT_SECONDS)
+    return ~has_recent_chunk & exists(observed.snapshots)
+
+
+def _is_named(instance: InstanceId, record: GenerationRecord, observed: Observation) -> bool:
+    """Return whether the record, a report or a snapshot of this generation names the instance as a member's."""
+    entries = [entry for filed in known_or(observed.reports, ()) for entry in filed.report.members]
+    if isinstance(observed.manifest, Manifest) and observed.manifest.name.generation == record.generation:
+        entries += observed.manifest.members
+    return instance in record.founders or any(entry.name == instance for entry in entries)
+
+
+def _has_lapsed(revival: Revival, observed: Observation) -> bool:
+    """Return whether a snapshot was stored long after the revival, which then was of an earlier outage."""
+    listed = known_or(observed.snapshots, ())
+    return any(revival.age_seconds - snapshot.age_seconds >= LAPSES_AFTER_SECONDS for snapshot in listed)

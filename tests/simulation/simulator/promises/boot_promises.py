@@ -1,0 +1,74 @@
+"""The promises about an agent's start or reboot of another instance.
+
+- Once EC2 has accepted a call for an instance, no agent makes another in that outage, unless the bucket lost the claim.
+- The instance's group has given it up. It is not excluded, and its data is of no generation that was replaced earlier.
+- No member is rebooted that serves in a quorum which the agent could have known of.
+- An agent sends a heartbeat only for an instance that may just have been booted.
+
+`Promises.at_hold` covers the hold. A fault or an operator may strike after a round has begun, so a state counts only
+if it has lasted for `SETTLED`.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING
+
+from agent.model.ids import InstanceId
+from tests.simulation.simulator.machines import Broken, Machine
+
+if TYPE_CHECKING:
+    from tests.simulation.simulator.agents import Agent
+    from tests.simulation.simulator.sim import Sim
+
+SETTLED = timedelta(seconds=30)
+
+
+class BootPromises:
+    def __init__(self, sim: Sim) -> None:
+        self.sim = sim
+        self.accepted_at: dict[tuple[int, InstanceId], datetime] = {}  # by generation
+
+    def at_call(self, machine: Machine, by: Agent, verb: str) -> None:
+        if self.sim.now - by.round_began > SETTLED:
+            return  # the agent was suspended, and anything may have changed since its decision
+        doing = f"{by.name} {verb} {machine.id}"
+        if not machine.unhealthy and not machine.ending:
+            raise Broken(f"{doing}, which its group has not given up")
+
+        stored = [at for key, (_, at) in self.sim.objects.items() if f"/excluded/{machine.id}-" in key]
+        generation = max(self.sim.records)
+        if (generation, machine.id) in self.sim.promises.excluded_ids and any(at < by.round_began for at in stored):
+            raise Broken(f"{doing}, which is excluded")
+
+        data = machine.data
+        record = self.sim.newest()
+        _, recorded_at = self.sim.objects.get(f"generations/{generation:06d}.json", ("", self.sim.now))
+        is_replaced = data is not None and data.lineage.superseded_at is not None and machine.id not in record.founders
+        if is_replaced and recorded_at < by.round_began:
+            raise Broken(f"{doing}, whose generation was replaced")
+
+        leader = None if data is None else self.sim.raft.leader(data.lineage)
+        if leader is not None and machine.speaks and leader.reaches(machine) and machine.reaches(by.machine):
+            side = [each for each in (*self.sim.serving(data.lineage).values(), by.machine) if each.running]
+            if not by.faults.blind and not by.faults.down and not any(map(self.sim.is_fresh, side)):
+                raise Broken(f"{doing}, which serves")
+
+    def at_accepting(self, machine: Machine, by: Agent) -> None:
+        generation = by.memory.bucket.head.generation
+        last = self.accepted_at.get((generation, machine.id))
+        if last is not None and not self._has_served_long_after(last):
+            raise Broken(f"{by.name} boots {machine.id} a second time in one outage")
+        self.accepted_at[generation, machine.id] = self.sim.now
+
+    def _has_served_long_after(self, moment: datetime) -> bool:
+        stored = (at for key, (_, at) in self.sim.objects.items() if key.startswith("snapshots/"))
+        return any(at - moment > timedelta(minutes=59) for at in stored)
+
+    def at_emptying(self, prefix: str) -> None:
+        if "assembly/revivals/".startswith(prefix):
+            self.accepted_at.clear()
+
+    def at_heartbeat(self, machine: Machine) -> None:
+        if not any(key.startswith("assembly/revivals/") and machine.id in key for key in self.sim.objects):
+            raise Broken(f"an agent keeps the hook of {machine.id} waiting, and none has booted it")
