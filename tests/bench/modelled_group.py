@@ -20,6 +20,7 @@ from agent.model.ids import InstanceId
 from tests.kit.aws_delays import Delay
 from tests.kit.production_example import VARIABLES, module_variable
 from tests.simulation.simulator.ageing import USUAL_LIFE, Life, age
+from tests.simulation.simulator.boots import Fate
 from tests.simulation.simulator.machines import Machine, TlsSetting
 from tests.simulation.simulator.production import AUTOSCALING, DEFAULTS, SIZE, as_in_production
 from tests.simulation.simulator.sim import Sim
@@ -68,7 +69,9 @@ class ModelledSim(Sim):
         self.in_service_at = dict.fromkeys(self.live(), 0.0)
         self._replacement_of: dict[InstanceId, InstanceId] = {}
 
-    def strike(self, count: int, fault: Fault) -> None:
+    def strike(self, count: int, fault: Fault, boot: Fate = Fate.CURES) -> None:
+        """Hit `count` instances. `boot` is what an agent's start or reboot of them leads to."""
+        self.boots.always(boot)
         self.victims = [self.machines[name] for name in self.live()[:count]]
         for machine in self.victims:
             {Fault.TERMINATED: self.power_off, Fault.STOPPED: self.stop, Fault.HUNG: self.hang}[fault](machine.id)

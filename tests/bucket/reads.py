@@ -15,6 +15,7 @@ READS: dict[str, Callable[[Bucket], object]] = {
     "claim": lambda bucket: bucket.claim(ONE, A),
     "reports": lambda bucket: bucket.reports(ONE),
     "exclusions": lambda bucket: bucket.exclusions(ONE),
+    "revivals": lambda bucket: bucket.revivals(ONE),
     "snapshots": lambda bucket: bucket.snapshots(),
     "manifest": lambda bucket: bucket.manifest(NAME),
     "restore test": lambda bucket: bucket.last_restore_test(),

@@ -16,6 +16,7 @@ from agent.model.aws.archived_objects import Archived
 from agent.model.aws.location import Location
 from agent.model.bucket.generation import Claim, Formed
 from agent.model.bucket.restart_request import RestartRequest
+from agent.model.bucket.revival import Boot, BootAnswer, Revival
 from agent.model.bucket.snapshot import SnapshotName
 from agent.model.faults import Refused, Unavailable
 from agent.model.hold import Hold, released
@@ -359,6 +360,26 @@ def test_a_request_for_a_restart_is_overwritten_and_is_no_report(backend: Backen
         bucket.request_restart(request)
         assert backend.another.restart_request() == request
     assert (backend.keys(), bucket.reports(1)) == (["assembly/restart.json"], ())
+
+
+def test_only_one_of_two_claims_on_a_version_is_stored(backend: Backend, bucket: Bucket) -> None:
+    first, second = (Revival("i-0c", Boot.START, by, Nonce(by)) for by in ("i-0a", "i-0b"))
+    assert bucket.swap_revival(1, first)
+    assert not backend.another.swap_revival(1, second)
+
+    (stored,) = backend.another.revivals(1)
+    assert stored == first
+    assert bucket.swap_revival(1, replace(stored, answer=BootAnswer.REFUSED))
+    assert not backend.another.swap_revival(1, replace(second, version=stored.version))
+
+    assert backend.keys() == ["assembly/revivals/000001/i-0c.json"]
+    assert (bucket.revivals(2), bucket.reports(1)) == ((), ())
+
+
+def test_a_revival_under_another_instances_key_fails_the_read(backend: Backend, bucket: Bucket) -> None:
+    backend.place("assembly/revivals/000001/i-0b.json", Revival("i-0c", Boot.START, "i-0a", Nonce("n")).to_json())
+    with pytest.raises(Unavailable, match="is about i-0c"):
+        bucket.revivals(1)
 
 
 def test_anything_but_a_release_holds(backend: Backend, bucket: Bucket) -> None:

@@ -39,6 +39,7 @@ from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory import remember
 from agent.model.observation import BucketUnsound, Observation
 from tests.kit.examples import cluster as told
+from tests.kit.examples import revivals
 from tests.kit.examples.cluster import LONG_AGO, NONCE, NOW, SILENT, A, B, C, D, E, Example
 from tests.kit.examples.differences import about_to_leave, differing
 from tests.kit.examples.hung_instances import (
@@ -378,6 +379,15 @@ def test_variations_of_hung_instances_are_decided_soundly_and_pass_the_safety_ch
                 met.add(example.decided.action.hung)
                 assert must_be_sound(example) is actions.LetGroupReplace, example.checked.because
     assert met >= {(B, C), (C,)}
+
+
+def test_variations_of_a_stopped_or_hung_majority_are_decided_soundly_and_pass_the_safety_checks() -> None:
+    parents = (revivals.two_stopped(), revivals.two_hung(), revivals.claimed(revivals.two_stopped()))
+    varied = (parent.seeing(**{name: value}) for parent in parents for name in sorted(SEEN) for value in SEEN[name])
+    examples = (reporting(each.after_round()) for each in varied)
+    # The loop reads the hold before such an action, and decides again.
+    booting = [each for each in examples if each.decided.rule == "revive" and each.observed.hold != NOT_ASKED]
+    assert {must_be_sound(each) for each in booting} == {actions.ClaimRevival, actions.BootInstance}
 
 
 def test_variations_of_a_silent_member_in_its_hook_are_decided_soundly_and_pass_the_safety_checks() -> None:

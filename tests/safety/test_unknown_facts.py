@@ -29,7 +29,7 @@ from agent.model.memory.health import Standstill
 from agent.model.observation import FACTS
 from tests.kit.checkout import ROOT
 from tests.kit.examples import cluster as told
-from tests.kit.examples import hung_instances, kept_volumes
+from tests.kit.examples import hung_instances, kept_volumes, revivals
 from tests.kit.examples.cluster import IPS, LONG_AGO, MEMBERS, NOW, TIMEOUT, A, B, C, D, E, Example, peer
 from tests.kit.examples.differences import about_to_leave
 from tests.kit.examples.handover import handover
@@ -116,6 +116,10 @@ ALLOWED: dict[str, tuple[do.Action, Example]] = {
         do.CompleteHookOf(MEMBERS[C], C, str(told.instance(C).group)),
         hung_instances.one_hangs_in_its_hook(),
     ),
+    "claim a boot": (revivals.two_hung().action, revivals.two_hung()),
+    "boot": (revivals.claimed(revivals.two_stopped()).action, revivals.claimed(revivals.two_stopped())),
+    "note a boot": (revivals.called(revivals.two_stopped()).action, revivals.called(revivals.two_stopped())),
+    "keep another's hook": (revivals.started_late().action, revivals.started_late()),
     "record a volume": (do.RecordVolume(kept_volumes.first_use(B, number=2)), kept_volumes.a_kept_three(B)),
     "stop for a move": (do.StopEtcd(do.StopReason.MOVE), LEAVING),
     "hand over": (do.HandOverVolume(), LEFT),
@@ -191,6 +195,8 @@ PASSES_WITHOUT = {
     "ask to be replaced": "fleet",
     "abandon": "fleet",
     "complete a silent member's hook": "head",
+    "claim a boot": "manifest",
+    "boot": "manifest",
     "stop for a move": "fleet",
     "hand over": "fleet",
     "retire its own": "fleet membership",
@@ -245,6 +251,7 @@ LOST_WITHOUT = {
     ("etcd_version", "not all voters run a newer etcd"),
     # Deliberate: these actions are for a cluster in which no quorum answers.
     ("membership", "no quorum answered"),
+    ("membership", "this agent has long seen no leader"),
     ("membership", "all local data is in a snapshot"),
     ("membership", "no data on this disk is needed"),
     ("membership", "the other voters are a quorum"),
@@ -254,6 +261,9 @@ LOST_WITHOUT = {
 """The objections that go away when a fact is unknown."""
 
 STAND_INS = {
+    "_check_boot",  # `serving`: an agent that does not answer counts as not serving, so that read never fails
+    "_has_lapsed",  # a proof: without a listing there is none
+    "_is_named",  # likewise
     "_recent_reports",  # `_check_without_a_quorum` rejects unknown reports
     "_skips_a_bad_snapshot",  # `_no_snapshot_is_ahead` rejects an unknown listing
     "begins_above_known_revisions",  # it compares with the revisions that were read

@@ -1,4 +1,7 @@
-"""Instances hang while EC2 says `running`, in a group that launches a replacement before it terminates one."""
+"""Instances hang while EC2 says `running`, in a group that launches a replacement before it terminates one.
+
+The role may not reboot them here, so the grace counts as if there were no reboots. `test_revival.py` has those.
+"""
 
 from __future__ import annotations
 
@@ -15,6 +18,7 @@ from agent.model.host.disk import StartFailure, StartFailureKind
 from agent.model.ids import InstanceId
 from tests.kit.selection import only
 from tests.simulation.scenes.scenarios import alert_of
+from tests.simulation.simulator.boots import Fate
 from tests.simulation.simulator.health import IMPAIRED_AFTER
 from tests.simulation.simulator.kept import KeptSim
 from tests.simulation.simulator.sim import Sim
@@ -31,6 +35,7 @@ def a_cluster(size: int = 3, *, kept: bool = False, grace: timedelta | None = No
     sim = KeptSim(0, size, **choices) if kept else Sim(0, size, **choices)
     sim.run_until(lambda: sim.whole() and any(sim.sound_snapshots()), within=600)
     sim.run(20)
+    sim.boots.always(Fate.DENIED)
     return sim
 
 

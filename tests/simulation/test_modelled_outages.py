@@ -5,10 +5,14 @@ from __future__ import annotations
 import pytest
 
 from tests.bench.modelled_group import AUTOSCALING, Fault
-from tests.bench.outages import deadlines, longest_outage_if_two_are_terminated, outage
+from tests.bench.outages import MAJORITIES, deadlines, longest_outage_if_two_are_terminated, outage
+from tests.simulation.simulator.boots import Fate
 
-MINUTES = {Fault.TERMINATED: (2, 1, 4), Fault.STOPPED: (2, 12, 14), Fault.HUNG: (11, 31, 34)}
+MINUTES = {Fault.TERMINATED: (2, 1, 4), Fault.STOPPED: (2, 3, 5), Fault.HUNG: (11, 14, 15)}
 """For one, two and three instances."""
+
+WITHOUT_BOOTS = dict(zip(MAJORITIES, (12.1, 13.8, 30.7, 34.2), strict=True))
+"""The minutes of 0.7.0, whose agents start and reboot nothing."""
 
 
 @pytest.mark.tier("release")
@@ -16,6 +20,13 @@ MINUTES = {Fault.TERMINATED: (2, 1, 4), Fault.STOPPED: (2, 12, 14), Fault.HUNG: 
 @pytest.mark.parametrize("fault", Fault)
 def test_an_outage_takes_no_longer_than_published(fault: Fault, count: int) -> None:
     assert outage(count, fault) < MINUTES[fault][count - 1] + 1
+
+
+@pytest.mark.tier("release")
+@pytest.mark.parametrize(("fault", "count"), MAJORITIES)
+@pytest.mark.parametrize(("boot", "longer"), [(Fate.DENIED, 0.5), (Fate.FALLS_BACK, 5), (Fate.HANGS, 5)])
+def test_boots_that_cure_nothing_cost_at_most_five_minutes(fault: Fault, count: int, boot: Fate, longer: float) -> None:
+    assert outage(count, fault, boot=boot) <= WITHOUT_BOOTS[fault, count] + longer
 
 
 @pytest.mark.tier("release")

@@ -9,6 +9,7 @@ import pytest
 from agent.model.decision.advice import Do
 from tests.bench.modelled_group import AUTOSCALING, Fault, ModelledSim
 from tests.simulation.simulator.ageing import USUAL_LIFE, WITHIN, leave, pass_days, refresh
+from tests.simulation.simulator.boots import Fate
 from tests.simulation.simulator.sim import Sim
 
 
@@ -26,7 +27,7 @@ def minutes_until_a_write(sim):
 
 
 def outage(sim, count, fault):
-    sim.strike(count, fault)
+    sim.strike(count, fault, Fate.HANGS)  # no reboot spares the recovery
     return minutes_until_a_write(sim)
 
 

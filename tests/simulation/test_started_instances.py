@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from tests.bench.modelled_group import AUTOSCALING, Fault, ModelledSim
 from tests.simulation.scenes.scenarios import Begin, a_follower, whole
+from tests.simulation.simulator.boots import Fate
 
 
 def test_members_that_are_started_in_their_terminating_hooks_hand_the_cluster_over() -> None:
     sim = ModelledSim(0, AUTOSCALING["hung_grace"])
-    sim.strike(3, Fault.STOPPED)
+    sim.strike(3, Fault.STOPPED, Fate.DENIED)  # an operator starts them
     sim.run(180)
     assert {victim.lifecycle for victim in sim.victims} == {"Terminating:Wait"}
     for victim in sim.victims:

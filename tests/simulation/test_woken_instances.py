@@ -9,6 +9,7 @@ import pytest
 
 from tests.bench.modelled_group import AUTOSCALING, Fault, ModelledSim
 from tests.bench.outages import LONGEST_S, served_from
+from tests.simulation.simulator.boots import Fate
 
 NAMES = "ABC"
 """The hung instances, in the order in which the group replaces them."""
@@ -39,7 +40,7 @@ def cases(hung: int) -> Iterator[object]:
 @pytest.mark.parametrize(("hung", "name", "phase", "woken"), [*cases(3), *cases(2)])
 def test_clients_are_served_again_without_an_operator(hung: int, name: str, phase: str, woken: str) -> None:
     sim = ModelledSim(0, AUTOSCALING["hung_grace"])
-    sim.strike(hung, Fault.HUNG)
+    sim.strike(hung, Fault.HUNG, Fate.DENIED)  # a reboot would wake them all before most phases
     sim.run_until(lambda: PHASES[phase](sim, NAMES.index(name)), LONGEST_S)
     woken_at = sim.minutes
     for each in woken:

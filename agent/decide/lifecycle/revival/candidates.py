@@ -27,6 +27,7 @@ from agent.decide.shared.hold import reason_to_pause
 from agent.decide.shared.missing_generation import lacks_own_generation
 from agent.decide.situation import Situation
 from agent.model.aws.fleet import Fleet, Instance, InstanceState
+from agent.model.bucket.catalogue import unrecorded
 from agent.model.bucket.generation import GenerationRecord, LeaderView, Report, fresh_reports
 from agent.model.bucket.handover import may_have_unmanaged_members
 from agent.model.bucket.member_instance import instance_of
@@ -54,7 +55,9 @@ def boots_wanted(s: Situation) -> Mapping[InstanceId, Boot]:
     if not isinstance(record, GenerationRecord) or not isinstance(fleet, Fleet) or not _has_every_fact(s):
         return {}
     # The bucket's record is not that of the fleet's cluster: it is outdated, or the cluster has moved to another site.
-    if lacks_own_generation(s.observed, s.memory) or record.move is not None:
+    # Its members may have been stopped so that they serve no more.
+    is_outdated = lacks_own_generation(s.observed, s.memory) or unrecorded(record, known_or(s.observed.snapshots, ()))
+    if is_outdated or record.move is not None:
         return {}
 
     reports = fresh_reports(known_or(s.observed.reports, ()), s.policy.report_max_age)
@@ -108,6 +111,9 @@ def _may_be_deliberate(s: Situation, record: GenerationRecord, fleet: Fleet) -> 
 
 def _may_have_a_quorum(s: Situation, fleet: Fleet, reports: Iterable[Report], votes: Mapping[InstanceId, bool]) -> bool:
     """Return whether the members may only be cut off from this instance, or may be about to elect a leader."""
+    if not s.without_a_cluster:
+        return True
+
     # 1. This agent has seen no leader for `leaderless_grace`, and no other agent says that it has one, or may have.
     views = {report.instance: report.sight for report in reports}
     if views.get(s.me.instance) is not LeaderView.LONG_LEADERLESS or s.observed.leader_seen is not False:

@@ -12,7 +12,7 @@ from datetime import timedelta
 from agent.decide.lifecycle.revival.candidates import boots_wanted
 from agent.decide.lifecycle.revival.progress import Progress, revival_states, revivals_of_this_outage
 from agent.decide.situation import Situation, do
-from agent.model.aws.fleet import Fleet
+from agent.model.aws.fleet import Fleet, InstanceState
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.revival import Boot, BootAnswer, Revival
 from agent.model.decision.actions import BootInstance, ClaimRevival, Decision, HeartbeatHookOf, NoteRevival, Outcome
@@ -50,11 +50,13 @@ def revive(s: Situation) -> Decision | None:
     if call is not None:
         return _note(s, record.generation, _answered(claim, call))
 
+    # The withdrawal comes first. Its write may arrive late, and must not free a claim whose call was made meanwhile.
+    if claim.age_seconds >= WITHDRAW_AFTER.total_seconds():
+        return _note(s, record.generation, replace(claim, answer=BootAnswer.WITHDRAWN))
+
     # The facts may have changed since the claim, so they are judged again.
     if boots_wanted(s).get(claim.instance) is claim.boot:
         return do(BootInstance(claim), f"no quorum answers, and {claim.instance} {FAULTS[claim.boot]}: {claim.boot} it")
-    if claim.age_seconds >= WITHDRAW_AFTER.total_seconds():
-        return _note(s, record.generation, replace(claim, answer=BootAnswer.WITHDRAWN))
     return None
 
 
@@ -127,7 +129,7 @@ def _keep_hook_waiting(s: Situation) -> Decision | None:
     """Send one heartbeat for an instance that this agent has booted, if its terminating hook would end during the boot.
 
     A heartbeat restarts the hook's whole timeout, and so delays the recovery if the boot cures nothing. So none is sent
-    for a hook whose end is unknown, or for an instance that has fallen back to `stopped`.
+    for a hook whose end is unknown, or before the instance runs: a pending one may still fall back to `stopped`.
     """
     fleet = s.observed.fleet
     if not isinstance(fleet, Fleet):
@@ -136,7 +138,8 @@ def _keep_hook_waiting(s: Situation) -> Decision | None:
     states = revival_states(s.observed, s.memory)
     own = (state for state in states if state.progress is Progress.BOOTING and state.revival.by == s.me.instance)
     boot_ends_at = {state.revival.instance: state.until + s.observed.clock_step for state in own}
-    for instance in fleet.up:
+    running = (instance for instance in fleet.instances if instance.state is InstanceState.RUNNING)
+    for instance in running:
         if instance.id not in boot_ends_at or instance.hook is None or instance.lifecycle != "Terminating:Wait":
             continue
         action = HeartbeatHookOf(instance.id, instance.group or "")

@@ -24,6 +24,7 @@ from agent.model.ids import InstanceId
 from tests.kit.examples.memories import memory_with
 from tests.simulation.simulator import rollbacks
 from tests.simulation.simulator.agents import Agent
+from tests.simulation.simulator.boots import Fate
 from tests.simulation.simulator.fakes.fake_services import SETTLED, Faults
 from tests.simulation.simulator.logs import Lineage, keeps_a_quorum
 from tests.simulation.simulator.machines import Machine
@@ -211,6 +212,7 @@ class Walk:
     def end(self) -> None:
         """End the faults of requests, and fill the group. The others last until an operator ends them."""
         self.sim.weather, self.sim.agenda, self.sim.raft.idle = Faults, [], False
+        self.sim.boots.always(Fate.CURES)
         self.loses_an_initial_member_of = 0
         for _, machine in sorted(self.sim.machines.items()):
             self._go_on(machine)
@@ -256,6 +258,8 @@ class Walk:
     def _go_on(self, machine: Machine) -> None:
         """Finish what AWS or etcd has begun."""
         machine.blocked = False
+        if machine.state is InstanceState.PENDING:
+            self.sim.reboot(machine.id)
         if machine.ending and machine.exists and (machine.may_go or not machine.awaited):
             self._ends(machine.id)
         elif machine.exists and machine.ending:

@@ -1,0 +1,59 @@
+"""Examples in which B and C are stopped or hang, as the replacement D sees them. A survives."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+from typing import Any
+
+from agent.model.aws.fleet import InstanceState, TerminatingHook
+from agent.model.bucket.revival import Boot, BootAnswer, Revival
+from agent.model.decision.actions import Action, BootInstance, ClaimRevival, Decision, Outcome, Result
+from agent.model.ids import InstanceId, Nonce
+from agent.model.known import Unknown
+from agent.model.memory import remember_result
+from tests.kit.examples.cluster import NOW, A, B, C, D, Example
+from tests.kit.examples.hung_instances import listing, two_hang
+
+
+def two_hung() -> Example:
+    return two_hang().seeing(revivals=(), handover=None)
+
+
+def two_stopped() -> Example:
+    example = two_hung()
+    for name in (B, C):
+        example = listing(example, name, state=InstanceState.STOPPED, lifecycle="Terminating:Wait")
+    return example
+
+
+def revival(name: InstanceId, boot: Boot = Boot.START, **changes: Any) -> Revival:
+    """Return a call that A's agent made 20 s ago, and that EC2 accepted."""
+    accepted = Revival(name, boot, A, Nonce("earlier"), BootAnswer.ACCEPTED, age_seconds=20, version='"1"')
+    return replace(accepted, **changes)
+
+
+def after(example: Example, action: Action, outcome: Outcome = Outcome.DONE, trouble: Unknown | None = None) -> Example:
+    memory = remember_result(example.memory, Decision(action, "a test"), Result(outcome, trouble=trouble), NOW)
+    return replace(example, memory=memory)
+
+
+def claimed(example: Example, age_seconds: float = 1) -> Example:
+    """Return the example after its agent has written the claim that is due."""
+    action = example.action_as(ClaimRevival)
+    return after(example, action).seeing(revivals=(replace(action.claim, age_seconds=age_seconds, version='"2"'),))
+
+
+def called(example: Example, outcome: Outcome = Outcome.DONE, trouble: Unknown | None = None) -> Example:
+    """Return the example after its agent has also made the call."""
+    example = claimed(example)
+    return after(example, example.action_as(BootInstance), outcome, trouble)
+
+
+def started_late(seconds_left: float = 100) -> Example:
+    """This agent has started B, whose hook soon times out. A's agent has started C."""
+    hook = TerminatingHook("terminating", 600, NOW + timedelta(seconds=seconds_left))
+    example = two_stopped().seeing(revivals=(revival(B, by=D), revival(C)))
+    for name in (B, C):
+        example = listing(example, name, state=InstanceState.RUNNING, hook=hook)
+    return example

@@ -1,0 +1,92 @@
+"""The part of a walk in which most instances are stopped or hang, and the agents start or reboot them."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from agent.model.aws.fleet import InstanceState
+from tests.simulation.simulator.boots import Fate
+from tests.simulation.simulator.fakes.fake_services import Faults
+from tests.simulation.simulator.health import BOOT_SECONDS, IMPAIRED_AFTER
+from tests.simulation.simulator.machines import Machine
+from tests.simulation.simulator.walks.walk import Walk
+
+LAST_MOMENT = 540
+"""Seconds from the fault until an operator brings back a disk that may not be lost. Its hook waits for 600."""
+
+FATES = (Fate.CURES, Fate.CURES, *Fate)
+WEATHERS = (
+    Faults,
+    partial(Faults, lost_replies=0.4),
+    partial(Faults, lost_replies=0.2, late=0.2, storms=0.1),
+    partial(Faults, flaky=0.03, slow=1.0),
+)
+
+
+class BootFaults(Walk):
+    adds_each = ("lose_a_majority",)
+
+    def lose_a_majority(self) -> None:
+        """Stop or hang most instances. Boots cure some, replies get lost, and an operator acts at the same time."""
+        there = [each for each in self.counted() if each.up and each.lifecycle == "InService"]
+        if not there or not self.sim.records:
+            return
+        victims = self.random.sample(there, self.random.randint(len(there) // 2 + 1, len(there)))
+        self._draw_fates(victims)
+        self._draw_weather()
+
+        stops = self.random.random() < 0.6
+        calls_begin = BOOT_SECONDS if stops else IMPAIRED_AFTER.total_seconds()
+        for machine in victims:
+            if not self.may_terminate(machine):
+                self.sim.after(LAST_MOMENT, partial(self._bring_back, machine))
+            if stops:
+                self.sim.stop(machine.id)
+                self.sim.health.replace_now(machine)
+            else:
+                self.sim.hang(machine.id)
+            if self.random.random() < 0.4:
+                self.sim.after(calls_begin + self.random.uniform(-20, 90), partial(self._interfere, machine))
+        self._last_for(LAST_MOMENT + 1)
+
+    def _draw_fates(self, victims: list[Machine]) -> None:
+        for_all = self.random.choice((None, *FATES))
+        fates = {each.id: for_all or self.random.choice(FATES) for each in victims}
+
+        def fate(name: str) -> Fate:
+            drawn = fates.get(name, Fate.CURES)
+            self.met.add(f"an agent's boot: {drawn.name.lower().replace('_', ' ')}")
+            return drawn
+
+        self.sim.boots.fate = fate
+        if self.random.random() < 0.3:  # the capacity returns, or the role gets the right
+            self.for_a_while(fates.clear)
+
+    def _draw_weather(self) -> None:
+        """Give all agents the same faults, also those that start later, until the walk ends."""
+        self.sim.weather = self.random.choice(WEATHERS)
+        for agent in self.sim.agents.values():
+            agent.faults.lost_replies = self.sim.weather().lost_replies
+
+    def _interfere(self, machine: Machine) -> None:
+        self.met.add("an operator acts while the agents boot instances")
+        act = self.random.choice(("boot", "hold", "suspend", "restart the agents"))
+        if act == "boot":
+            self.sim.boots.power_on(machine) if not machine.up else self._bring_back(machine)
+        elif act == "hold":
+            self.hold()
+        elif act == "suspend":
+            self.sim.health.is_suspended = True
+            self.for_a_while(lambda: setattr(self.sim.health, "is_suspended", False))
+        else:
+            for name in sorted(self.sim.agents):
+                self.sim.kill_agent(name)
+
+    def _bring_back(self, machine: Machine) -> None:
+        is_down = machine.state in (InstanceState.STOPPED, InstanceState.PENDING)
+        if is_down or (machine.up and machine.hung_since is not None):
+            self.sim.reboot(machine.id)
+
+    def end(self) -> None:
+        self.sim.health.is_suspended = False
+        super().end()

@@ -1,0 +1,136 @@
+"""Most instances of the production example are stopped or hang, and the agents start or reboot them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+
+from agent.model.aws.fleet import InstanceState
+from agent.model.decision.reasons import Reason
+from tests.bench.modelled_group import AUTOSCALING, Fault, ModelledSim
+from tests.bench.outages import served_from
+from tests.kit.selection import only
+from tests.simulation.scenes.scenarios import alert_of
+from tests.simulation.simulator.boots import Fate
+from tests.simulation.simulator.fakes.fake_services import Faults
+
+
+def struck(count: int, fault: Fault, boot: Fate = Fate.CURES, grace: str = AUTOSCALING["hung_grace"]) -> ModelledSim:
+    sim = ModelledSim(0, grace, life=())
+    sim.strike(count, fault, boot)
+    return sim
+
+
+def assert_nothing_is_lost(sim: ModelledSim) -> None:
+    sim.run_until(lambda: not any(each.exists for each in sim.victims) and sim.whole(), within=2400)
+    assert len(sim.records) == 1
+    assert sim.acknowledged() <= sim.kept()
+
+
+def once_each(sim: ModelledSim) -> dict[str, int]:
+    return {each.id: 1 for each in sim.victims}
+
+
+@pytest.mark.parametrize("count", only([3, 2], 3))
+@pytest.mark.parametrize(("fault", "minutes"), [(Fault.STOPPED, 6), (Fault.HUNG, 16)])
+def test_the_same_generation_serves_again_without_an_operator(fault: Fault, minutes: int, count: int) -> None:
+    sim = struck(count, fault)
+
+    assert served_from(sim) < minutes
+
+    assert sim.boots.calls == once_each(sim)
+    assert not sim.boots.heartbeats
+    assert_nothing_is_lost(sim)
+
+
+def test_a_hung_majority_needs_no_grace() -> None:
+    sim = struck(3, Fault.HUNG, grace="0s")
+    assert served_from(sim) < 16
+    assert "CallHuman" not in "\n".join(sim.story)
+
+
+def test_without_the_grace_a_reboot_that_cures_nothing_ends_in_the_alert() -> None:
+    sim = struck(2, Fault.HUNG, Fate.HANGS, grace="0s")
+    sim.run_until(lambda: Reason.HUNG_INSTANCES in map(alert_of, sim.agents.values()), within=15 * 60)
+    assert sim.boots.calls == once_each(sim)
+
+
+def test_an_instance_that_stops_again_is_not_started_again_by_restarted_agents() -> None:
+    sim = struck(3, Fault.STOPPED, Fate.FALLS_BACK)
+    sim.run(240)
+    assert sim.boots.calls == once_each(sim)
+    for name in sorted(sim.agents):
+        sim.kill_agent(name)
+
+    sim.run_until(lambda: len(sim.records) == 2, within=600)
+
+    assert sim.boots.calls == once_each(sim)
+    assert not sim.boots.heartbeats
+
+
+@pytest.mark.parametrize(
+    "faults",
+    [lambda: Faults(lost_replies=1.0), lambda: Faults(late=0.5)],
+    ids=["every reply is lost", "writes arrive late"],
+)
+def test_agents_that_race_and_lose_replies_make_one_call_for_each_instance(faults: Callable[[], Faults]) -> None:
+    sim = struck(3, Fault.STOPPED, Fate.FALLS_BACK)
+    sim.weather, sim.interleave = faults, 0.5
+    sim.run(480)
+    assert sim.boots.calls == once_each(sim)
+
+
+@pytest.mark.parametrize("refusal", [Fate.NO_CAPACITY, Fate.DENIED])
+def test_a_refused_call_is_repeated(refusal: Fate) -> None:
+    sim = struck(3, Fault.STOPPED, refusal)
+    sim.run(240)
+    sim.boots.always(Fate.CURES)
+    assert_nothing_is_lost(sim)
+    assert not sim.boots.heartbeats
+
+
+def test_a_start_just_before_the_hooks_end_gets_a_heartbeat() -> None:
+    sim = struck(3, Fault.STOPPED, Fate.NO_CAPACITY)
+    sim.run(635)  # the hooks end at second 690, and a boot takes 60
+    sim.boots.always(Fate.CURES)
+    assert_nothing_is_lost(sim)
+    assert sim.boots.heartbeats == once_each(sim)
+
+
+@pytest.mark.parametrize("intent", ["a hold", "a suspension", "an exclusion"])
+def test_a_deliberate_stop_is_not_undone(intent: str) -> None:
+    sim = struck(2, Fault.STOPPED)
+    if intent == "a hold":
+        sim.hold()
+    elif intent == "a suspension":
+        sim.health.is_suspended = True
+    else:
+        sim.exclude(sim.victims[0].id)
+
+    sim.run(400)
+
+    assert sim.victims[0].state is InstanceState.STOPPED
+    assert sim.victims[0].id not in sim.boots.calls
+
+
+def test_an_instance_that_an_operator_has_just_started_is_not_rebooted() -> None:
+    sim = struck(3, Fault.STOPPED)
+    sim.run(125)
+    for victim in sim.victims:
+        sim.boots.power_on(victim)
+    assert_nothing_is_lost(sim)
+    assert not sim.boots.calls
+
+
+def test_members_that_are_only_cut_off_are_not_rebooted() -> None:
+    sim = ModelledSim(0, AUTOSCALING["hung_grace"], life=())
+    sim.keep_busy()
+    two = sim.live()[:2]
+    sim.isolate(*two)
+    for name in two:
+        sim.machines[name].unhealthy = True
+
+    sim.run(240)
+
+    assert not sim.boots.calls
