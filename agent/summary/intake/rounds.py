@@ -13,8 +13,8 @@ from collections.abc import Collection
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
-from agent.decide.lifecycle.hung_instances.signs_of_life import backups_have_ceased
 from agent.decide.lifecycle.requested_restart import what_it_would_apply, why_it_would_stay_down, why_not_now
+from agent.decide.lifecycle.signs_of_life import backups_have_ceased
 from agent.decide.recovery.loss import Lost, NotProven, excluded_ids, missing_volumes
 from agent.decide.recovery.operator_steps import way_out
 from agent.decide.recovery.source import best_survivor

@@ -363,6 +363,16 @@ class TestEmptyInstancesInTheWay:
         unhealthy, action = listing(self.parked, A, healthy=False), LetGroupReplace((), None, INTERVAL)
         assert is_prevented(unhealthy.seeing(aws_settings=NO_HOOK), action)
         assert is_prevented(unhealthy.with_policy(hung_grace=timedelta(0)), action)
+        assert is_prevented(self.parked.seeing(aws_settings=TIMEOUT), action)
+
+    def test_a_replacement_with_an_empty_volume_is_replaced_itself(self) -> None:
+        # B hangs. C has ended since D's boot, and has left its volume in D's zone.
+        left_behind = first_use(C, zone=cluster.me(D).zone)
+        example = listing(listing(two_hang(), C, state=ENDED), B, zone="another").seeing(volumes=(left_behind,))
+        example = example.seeing(disk=replace(example.observed.disk, volume=VOLUMES[D]))
+        example = reporting(example.with_policy(replace_unhealthy=True))
+        assert example.decided.rule == RULE
+        assert example.remembering(seen_live=frozenset({C})).decided.rule == "make-way-for-volume"
 
 
 class TestWithAQuorum:

@@ -12,6 +12,5 @@ group's verdict alone: the instance's etcd may work.
     with_quorum      a silent voter keeps the replacement from joining
     without_quorum   the recovery waits for the hung instances' termination
     group_choice     whether the group could terminate an instance whose data is needed
-    signs_of_life    whether silent members still store backups, and so are only cut off
     launching_hook   what both deadlocks share: the waiting hook, its completion, and the alert
 """

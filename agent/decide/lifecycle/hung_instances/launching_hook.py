@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from enum import Enum, auto
 
-from agent.decide.lifecycle.hung_instances.signs_of_life import archive_in_use
+from agent.decide.lifecycle.signs_of_life import archive_in_use
 from agent.decide.situation import Situation, do
 from agent.model.aws.fleet import Fleet, Instance, InstanceState
 from agent.model.decision import actions

@@ -59,9 +59,9 @@ from agent.decide.lifecycle.hung_instances.launching_hook import (
     group_awaits_launch,
     has_fresh_facts,
 )
-from agent.decide.lifecycle.hung_instances.signs_of_life import backup_overdue_in, backups_due_in, silent_for
 from agent.decide.lifecycle.launch import LAUNCH_TIMEOUT
 from agent.decide.lifecycle.revival.progress import boots_end_in
+from agent.decide.lifecycle.signs_of_life import backup_overdue_in, backups_due_in, silent_for
 from agent.decide.recovery.backup_versions import version_in_file
 from agent.decide.recovery.loss import Lost, judge_loss, missing_volumes
 from agent.decide.recovery.next_generation import fetch_snapshot

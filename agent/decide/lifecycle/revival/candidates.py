@@ -21,8 +21,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from datetime import timedelta
 
-from agent.decide.lifecycle.hung_instances.signs_of_life import backups_have_ceased
 from agent.decide.lifecycle.revival.progress import BOOT_TIME
+from agent.decide.lifecycle.signs_of_life import backups_have_ceased
 from agent.decide.shared.hold import reason_to_pause
 from agent.decide.shared.missing_generation import lacks_own_generation
 from agent.decide.situation import Situation
