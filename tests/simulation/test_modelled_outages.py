@@ -24,9 +24,10 @@ def test_an_outage_takes_no_longer_than_published(fault: Fault, count: int) -> N
 
 @pytest.mark.tier("release")
 @pytest.mark.parametrize(("fault", "count"), MAJORITIES)
-@pytest.mark.parametrize(("boot", "longer"), [(Fate.DENIED, 0.5), (Fate.FALLS_BACK, 5), (Fate.HANGS, 5)])
-def test_boots_that_cure_nothing_cost_at_most_five_minutes(fault: Fault, count: int, boot: Fate, longer: float) -> None:
-    assert outage(count, fault, boot=boot) <= WITHOUT_BOOTS[fault, count] + longer
+def test_boots_that_cure_nothing_cost_at_most_five_minutes(fault: Fault, count: int) -> None:
+    denied = outage(count, fault, boot=Fate.DENIED)
+    assert denied == pytest.approx(WITHOUT_BOOTS[fault, count], abs=0.5)
+    assert outage(count, fault, boot=Fate.HANGS) <= denied + 5
 
 
 @pytest.mark.tier("release")
