@@ -385,8 +385,9 @@ def test_variations_of_a_stopped_or_hung_majority_are_decided_soundly_and_pass_t
     parents = (revivals.two_stopped(), revivals.two_hung(), revivals.claimed(revivals.two_stopped()))
     varied = (parent.seeing(**{name: value}) for parent in parents for name in sorted(SEEN) for value in SEEN[name])
     examples = (reporting(each.after_round()) for each in varied)
-    # The loop reads the hold before such an action, and decides again.
-    booting = [each for each in examples if each.decided.rule == "revive" and each.observed.hold != NOT_ASKED]
+    # The loop reads the hold and the handover before such an action, and decides again.
+    with_both = (each for each in examples if NOT_ASKED not in (each.observed.hold, each.observed.handover))
+    booting = [each for each in with_both if each.decided.rule == "revive"]
     assert {must_be_sound(each) for each in booting} == {actions.ClaimRevival, actions.BootInstance}
 
 

@@ -20,7 +20,7 @@ from agent.safety.handover import has_open_handover, tag_holds
 from agent.safety.shared import seen
 from agent.safety.truth import Truth, exists, failing, given
 
-RECENT_SECONDS = 10
+SIGN_OF_LIFE_SECONDS = 10
 """A younger report or chunk shows a running agent or member. The rule waits longer."""
 
 LONGEST_BOOT_SECONDS = 400
@@ -100,7 +100,7 @@ def _check_boot(claim: Revival, observed: Observation, memory: Memory) -> tuple[
         return ("the instance is not listed, or the reports are unknown",)
 
     # 1. No quorum serves, as far as agents and backups show.
-    recent = [filed.report for filed in observed.reports if filed.age_seconds < RECENT_SECONDS]
+    recent = [filed.report for filed in observed.reports if filed.age_seconds < SIGN_OF_LIFE_SECONDS]
     own_views = [filed.report.sight for filed in observed.reports if filed.report.instance == observed.me.instance]
     is_leaderless = own_views == [LeaderView.LONG_LEADERLESS] and observed.leader_seen is False
     failures = failing(
@@ -139,7 +139,7 @@ def _backups_are_old(observed: Observation) -> Truth:
 
     The rule also judges the snapshots' ages. That needs the settings, which no check reads.
     """
-    has_recent_chunk = exists(observed.log_archive, lambda archive: archive.newest.age_seconds < RECENT_SECONDS)
+    has_recent_chunk = exists(observed.log_archive, lambda archive: archive.newest.age_seconds < SIGN_OF_LIFE_SECONDS)
     return ~has_recent_chunk & exists(observed.snapshots)
 
 

@@ -78,7 +78,7 @@ MUTANTS = (
         "a-claim-overwrites-another-agents",
         "Two agents reboot the same instance.",
         "test_only_one_of_two_claims_on_a_version_is_stored",
-        replaces("swap_revival", "revival.version", "None"),
+        replaces("S3Bucket.swap_revival", "revival.version", "None"),
     ),
     Mutant(
         "every-boot-gets-a-heartbeat",

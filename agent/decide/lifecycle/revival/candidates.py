@@ -72,13 +72,14 @@ def boots_wanted(s: Situation) -> Mapping[InstanceId, Boot]:
 
 
 def _has_every_fact(s: Situation) -> bool:
-    """Return whether this round has read the groups and the revivals, and no needed read has failed.
+    """Return whether this round has read the groups, the exclusions and the revivals, and no needed read has failed.
 
     The hold may be unread. The loop reads it before the action, and decides again.
     """
     has_read_groups = s.memory.ec2.groups_read_at == s.observed.now
     has_failed = not NEEDED_FACTS.isdisjoint(s.observed.failed_reads())
-    return has_read_groups and not isinstance(s.observed.revivals, Unknown) and not has_failed
+    is_unread = any(isinstance(fact, Unknown) for fact in (s.observed.exclusions, s.observed.revivals))
+    return has_read_groups and not is_unread and not has_failed
 
 
 def _votes_by_instance(s: Situation, record: GenerationRecord, reports: Iterable[Report]) -> Mapping[InstanceId, bool]:
