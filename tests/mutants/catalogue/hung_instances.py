@@ -20,6 +20,12 @@ MUTANTS = (
         never("end_deadlock_without_quorum", "serving"),
     ),
     Mutant(
+        "one-hung-voter-keeps-its-replacement-out",
+        "Beside a quorum the deadlock never ends, and the cluster tolerates no further failure.",
+        VALUES,
+        never("let_group_replace", "Membership"),
+    ),
+    Mutant(
         "hung-instances-get-no-grace",
         "Instances that would have woken up are terminated with the only copies of acknowledged writes.",
         VALUES,
