@@ -22,7 +22,7 @@ from prometheus_client import (
     ProcessCollector,
     disable_created_metrics,
 )
-from prometheus_client.exposition import CONTENT_TYPE_LATEST, generate_latest
+from prometheus_client.exposition import generate_latest
 
 from agent.model.aws.hazards import Hazard
 from agent.model.containment import OnException, Where, attempt, reraise
@@ -30,6 +30,9 @@ from agent.model.decision.reasons import Reason
 from agent.summary.values import Summary
 from agent.telemetry import gauges
 from agent.telemetry.descriptions import TASK_OUTCOMES
+
+CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
+"""Every scraper knows this version. The library's latest, 1.0.0, adds only names in UTF-8, and some reject it."""
 
 REASONS = tuple(reason.value for reason in Reason)  # why an agent can alert the operator
 
@@ -352,7 +355,7 @@ class Metrics:
         """
         if not alive:
             self.reset_cluster_gauges()
-        return generate_latest(self.registry), CONTENT_TYPE_LATEST
+        return generate_latest(self.registry), CONTENT_TYPE
 
 
 def _or_nan(value: float | None) -> float:

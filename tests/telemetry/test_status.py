@@ -49,7 +49,7 @@ def serving(changed: Sources) -> StatusServer:
 def test_metrics(server: StatusServer) -> None:
     response, body = get(server, "/metrics")
     assert response.status == 200
-    assert response.headers["Content-Type"].startswith("text/plain; version=")
+    assert response.headers["Content-Type"] == "text/plain; version=0.0.4; charset=utf-8"
     assert "etcd_asg_agent_build_info" in body
 
 
