@@ -26,7 +26,7 @@ from agent.model.aws.credentials import Expiring
 from agent.system.clock import SystemClock
 
 RENEWED_WITHIN = timedelta(minutes=15)
-"""Within this time before their expiry, botocore asks the provider for new credentials at each use."""
+"""Within this time before their expiry, a provider that renews credentials answers with new ones."""
 
 RENEWED_LATE_WITHIN = timedelta(minutes=5)
 """`aws login` and an instance's role may answer with the old credentials until this time before their expiry.
@@ -151,6 +151,8 @@ class GuardedCredentials:
         # A renewal is due, so ask again and see whether the expiry moves.
         # Providers state whole seconds, so within the same second even new credentials would show the same expiry.
         sleep(timedelta(seconds=1))
+        # botocore renews a role of up to 20 minutes only in its last 5, and has no public way to ask for that sooner.
+        self._credentials._advisory_refresh_timeout = self._renewed_within.total_seconds()  # noqa: SLF001
         return None if (self._expiry() or expiry) > expiry else Expiring(self._name, remaining)
 
     def _expiry(self) -> datetime | None:

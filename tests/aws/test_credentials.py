@@ -18,6 +18,7 @@ from agent.bucket.snapshot_store import SnapshotStore
 from agent.model.aws.credentials import Expiring
 from agent.model.faults import CallError
 from agent.model.known import UnknownReason
+from agent.system.clock import SystemClock
 from tests.kit.aws.bucket_contents import BIG, CLUSTER, committed, manifest
 from tests.kit.aws.moto_server import PATIENT, REAL, REGION, Gateway, s3_error, unavailable
 
@@ -95,6 +96,18 @@ def test_only_a_near_end_that_no_renewal_moves_is_reported(profile: Profile) -> 
     assert aws.expiring(lambda _: issue(minutes=13)) is None
     issue(minutes=600)
     assert aws.expiring(lambda _: None) is None
+
+
+@pytest.mark.parametrize("renews", [True, False])
+def test_a_role_of_15_minutes_is_reported_only_if_its_renewal_fails(
+    profile: Profile, gateway: Gateway, renews: bool
+) -> None:
+    role = "role_arn = arn:aws:iam::123456789012:role/operator\nduration_seconds = 900\nsource_profile = first"
+    aws = profile(f"{role}\n[profile first]\naws_access_key_id = AKIAOWN\naws_secret_access_key = own").aws
+    if not renews:
+        gateway.spoil("AssumeRole", 403, s3_error("AccessDenied"), skip=1)
+    assert (aws.expiring(SystemClock().sleep) is None) == renews
+    assert len(gateway.requests("AssumeRole")) == 2
 
 
 @pytest.mark.parametrize("method", ["login", "iam-role"])
