@@ -125,7 +125,7 @@ test: one-etcd lint ## for every change: lint, types, the fast tests, and one cl
 ci: etcd setup promtool ## what .ci/run adds to `make test` on every push: coverage, properties, contracts, data safety
 	@$(TOOLS) check ci
 	$(call STEP,lint: shellcheck$(comma) gofmt and actionlint)
-	@shellcheck packer/install-etcd packer/image/provision packer/image/check packer/image/check-base packer/image/drop-backports packer/image/install-ssm-agent .ci/* $(GET_ETCD) $(PROGRESS) $(TOOLS) tests/arm64/unpack
+	@shellcheck packer/install-etcd packer/image/provision packer/image/check packer/image/check-base packer/image/drop-backports packer/image/*-ssm-agent .ci/* $(GET_ETCD) $(PROGRESS) $(TOOLS) tests/arm64/unpack
 	@gofmt -d tests | { ! grep ''; }
 	@actionlint .github/workflows/*.yml
 	@$(MAKE) coverage

@@ -65,6 +65,7 @@ HOOKS = (
     "packer/image/check",
     "packer/image/drop-backports",
     "packer/image/install-ssm-agent",
+    "packer/image/reset-ssm-agent",
     *(f"packer/package/{name}" for name in ("postinstall", "preremove", "postremove")),
 )
 

@@ -200,6 +200,22 @@ def test_apt_still_updates_when_debian_has_withdrawn_the_backports(file: str, te
     assert "\nsh ./drop-backports\napt update\n" in (IMAGE / "provision").read_text()
 
 
+@pytest.mark.parametrize("has_agent", [True, False])
+def test_the_ssm_agent_of_a_base_image_leaves_no_state(has_agent: bool, tmp_path: Path) -> None:
+    """The stand-in for systemctl has an agent that writes until it is stopped, or else no such unit."""
+    state, stopped = tmp_path / "ssm", tmp_path / "stopped"
+    writes = f"mkdir -p {state}/Vault/Store && echo key >{state}/Vault/Store/EC2RegistrationKey"
+    (tmp_path / "systemctl").write_text(f'#!/bin/sh\necho "$*" >{stopped}\n{writes if has_agent else "exit 5"}\n')
+    (tmp_path / "systemctl").chmod(0o755)
+
+    subprocess.run(["sh", IMAGE / "reset-ssm-agent", state], env={"PATH": f"{tmp_path}:{os.defpath}"}, check=True)
+
+    assert stopped.read_text() == "stop amazon-ssm-agent.service\n"
+    assert list(state.glob("*")) == []
+    provision = (IMAGE / "provision").read_text()
+    assert provision.index("bash ./install-ssm-agent") < provision.index("\nsh ./reset-ssm-agent\n")
+
+
 def test_the_template_has_its_security_settings() -> None:
     """Debian's Packer is too old to validate these settings."""
     text = (PACKER / "etcd.pkr.hcl").read_text()
