@@ -20,8 +20,8 @@ from typing import Any
 ROOT = Path(__file__).resolve().parent.parent
 
 OLDEST = {"packer": (1, 9), "terraform": (1, 7), "tofu": (1, 7)}
-OLDEST_AWS = {1: (1, 43), 2: (2, 32)}
-"""By major version. An older CLI works with keys, but cannot use `aws login`."""
+OLDEST_AWS = {1: (1, 44, 23), 2: (2, 33, 5)}
+"""By major version. An older CLI lacks `--deletion-protection`, the newest option on the manual's pages."""
 SOURCES = {
     "aws": "https://aws.amazon.com/cli/",
     "packer": "https://developer.hashicorp.com/packer/install",
@@ -106,10 +106,10 @@ def _version(path: str) -> tuple[int, ...]:
 def doubts_about_aws(region: str) -> Iterator[str]:
     """Yield what may make the AWS CLI fail later, although it works now."""
     with suppress(Failed, OSError):
-        found = re.match(r"aws-cli/(\d+)\.(\d+)", output("aws", "--version"))
-        if found and (int(found[1]), int(found[2])) < OLDEST_AWS.get(int(found[1]), ()):
+        found = re.match(r"aws-cli/(\d+)\.(\d+)\.(\d+)", output("aws", "--version"))
+        if found and tuple(map(int, found.groups())) < OLDEST_AWS.get(int(found[1]), ()):
             yield (
-                f"{found[0]} is older than 2.32. It cannot use `aws login`, and lacks options that the manual uses: "
+                f"{found[0]} is older than 2.33.5. It lacks options that the manual uses, and perhaps `aws login`: "
                 f"install a newer one from {SOURCES['aws']}"
             )
     with suppress(Failed, OSError):  # `get` fails for a setting that the profile lacks

@@ -32,7 +32,7 @@ LEFT_OUT = {
     "aws autoscaling attach-load-balancer-target-groups": ":",
     "--instance-maintenance-policy MinHealthyPercentage=100,MaxHealthyPercentage=110": "",
     "--health-check-type EC2": "--health-check-type ELB",
-    "--deletion-protection prevent-all-deletion": "",
+    "aws autoscaling update-auto-scaling-group --auto-scaling-group-name prod --deletion-protection": ":",
     "--desired-capacity 3 --max-size 6": "--desired-capacity 2 --max-size 2",
 }
 """The page's text, and what the reader types in its place. The shell's `:` ignores the rest of a command."""

@@ -118,10 +118,11 @@ def test_all_that_is_missing_is_named_at_once(changed: dict[str, object], expect
 @pytest.mark.parametrize(
     ("version", "login_region", "said"),
     [
-        ("2.9.19", "", "older than 2.32"),
-        ("1.27.0", "", "older than 2.32"),
-        ("2.32.0", "us-east-1", "run: aws login --region eu-west-1"),
-        ("2.32.0", "eu-west-1", ""),
+        ("2.9.19", "", "older than 2.33.5"),
+        ("2.33.4", "", "older than 2.33.5"),
+        ("1.44.22", "", "older than 2.33.5"),
+        ("2.33.5", "us-east-1", "run: aws login --region eu-west-1"),
+        ("2.33.5", "eu-west-1", ""),
         ("1.46.3", "", ""),
     ],
 )

@@ -20,7 +20,7 @@ from agent.model.etcd.etcdctl_options import divided
 from tests.kit.checkout import ROOT
 from tests.kit.etcd import versions
 from tests.kit.manual.calls import calls_of
-from tests.kit.manual.pages import NOT_RUN, all_blocks, blocks_to_run, text_to_save, tokens
+from tests.kit.manual.pages import MANUAL, NOT_RUN, all_blocks, blocks_to_run, text_to_save, tokens
 
 # ---- blocks ---------------------------------------------------------------------------------------------------------
 
@@ -143,6 +143,19 @@ def test_aws_has_each_operation_and_parameter() -> None:
         known = {"query", "output", "region", *(xform_name(each, "-") for each in getattr(shape, "members", ()))}
         known |= SHORTHANDS.get(operation, set())
         assert {re.sub("^--(no-)?", "", word) for word in words if word.startswith("--")} <= known, section
+
+
+def test_a_page_whose_commands_need_a_recent_aws_cli_names_its_version() -> None:
+    pages = {block.section.partition("#")[0] for block in all_blocks() if "--deletion-protection" in block.script}
+    assert "install.md" in pages
+    assert [page for page in sorted(pages) if "AWS CLI 2.33.5" not in MANUAL[page].read_text()] == []
+
+
+def test_no_failed_command_lets_the_install_page_launch_without_a_maintenance_policy() -> None:
+    (block,) = blocks_to_run("install.md#size-and-maintenance-policy")
+    (launches,) = (command for command in block.commands if "--desired-capacity" in command)
+    assert "--instance-maintenance-policy" in launches
+    assert "--health-check-type EC2" in launches
 
 
 @cache
