@@ -158,6 +158,12 @@ def test_no_failed_command_lets_the_install_page_launch_without_a_maintenance_po
     assert "--health-check-type EC2" in launches
 
 
+def test_a_section_that_enables_versioning_says_how_long_s3_needs_for_it() -> None:
+    enabling = {block.section for block in all_blocks() if "put-bucket-versioning" in block.script}
+    assert enabling
+    assert enabling <= {section for section, token in tokens() if "15 minutes" in token.content}
+
+
 @cache
 def help_of(program: Path, *words: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run([program, *words, "--help"], capture_output=True, text=True, check=False)
