@@ -261,7 +261,7 @@ variable "attach_public_policy" {
 }
 
 variable "egress_cidr_blocks" {
-  description = "Limit the members' outgoing traffic to each other, unmanaged_members, the region's S3, and port 443 of these CIDR blocks, which must hold AWS's other endpoints (docs/tasks/company-rules.md). Empty: no limit."
+  description = "Limit the members' outgoing traffic to each other, unmanaged_members, the region's S3, and HTTPS, DNS and NTP in these CIDR blocks, which must hold AWS's other endpoints and the VPC's own DNS and time servers (docs/tasks/company-rules.md). Empty: no limit."
   type        = list(string)
   default     = []
 }

@@ -223,6 +223,13 @@ run "limited_egress" {
   }
 
   assert {
+    condition = [for each in aws_vpc_security_group_egress_rule.to_dns_and_time : "${coalesce(each.cidr_ipv4, each.cidr_ipv6)} ${each.ip_protocol} ${each.to_port}"] == [
+      "10.0.0.0/16 tcp 53", "10.0.0.0/16 udp 123", "10.0.0.0/16 udp 53", "2001:db8::/56 tcp 53", "2001:db8::/56 udp 123", "2001:db8::/56 udp 53",
+    ]
+    error_message = "a VPC's own DNS and time servers must be reachable"
+  }
+
+  assert {
     condition     = keys(aws_vpc_security_group_egress_rule.to_unmanaged) == ["sg-1 2380", "sg-1 443"]
     error_message = "so must the unmanaged members of a security group"
   }

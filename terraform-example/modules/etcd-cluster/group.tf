@@ -280,6 +280,7 @@ resource "aws_autoscaling_group" "this" {
     aws_vpc_security_group_egress_rule.members,
     aws_vpc_security_group_egress_rule.members_ipv6,
     aws_vpc_security_group_egress_rule.to_blocks,
+    aws_vpc_security_group_egress_rule.to_dns_and_time,
     aws_vpc_security_group_egress_rule.to_members,
     aws_vpc_security_group_egress_rule.to_s3,
     aws_vpc_security_group_ingress_rule.members,

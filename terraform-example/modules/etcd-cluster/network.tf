@@ -8,6 +8,7 @@ locals {
   node_metric = 9100
 
   scraped_ports = [local.agent_port, local.metrics_port, local.node_metric]
+  dns_and_time  = [{ protocol = "tcp", port = 53 }, { protocol = "udp", port = 53 }, { protocol = "udp", port = 123 }]
   member_ports  = { client = local.client_port, peer = local.peer_port, agent = local.agent_port }
 
   limits_egress = length(var.egress_cidr_blocks) > 0
@@ -160,7 +161,7 @@ resource "aws_vpc_security_group_egress_rule" "members_ipv6" {
 }
 
 # With egress_cidr_blocks, the rules below take the place of the two above. Answers need no rule, and a security group
-# does not filter the metadata service, the VPC's DNS resolver or Amazon's time service.
+# does not filter the metadata service, or Amazon's DNS resolver and time service.
 resource "aws_vpc_security_group_egress_rule" "to_members" {
   for_each = local.limits_egress ? local.member_ports : {}
 
@@ -206,6 +207,21 @@ resource "aws_vpc_security_group_egress_rule" "to_blocks" {
   ip_protocol       = "tcp"
   from_port         = each.value[1]
   to_port           = each.value[1]
+}
+
+# A VPC's DHCP options can name its own DNS and time servers. Unlike Amazon's, those are filtered.
+resource "aws_vpc_security_group_egress_rule" "to_dns_and_time" {
+  for_each = {
+    for pair in setproduct(toset(var.egress_cidr_blocks), local.dns_and_time) : "${pair[0]} ${pair[1].protocol} ${pair[1].port}" => pair
+  }
+
+  security_group_id = aws_security_group.members.id
+  cidr_ipv4         = strcontains(each.value[0], ":") ? null : each.value[0]
+  cidr_ipv6         = strcontains(each.value[0], ":") ? each.value[0] : null
+  description       = "DNS and time servers"
+  ip_protocol       = each.value[1].protocol
+  from_port         = each.value[1].port
+  to_port           = each.value[1].port
 }
 
 resource "aws_vpc_security_group_egress_rule" "to_unmanaged" {
