@@ -1457,7 +1457,15 @@ run "the_root_disk_is_as_large_as_the_images" {
 
   override_data {
     target = data.aws_ami.this
-    values = { root_device_name = "/dev/sda1", description = "etcd and etcd-asg-agent on Debian 13: root_gib=30 base=ami-0abc" }
+    values = {
+      root_device_name = "/dev/sda1"
+      description      = "a company's copy of the image"
+      block_device_mappings = [
+        { device_name = "/dev/sda1", ebs = { volume_size = "30" }, no_device = "", virtual_name = "" },
+        { device_name = "/dev/sdf", ebs = { volume_size = "50" }, no_device = "", virtual_name = "" },
+        { device_name = "/dev/sdc", ebs = {}, no_device = "", virtual_name = "ephemeral0" },
+      ]
+    }
   }
 
   assert {

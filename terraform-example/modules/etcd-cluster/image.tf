@@ -25,7 +25,10 @@ locals {
   }, {})
 
   # A company's base image may be larger than ours, and EC2 launches no instance with a smaller disk than its image's.
-  root_volume_gib = max(10, lookup(local.image_has, "root_gib", 0))
+  root_volume_gib = max(10, [
+    for disk in flatten(data.aws_ami.this[*].block_device_mappings) : tonumber(lookup(disk.ebs, "volume_size", 0))
+    if disk.device_name == local.root_device && !local.image_is_a_parameter
+  ]...)
 }
 
 # Only warnings: an older image must stay usable in an incident, and boot_script may add what an image lacks.

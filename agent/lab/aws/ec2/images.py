@@ -9,6 +9,9 @@ from moto.ec2.responses.amis import AmisResponse
 
 PUBLISHER = "210987654321"
 
+ROOT_GIB = 10
+"""The root disk of every image. moto says 15, which the Terraform module would give each instance."""
+
 
 def share(ec2: Any, image_id: str) -> None:
     """Make another account's image available. Its snapshot stays with that account."""
@@ -23,6 +26,10 @@ def install() -> None:
     """Extend moto's handlers. Call it once, before the first request."""
     create = AmisResponse.create_image
     modify = AmisResponse.modify_image_attribute
+    motos_disks = vars(Ami)["block_device_mappings"].fget
+
+    def block_device_mappings(self: Any) -> list[dict[str, Any]]:
+        return [disk | {"Ebs": disk["Ebs"] | {"VolumeSize": ROOT_GIB}} for disk in motos_disks(self)]
 
     def create_image(self: Any) -> Any:
         specifications = self._get_param("TagSpecifications", [])
@@ -42,3 +49,4 @@ def install() -> None:
 
     AmisResponse.create_image = create_image  # type: ignore[method-assign]
     AmisResponse.modify_image_attribute = modify_image_attribute  # type: ignore[method-assign]
+    Ami.block_device_mappings = property(block_device_mappings)  # type: ignore[method-assign,assignment]
