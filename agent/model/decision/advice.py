@@ -26,6 +26,9 @@ WITH_OPERATORS_CREDENTIALS = "with the AWS credentials of an operator"
 Do not shorten it with an apostrophe: it is printed in shell comments, where zsh takes that for an opening quote.
 """
 
+KEEP_STOPPED = "So that they stay stopped, first suspend their group's processes HealthCheck and ReplaceUnhealthy"
+"""Follows any advice to stop instances that are not excluded. Otherwise the agents may start them again."""
+
 
 class Do(StrEnum):
     """The kinds of step. Scripts and other agents read them, so the set is fixed."""
@@ -165,6 +168,7 @@ def stop_excluded(*instances: str, only_if: str = "", is_held: bool = False) -> 
     end = "stop" if is_held else "stop or terminate"
     what = (
         f"{end} {' and '.join(instances)}: an excluded member can accept writes until its agent reads the "
-        "new record. Its disk may hold later writes, which the new generation lacks: to keep them, copy it first"
+        "new record. Its disk may hold later writes, which the new generation lacks: to keep them, copy it first. "
+        "No agent starts an excluded instance again"
     )
     return repair(what, *instances, only_if=only_if)

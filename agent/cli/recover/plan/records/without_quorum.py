@@ -31,6 +31,7 @@ from agent.model.bucket.generation import REWRITTEN, Cause, Claim, Exclusion, Fo
 from agent.model.bucket.handover import Direction, Handover, Phase
 from agent.model.bucket.kept_volumes import VolumeEntry, entry_of
 from agent.model.bucket.snapshot import Manifest
+from agent.model.decision.advice import KEEP_STOPPED
 from agent.model.etcd.cluster import quorum_of
 from agent.model.etcd.members import LogEnd, MemberEntry, UnmanagedMember
 from agent.model.ids import GenerationNumber, InstanceId
@@ -295,8 +296,8 @@ def _rival(facts: RecoveryReport, own: Sequence[Report], remains: Remains) -> Re
     if len({*clusters, *([remains.formed.cluster_id] if remains.formed else [])}) > 1:
         listing = ", ".join(f"{cluster} on {name}" for cluster, name in sorted(clusters.items()))
         return Refusal(
-            f"more than one cluster has had the number {generation} ({listing}): stop the instances whose data is not "
-            f"wanted and exclude them, or use `recover --from`"
+            f"more than one cluster has had the number {generation} ({listing}): use `recover --from`, or stop the "
+            f"instances whose data is not wanted and exclude them. {KEEP_STOPPED}"
         )
 
     # The agents take the best raft log that has no `trouble`. A longer log with trouble would lose its later writes.

@@ -108,6 +108,10 @@ def test_no_records_are_written_in_doubt(why: str) -> None:
     assert why in REFUSED[why]().why
 
 
+def test_the_advice_to_stop_an_outdated_cluster_says_how_it_stays_stopped() -> None:
+    assert "first suspend their group's processes HealthCheck" in REFUSED["two clusters answer"]().why
+
+
 def volume(name: str, *on: str, retired: bool = False) -> EbsVolume:
     tags, attachments = {RETIRED_TAG: "true"} if retired else {}, tuple(Attachment(each, "/dev/sdf") for each in on)
     return EbsVolume(name, "zone-a", VolumeState.IN_USE, VolumeSize("gp3", 20), NOW, tags, attachments)

@@ -284,3 +284,7 @@ def test_no_empty_cluster_forms_beside_a_kept_volume_whose_data_is_in_quarantine
     assert f"quarantine/ on {B}" in planned(emptied(disk(A), report, disk(C))).why
     beside = planned(emptied(disk(A), replace(report, generation=3), disk(C)))
     assert beside.warnings == (f"{B} cannot be used, and may have later writes: its data is only in quarantine/",)
+
+
+def test_the_advice_to_stop_an_unwanted_cluster_says_how_it_stays_stopped() -> None:
+    assert "first suspend their group's processes HealthCheck" in REFUSED["more than one cluster"].why
