@@ -194,7 +194,7 @@ def kept_volumes(planned: Round, policy: Policy) -> Volumes | None:
     statuses = {member.client_url: observed.answers.of.get(member.id, NOT_ASKED) for member in roster.members}
     agents: dict[str, AgentAnswer] = {observed.me.instance: AgentAnswer(AgentState.RUNNING, view)}
     evidence = Evidence(
-        observed.wall, policy, observed.me.instance, roster, facts_of(planned, roster), statuses, agents
+        observed.wall, policy, observed.me.instance, roster, facts_of(planned, roster, policy), statuses, agents
     )
     return summarise(evidence, None).volumes  # there is no previous summary
 

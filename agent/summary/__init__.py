@@ -15,6 +15,7 @@ The other modules:
 
     steps.py           the steps of advice that several problems share
     foreign_advice.py  limits the advice in another agent's view, which may be outdated or forged
+    revivals.py        words the agents' starts and reboots of a stopped or hung majority
     replays.py         words what a recovery did with the log archive
     changes.py         finds the changes for the history; keeping.py decides when they are copied to the bucket
     problem_history.py finds when each problem began and ended, for that history

@@ -1,12 +1,13 @@
 """Finds the instances that are booting, so that their silence needs no operator yet.
 
-An instance boots until its agent answers. Two things show that a boot has begun:
+An instance boots until its agent answers. Three things show that a boot has begun:
 
 - A launch or a start. EC2 gives the time of the last one as `launched_at`.
 - A reboot. EC2 does not show it. But an instance that gave no answer at all begins to refuse connections once its
   network is up, before its agent runs. A reboot that ends between two summaries goes unnoticed.
+- The agents' own start or reboot (`revivals.py`). That boot gets the time which they give it.
 
-A boot gets `BOOTS_WITHIN`. After that, the instance gets the same advice as any other that is silent.
+Any other boot gets `BOOTS_WITHIN`. After that, the instance gets the same advice as any other that is silent.
 """
 
 from __future__ import annotations
@@ -14,9 +15,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from datetime import datetime, timedelta
 
+from agent.decide.lifecycle.revival.progress import Progress
 from agent.model.aws.fleet import InstanceState
 from agent.model.decision.advice import Do, Step
 from agent.summary.evidence import RECENT, Evidence
+from agent.summary.revivals import attempt_on, under_way
 from agent.summary.values import AgentState, EtcdState, Row, Summary
 from agent.summary.views import Machine
 from agent.summary.wording import listed
@@ -31,7 +34,13 @@ def booting_until(row: Row, evidence: Evidence, before: Summary | None) -> datet
     """Return until when the row's instance may take to boot, or None if it is not known to be booting."""
     machine = evidence.machine(row.instance)
     is_silent = row.agent in (AgentState.DOWN, AgentState.UNKNOWN) and (not row.member or row.etcd is EtcdState.SILENT)
-    if machine is None or not machine.expected or not is_silent:
+    if machine is None or not is_silent:
+        return None
+
+    # This comes before EC2's state, because EC2 may list an instance as stopped for a while after its start.
+    if (attempt := under_way(evidence).get(row.instance)) is not None:
+        return attempt.until
+    if not machine.expected:
         return None
 
     limits = (_after_start(machine, row, evidence), _after_reboot(row, evidence.now, before))
@@ -41,6 +50,11 @@ def booting_until(row: Row, evidence: Evidence, before: Summary | None) -> datet
 def _after_start(machine: Machine, row: Row, evidence: Evidence) -> datetime | None:
     """Return the limit of the boot that EC2 has begun last, or None if that boot is known to have ended."""
     if machine.launched_at is None:
+        return None
+
+    # The agents' start has had its time. It gets no second one as a launch.
+    attempt = attempt_on(row.instance, evidence)
+    if attempt is not None and attempt.progress == Progress.NOT_CURED and machine.launched_at < attempt.until:
         return None
 
     # A member may fail minutes after its launch. Its answer in between shows that it has booted.

@@ -21,6 +21,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import timedelta
 
+from agent.model.bucket.revival import Revival
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, SnapshotName
 from agent.model.change import (
     ALERT,
@@ -39,6 +40,7 @@ from agent.model.change import (
 from agent.model.decision import actions
 from agent.model.host.disk import Disk, EtcdStopped
 from agent.model.ids import MemberId
+from agent.model.known import UnknownReason
 from agent.model.round import Round
 from agent.summary.values import AgentState, EtcdState, Health, Role, Row, Summary
 from agent.summary.views import Generation, LastHandover
@@ -164,9 +166,12 @@ def _last_turns(history: Sequence[Change]) -> set[Change]:
 
 
 def made_by(round_: Round) -> Change | None:
-    """Return the change that this round's action made. None: it failed, or it is not recorded here."""
+    """Return the change that this round's action made, or the boot that it tried. None: there is nothing to record."""
     action = round_.decision.action
     observed = round_.observation
+    if isinstance(action, actions.BootInstance):
+        return _of_boot(action.claim, round_)
+
     text = _ACTIONS.get(type(action))
     if isinstance(action, actions.ExpireCopies):
         text = f"deleted from its quarantine what snapshots contain: {', '.join(action.names)}"
@@ -176,6 +181,23 @@ def made_by(round_: Round) -> Change | None:
     # The member's silences have this subject too. So in "started etcd, fell silent, started etcd", `merged` compares
     # the second start with the silence, and keeps both starts.
     return Change(observed.wall, f"{observed.me.instance} etcd", f"{observed.me.instance} {text}")
+
+
+def _of_boot(claim: Revival, round_: Round) -> Change | None:
+    """Return this round's call to start or reboot another instance, with its answer. None: no call was made."""
+    result = round_.result
+    is_denied = result.trouble is not None and result.trouble.why is UnknownReason.DENIED
+    # The text has no error, which may differ each time. So `merged` takes a repeated refusal for the same change.
+    answer = {
+        actions.Outcome.DONE: "EC2 accepted",
+        actions.Outcome.MAYBE: "EC2 did not answer",
+        actions.Outcome.REFUSED: "AWS denied that" if is_denied else "EC2 refused",
+    }.get(result.outcome)
+    if answer is None:
+        return None
+
+    text = f"{claim.by} asked EC2 to {claim.boot} {claim.instance}, to bring the quorum back: {answer}"
+    return Change(round_.observation.wall, f"{claim.instance} boot", text)
 
 
 def reasons_in(round_: Round) -> Iterator[Change]:

@@ -10,7 +10,7 @@ is one. The health is therefore "no quorum" or "unknown".
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
@@ -24,14 +24,16 @@ from agent.model.decision.advice import Advice, repair, run, start
 from agent.model.etcd.cluster import quorum_of, voter_target
 from agent.model.ids import is_foreign_name
 from agent.model.known import NOT_ASKED, Unknown, known_or
+from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.model.policy import Policy
-from agent.model.units import counted, duration
-from agent.summary import views
+from agent.model.units import counted, duration, timestamp
+from agent.summary import revivals, views
 from agent.summary.assembly import holds_in
 from agent.summary.booting import BOOTS_WITHIN, wait_until_booted
 from agent.summary.evidence import Evidence
 from agent.summary.intake import rounds
+from agent.summary.intake.revivals import revivals_fact
 from agent.summary.problem_kinds import Kind
 from agent.summary.problems.ending_disks import with_deadline
 from agent.summary.problems.handover import open_handover
@@ -58,7 +60,7 @@ class AwsState:
 def summary_from_aws(state: AwsState, policy: Policy) -> Summary:
     """Return the summary. Its `instance` is empty, which tells its readers that no agent has made it."""
     observed = state.observed
-    facts = _facts(observed)
+    facts = _facts(observed, policy)
     # The health, the verdict and the problems are filled in below.
     summary = Summary(
         at=observed.wall,
@@ -81,17 +83,6 @@ def summary_from_aws(state: AwsState, policy: Policy) -> Summary:
         client_certificates=state.client_certificates,
     )
 
-    # In a handover, unmanaged members may have a quorum, and neither EC2 nor the reports would show them.
-    may_be_in_handover = summary.handover is not None or isinstance(observed.handover, Unknown)
-    lost = None if may_be_in_handover else _no_quorum(observed)
-    booting = _booting(state, facts)
-    boots = f"; {counted(len(booting), 'instance')} may still be booting" if booting else ""
-    silence = "no newer agent answers" if state.older else "no agent answers"
-    unknown = f"{silence}, and AWS does not show whether there is a quorum{boots}"
-    problem = lost or Kind.NO_AGENT_ANSWERS.problem(unknown)
-    health = Health.UNKNOWN if lost is None else Health.NO_QUORUM
-    summary = replace(summary, health=health, no_quorum_since=problem.since)
-
     # The code that finds problems reads an `Evidence`. This one has no members and no agents.
     evidence = Evidence(
         now=observed.wall,
@@ -104,6 +95,18 @@ def summary_from_aws(state: AwsState, policy: Policy) -> Summary:
         old_site=observed.head.old_site if isinstance(observed.head, GenerationRecord) else None,
         settlement=state.settlement,
     )
+
+    # In a handover, unmanaged members may have a quorum, and neither EC2 nor the reports would show them.
+    may_be_in_handover = summary.handover is not None or isinstance(observed.handover, Unknown)
+    lost = None if may_be_in_handover else _no_quorum(observed)
+    booting = _booting(state, evidence)
+    boots = f"; {counted(len(booting), 'instance')} may still be booting" if booting else ""
+    silence = "no newer agent answers" if state.older else "no agent answers"
+    unknown = f"{silence}, and AWS does not show whether there is a quorum{boots}"
+    problem = lost or Kind.NO_AGENT_ANSWERS.problem(unknown)
+    problem = _with_attempts(problem, booting, evidence)
+    health = Health.UNKNOWN if lost is None else Health.NO_QUORUM
+    summary = replace(summary, health=health, no_quorum_since=problem.since)
 
     # A group terminates its stopped instances, so the advice states when their disks are deleted. The command has not
     # read the ledger, so it cannot tell which disks are kept volumes: hence the caveat. Nor has it read the groups'
@@ -123,6 +126,17 @@ def summary_from_aws(state: AwsState, policy: Policy) -> Summary:
     return with_verdict_from_aws(summary, evidence, *_without_certificate(state), *first, *leaderless)
 
 
+def _with_attempts(problem: Problem, booting: Collection[str], evidence: Evidence) -> Problem:
+    """Return the problem with a detail on the agents' starts and reboots of instances, if there are any."""
+    if attempts := [attempt for name, attempt in revivals.under_way(evidence).items() if name in booting]:
+        until = timestamp(max(attempt.until for attempt in attempts), evidence.now)
+        problem = problem.reworded(problem.headline, f"{revivals.are_bringing_back(attempts)}, until {until} at most")
+
+    # From here, only a stopped instance is known to be silent. A running one may serve again.
+    stopped = {machine.instance for machine in evidence.machines if machine.state not in UP}
+    return revivals.with_setbacks(problem, stopped, evidence)
+
+
 def _without_certificate(state: AwsState) -> Iterator[Problem]:
     """Return the problems of the running instances whose agents have posted that they have no usable certificate."""
     fleet = state.observed.fleet
@@ -138,7 +152,7 @@ def _leaderless_reports(observed: Observation) -> Iterator[Problem]:
         yield Kind.NO_QUORUM.problem(what, instances=names).advising(repair("the others may have a quorum, or hang"))
 
 
-def _facts(observed: Observation) -> views.Facts:
+def _facts(observed: Observation, policy: Policy) -> views.Facts:
     """Return the facts that the command has read. The others are None."""
     now = observed.wall
     fleet = known_or(observed.fleet, None)
@@ -161,6 +175,7 @@ def _facts(observed: Observation) -> views.Facts:
         snapshots=None if listed is None else rounds.snapshots_fact(listed, head, now),
         restore_test=None if isinstance(last_test, Unknown) else rounds.restore_test_fact(last_test, now),
         handover=None if isinstance(observed.handover, Unknown) else rounds.handover_fact(observed.handover, now),
+        revivals=revivals_fact(observed, Memory(), policy),
     )
 
 
@@ -215,10 +230,11 @@ def _has_unmanaged(report: Report) -> bool:
     return any(is_foreign_name(member.name) for member in report.members)
 
 
-def _booting(state: AwsState, facts: views.Facts) -> dict[str, datetime]:
+def _booting(state: AwsState, evidence: Evidence) -> dict[str, datetime]:
     """Return the instances that may still be booting, each with the time by which its agent should run."""
     observed = state.observed
     now = observed.wall
+    facts = evidence.facts
 
     # This command may just have no route to the agents. So an instance counts only if the cluster has stored nothing
     # since its start, and its own agent has not reported.
@@ -236,6 +252,11 @@ def _booting(state: AwsState, facts: views.Facts) -> dict[str, datetime]:
         if limit > now and all(at < instance.launched_at for at in signs_of_life):
             booting[str(instance.id)] = limit
 
+    # EC2 shows no reboot, and may list a started instance as stopped. But the bucket has the agents' own calls.
+    for name, attempt in revivals.under_way(evidence).items():
+        if all(at < attempt.since for at in stored_at):
+            booting[name] = attempt.until
+
     return booting
 
 
@@ -252,6 +273,7 @@ def _advice(fleet: Fleet | Unknown, booting: dict[str, datetime]) -> Advice:
         instance for instance in fleet.live if instance.awaits_its_end or not instance.terminating_or_in_warm_pool
     ]
     stopped = [instance.id for instance in startable if instance.state is InstanceState.STOPPED]
+    stopped = [name for name in stopped if name not in booting]
     running = sorted(
         (instance for instance in fleet.up if instance.state is InstanceState.RUNNING and instance.id not in booting),
         key=lambda instance: instance.launched_at,

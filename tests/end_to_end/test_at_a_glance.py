@@ -200,7 +200,9 @@ def test_no_quorum(fleet: Lab, browser: Browser) -> None:
     finally:
         for each in stopped:
             fleet.start_again(each)
-    assert told.todo.startswith("Start the 2 stopped instances, or AWS deletes their disks ")
+    # The agents announce their own start only once the next backup is overdue.
+    its_end = r"or (wait: the agents will try that before )?AWS deletes their disks "
+    assert re.match(f"Start the 2 stopped instances, {its_end}", told.todo)
 
 
 def test_recovering(make_lab: MakeLab, browser: Browser) -> None:

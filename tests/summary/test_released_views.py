@@ -8,7 +8,12 @@ from pathlib import Path
 
 import pytest
 
+from agent.telemetry.json_values import plain
+from tests.kit.examples import revivals
+from tests.kit.examples.cluster import A, D
 from tests.kit.releases import CHECKOUT, LAST_RELEASE
+from tests.summary.history_exchange import stored_by
+from tests.summary.scene import Scene
 
 pytestmark = pytest.mark.tier("push")  # they need git and its history
 
@@ -48,6 +53,25 @@ def test_each_reads_the_others_view_and_status(released, reader_is_released):
         for step in original["advice"]:
             if "record-lifecycle-action-heartbeat" in step["command"]:
                 assert " ".join(step["command"]) in str(understood["screen"]), incident
+
+
+def test_the_last_release_reads_the_view_and_the_history_of_an_agent_that_starts_instances(released):
+    scene = Scene(first_rounds=False)
+    example = revivals.claimed(revivals.two_stopped())
+    scene.listing = example.observed.fleet
+    scene.plays(example, example.checked)
+    summary = scene.summary(D)
+    stored = stored_by(scene, D)
+    assert stored["view"]["facts"]["revivals"]["attempts"]
+
+    served = run(CHECKOUT, "write")
+    served["no_quorum"] = {"summary": plain(summary), "view": stored["view"] | {"instance": A}}
+    assert run(released, "read", served)["no_quorum"]["screen"][0] == summary.verdict
+
+    read = run(released, "read", run(CHECKOUT, "write", program=HISTORY) | stored, HISTORY)
+    attempt = "i-d asked EC2 to start i-b, to bring the quorum back: EC2 accepted"
+    assert attempt in read["file"]
+    assert attempt in read["upload"]
 
 
 def test_no_value_or_required_field_differs(released):

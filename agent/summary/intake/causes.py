@@ -27,7 +27,7 @@ from agent.model.memory import Memory
 from agent.model.memory.local_etcd import STABLE_AFTER
 from agent.model.observation import FACTS, Observation
 from agent.model.round import Round
-from agent.summary.intake.failures import LONGEST_GAP, NO_REPAIR
+from agent.summary.intake.failures import LONGEST_GAP, NO_REPAIR, REVIVING
 from agent.summary.views import Cause
 
 CONFIRMED_AFTER = timedelta(seconds=3)
@@ -66,7 +66,7 @@ NEEDED_READS = (
 OTHER_READS = ("dns", "targets")
 """The reads of AWS that no repair needs."""
 
-MAY_BE_DENIED = (actions.WriteLocation, actions.ExpireSnapshots)
+MAY_BE_DENIED = (actions.WriteLocation, actions.ExpireSnapshots, *REVIVING)
 """The actions whose failure is no cause: an operator's own IAM policy, or S3's Object Lock, may deny them."""
 
 DENIED_ENTRY = f"unknown-{UnknownReason.DENIED}"

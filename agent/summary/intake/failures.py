@@ -26,7 +26,11 @@ LASTING = timedelta(seconds=30)
 LONGEST_GAP = timedelta(seconds=90)
 """A series ends if the agent has not tried for this long."""
 
+REVIVING = (actions.ClaimRevival, actions.BootInstance, actions.NoteRevival, actions.HeartbeatHookOf)
+"""The steps of a start or reboot of another instance. If one fails, an operator's start or a recovery still helps."""
+
 NO_REPAIR = (
+    *REVIVING,
     actions.BeginTask,  # `_attempts` judges a task by its result instead
     actions.HeartbeatHook,
     actions.ProtectFromScaleIn,

@@ -64,6 +64,7 @@ from agent.summary.intake.lost_writes import (
 )
 from agent.summary.intake.outages import outages_in, retried_in
 from agent.summary.intake.restore_source import lacks_start, restorable_in
+from agent.summary.intake.revivals import revivals_fact
 from agent.summary.replays import passed_over_in, replay_in
 from agent.summary.values import ActiveHold, Activity, LastRestoreTest, Snapshot, Snapshots, WaitingDefragmentation
 
@@ -447,7 +448,7 @@ def _has_source(observed: Observation, policy: Policy) -> bool:
 # ---- The facts. Each carries the time of its read, `now`.
 
 
-def facts_of(round_: Round, roster: Roster) -> views.Facts:
+def facts_of(round_: Round, roster: Roster, policy: Policy) -> views.Facts:
     """Return the facts that this round read. Every other fact is None, so that it does not replace a newer one."""
     observed = round_.observation
     memory = round_.memory
@@ -470,6 +471,7 @@ def facts_of(round_: Round, roster: Roster) -> views.Facts:
         volumes=None if isinstance(observed.volumes, Unknown) else volumes_fact(observed.volumes, now),
         handover=None if isinstance(observed.handover, Unknown) else handover_fact(observed.handover, now),
         restorable=restorable_in(observed, memory.bucket.head),
+        revivals=revivals_fact(observed, memory, policy),
     )
 
 

@@ -36,9 +36,10 @@ class Repairs:
         return has_alarm or seems_to_boot or on_a_machine or on_its_way
 
     def only_seems_to_boot(self, summary: Summary) -> bool:
-        """Return whether an instance is said to boot although its agent was stopped. Both look alike."""
+        """Return whether an instance is said to boot although its agent was stopped, or its start may still fail."""
         booting = {row.instance for row in summary.members if row.booting_until is not None}
-        return any(each.id in booting and self._lacks_its_process(each) for each in self._machines())
+        said_to_boot = (each for each in self._machines() if each.id in booting)
+        return any(each.state is not InstanceState.RUNNING or self._lacks_its_process(each) for each in said_to_boot)
 
     def lasting(self) -> bool:
         """Return whether any fault lasts that an operator has to end."""

@@ -1,0 +1,111 @@
+"""Says what the agents try in order to bring a stopped or hung majority back, and what has come of it.
+
+An *attempt* is the one start or reboot that the agents give an instance (`agent.decide.lifecycle.revival`).
+
+    the attempt                          the summary
+    is planned                           advises the start, which is quicker, and says that the agents will try it
+    is under way                         counts the instance as booting (`booting.py`), and so advises to wait
+    is refused, denied or has failed     says so, and gives the advice for any stopped or silent instance
+
+All of that comes from `Facts.revivals`. Without that fact, nothing is claimed of the agents.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+from datetime import timedelta
+
+from agent.decide.lifecycle.revival.progress import Progress
+from agent.model.bucket.revival import Boot
+from agent.model.decision.advice import Do, Step
+from agent.model.units import counted
+from agent.summary.evidence import Evidence
+from agent.summary.values import Problem
+from agent.summary.views import BootAttempt, Revivals
+
+CURRENT_FOR = timedelta(minutes=2)
+"""Without a quorum, the agents read the attempts every few seconds. An older read may be of an earlier outage."""
+
+MOST_IN_A_VERDICT = 2
+"""A third instance ID would make the first line of `status` too long. The advice names all instances."""
+
+_SETBACKS = {
+    Progress.STOPPED_AGAIN: (
+        "{names} stopped again after the agents' start. The likely cause is a volume's KMS key, which is disabled, "
+        "or which the instance role may not use"
+    ),
+    Progress.NOT_CURED: "the agents' {boot} has not brought {names} back, and they do not repeat it",
+    Progress.DENIED: "AWS does not allow the agents to {boot} {names}",
+    Progress.REFUSED: "EC2 has refused to {boot} {names}, and the agents try again ({error})",
+}
+"""What is said of an attempt that has not worked. A `Progress` of a later version gets no words."""
+
+
+def _current(evidence: Evidence) -> Revivals:
+    """Return the fact if it is recent and about the newest generation, and else an empty one."""
+    fact = evidence.facts.revivals
+    head = evidence.facts.generation
+    if fact is None or head is None or fact.generation != head.number or evidence.now - fact.read_at > CURRENT_FOR:
+        return Revivals(evidence.now, 0)
+    return fact
+
+
+def attempt_on(instance: str, evidence: Evidence) -> BootAttempt | None:
+    return next((attempt for attempt in _current(evidence).attempts if attempt.instance == instance), None)
+
+
+def under_way(evidence: Evidence) -> dict[str, BootAttempt]:
+    """Return, by instance, the attempts whose instances still have time to report."""
+    booting = (attempt for attempt in _current(evidence).attempts if attempt.progress == Progress.BOOTING)
+    return {attempt.instance: attempt for attempt in booting if attempt.until > evidence.now}
+
+
+def stopped_again(evidence: Evidence) -> str:
+    """Return a phrase such as "i-0abc stopped again", or "" if no instance has done so after the agents' start."""
+    attempts = [attempt for attempt in _current(evidence).attempts if attempt.progress == Progress.STOPPED_AGAIN]
+    return f"{_instances_of(attempts)} stopped again" if attempts else ""
+
+
+def are_bringing_back(attempts: Sequence[BootAttempt]) -> str:
+    """Return a phrase such as "the agents are rebooting i-0abc and i-0def"."""
+    verbs = {"starting" if attempt.boot == Boot.START else "rebooting" for attempt in attempts}
+    return f"the agents are {' or '.join(sorted(verbs, reverse=True))} {_instances_of(attempts)}"
+
+
+def _instances_of(attempts: Sequence[BootAttempt]) -> str:
+    names = sorted(attempt.instance for attempt in attempts)
+    return " and ".join(names) if len(names) <= MOST_IN_A_VERDICT else counted(len(names), "instance")
+
+
+def with_setbacks(problem: Problem, silent: Collection[str], evidence: Evidence) -> Problem:
+    """Return the problem with a detail that says why the attempts on these silent instances have not worked."""
+    names_by_setback: dict[tuple[str, str, str], list[str]] = {}
+    for attempt in _current(evidence).attempts:
+        if attempt.instance in silent and attempt.progress in _SETBACKS:
+            # Only a refusal's error is quoted. A denial's is long, and differs for each instance.
+            error = attempt.error if attempt.progress == Progress.REFUSED else ""
+            names_by_setback.setdefault((attempt.progress, attempt.boot, error), []).append(attempt.instance)
+
+    setbacks = [
+        _SETBACKS[Progress(progress)].format(names=" and ".join(sorted(names)), boot=boot, error=error)
+        for (progress, boot, error), names in names_by_setback.items()
+    ]
+    if not setbacks:
+        return problem
+    return problem.reworded(problem.headline, "; ".join(filter(None, (*setbacks, problem.detail))))
+
+
+def with_planned_starts(problem: Problem, evidence: Evidence) -> Problem:
+    """Return the problem with each step that starts instances saying so, if the agents will try the same."""
+    planned = set(_current(evidence).planned)
+
+    def reworded(step: Step) -> Step:
+        if step.do is not Do.START or not planned.issuperset(step.instances):
+            return step
+        # The `what` of a start says what happens without it, such as "AWS deletes their disks in about 10 min".
+        before = f" before {step.what}" if step.what else ""
+        return replace(step, what=f"wait: the agents will try that{before}")
+
+    advice = tuple(map(reworded, problem.advice))
+    return problem if advice == problem.advice else problem.advising(*advice)

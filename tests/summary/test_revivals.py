@@ -1,0 +1,208 @@
+"""Status says what the agents try for a stopped or hung majority, and advises an operator only once that has failed."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+
+from agent.model.aws.fleet import InstanceState
+from agent.model.bucket.log_archive import ListedChunk
+from agent.model.bucket.revival import Boot, BootAnswer
+from agent.model.decision.actions import BootInstance, Outcome, Result
+from agent.model.decision.advice import Do
+from agent.model.hold import Hold
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason
+from agent.model.observation import OPERATOR, Observation
+from agent.summary.values import AgentState
+from agent.summary.without_agents import AwsState, summary_from_aws
+from tests.kit.examples import cluster as ex
+from tests.kit.examples.cluster import NOW, A, B, C, D
+from tests.kit.examples.hung_instances import listing
+from tests.kit.examples.revivals import claimed, revival, two_hung, two_stopped
+from tests.summary.scene import DONE, Scene
+
+DENIAL = Unknown(UnknownReason.DENIED, "ec2:StartInstances was denied")
+
+
+def with_both(example, **changes):
+    return listing(listing(example, B, **changes), C, **changes)
+
+
+def tried(example, boot=Boot.START, **changes):
+    return example.seeing(revivals=(revival(B, boot, **changes), revival(C, boot, **changes)))
+
+
+def scene_of(example, result=DONE):
+    """Return a scene in which D's agent has had this round, and only A's etcd answers."""
+    scene = Scene(first_rounds=False)
+    scene.answers = {A: ex.status(A, leader=None)}
+    scene.states = dict.fromkeys((A, B, C), AgentState.UNKNOWN)
+    scene.listing = example.observed.fleet
+    scene.plays(example, example.checked, result)
+    return scene
+
+
+def summary(example):
+    return scene_of(example).summary(D, watched=False)
+
+
+def without_a_route(example, chunk=None):
+    seen = example.observed
+    facts = {name: getattr(seen, name) for name in ("fleet", "head", "reports", "revivals", "handover")}
+    return summary_from_aws(AwsState(Observation(NOW, ex.OLD_NONCE, OPERATOR, **facts), chunk), example.policy)
+
+
+# ---- before the call
+
+
+def test_a_stop_that_the_group_has_not_noticed_announces_the_agents_start() -> None:
+    found = summary(with_both(two_stopped(), lifecycle="InService", healthy=True))
+    assert found.todo.startswith(
+        "Start i-b and i-c, or wait: the agents will try that before AWS deletes their disks in about 10 min."
+    )
+
+
+@pytest.mark.parametrize(
+    "example",
+    [
+        two_stopped().seeing(hold=Hold("alice", "a look", NOW)),
+        two_stopped().seeing(revivals=NOT_ASKED),  # as with agents that start no instance
+        with_both(two_stopped(), lifecycle="Standby"),
+    ],
+    ids=["hold", "not read", "standby"],
+)
+def test_no_start_is_announced_that_the_rule_would_not_make(example) -> None:
+    found = summary(example)
+    assert found.advice[0].do is Do.START
+    assert "agents will try" not in found.todo
+
+
+# ---- during the boot
+
+
+@pytest.mark.parametrize(
+    ("example", "does", "until"),
+    [
+        (tried(two_stopped()), "starting", "12:02:40"),  # EC2 still lists them as stopped
+        (with_both(tried(two_stopped()), state=InstanceState.RUNNING, launched_at=NOW), "starting", "12:02:40"),
+        (tried(two_hung(), Boot.REBOOT), "rebooting", "12:05:40"),
+    ],
+)
+def test_the_advice_is_to_wait_until_the_boots_time_is_over(example, does, until) -> None:
+    found = summary(example)
+    assert f"1 of 3 voters answers, and the agents are {does} i-b and i-c; no leader" in found.verdict
+    assert found.advice[0].do is Do.WAIT
+    assert f"{until} UTC, this advice changes" in found.todo
+    assert all(step.only_if == "you need more time" or step.has_deadline for step in found.advice[1:])
+    assert not any(step.may_lose_writes for step in found.advice)
+
+
+def test_the_first_line_counts_three_instances_because_their_ids_would_not_fit() -> None:
+    example = listing(two_stopped(), A, state=InstanceState.STOPPED).seeing(reports=ex.fresh(ex.empty_report(D)))
+    scene = scene_of(example.seeing(revivals=tuple(map(revival, (A, B, C)))))
+    scene.answers = {}
+    assert "the agents are starting 3 instances; no leader" in scene.summary(D, watched=False).verdict
+
+
+def test_a_countdown_behind_a_reboot_is_stated_with_the_hold_that_stops_it() -> None:
+    found = summary(tried(two_hung(), Boot.REBOOT))
+    assert found.problems[0].detail.startswith("if the boot fails, in ")
+    assert "hold on" in found.todo
+
+
+def test_the_alert_of_an_agent_that_knows_of_no_reboot_is_left_out_meanwhile() -> None:
+    unaware = two_hung().with_policy(hung_grace=timedelta(0)).seeing(revivals=NOT_ASKED)
+    scene = scene_of(unaware)
+    assert "needs an operator" in scene.summary(D, watched=False).verdict
+
+    scene.plays(tried(two_hung(), Boot.REBOOT))
+    scene.plays(unaware, unaware.checked)
+    found = scene.summary(D, watched=False)
+    assert "the agents are rebooting" in found.verdict
+    assert not any("needs an operator" in problem.what for problem in found.problems)
+
+
+# ---- after a failure
+
+
+def test_an_instance_that_stops_again_is_named_with_its_key() -> None:
+    found = summary(tried(two_stopped(), age_seconds=70))
+    assert "and i-b and i-c stopped again; no leader" in found.verdict
+    assert "The likely cause is a volume's KMS key" in found.problems[0].detail
+    assert found.todo.startswith("Start i-b and i-c, or AWS deletes their disks")
+
+
+@pytest.mark.parametrize(
+    ("answer", "detail"),
+    [
+        (BootAnswer.DENIED, "AWS does not allow the agents to start i-b and i-c"),
+        (BootAnswer.REFUSED, "EC2 has refused to start i-b and i-c, and the agents try again (no capacity)"),
+    ],
+)
+def test_a_call_without_effect_leaves_the_start_to_the_operator(answer, detail) -> None:
+    found = summary(tried(two_stopped(), answer=answer, detail="no capacity", age_seconds=5))
+    assert found.problems[0].detail == detail
+    assert found.todo.startswith("Start i-b and i-c, or AWS deletes their disks")
+
+
+def test_a_denied_call_is_no_fault_of_the_agents_own_instance() -> None:
+    scene = scene_of(claimed(two_stopped()), Result(Outcome.REFUSED, DENIAL.detail, DENIAL))
+    assert scene.agents[D].view().cause is None
+
+
+def test_a_start_that_cures_nothing_gets_no_second_wait_as_a_launch() -> None:
+    launched = NOW - timedelta(seconds=200)
+    found = summary(with_both(tried(two_stopped(), age_seconds=200), state=InstanceState.RUNNING, launched_at=launched))
+    assert found.todo.startswith("Bring back i-b and i-c")
+    assert "start has not brought i-b and i-c back, and they do not repeat it" in found.problems[0].detail
+
+
+def test_the_attempts_of_an_earlier_outage_are_not_stated() -> None:
+    scene = scene_of(tried(two_stopped(), age_seconds=70))
+    scene.passes(180)
+    assert "stopped again" not in scene.summary(D, watched=False).problems[0].what
+
+
+# ---- from a machine that reaches no agent
+
+
+@pytest.mark.parametrize(("example", "boot"), [(two_stopped(), Boot.START), (two_hung(), Boot.REBOOT)])
+def test_the_bucket_alone_shows_the_boots(example, boot) -> None:
+    found = without_a_route(tried(example, boot))
+    assert f"the agents are {boot}ing i-b and i-c, until 12:0" in found.problems[0].detail
+    assert all(step.do is not Do.START for step in found.advice)
+
+
+def test_a_backup_after_the_call_ends_the_wait_there() -> None:
+    found = without_a_route(tried(two_hung(), Boot.REBOOT), ListedChunk(1, age_seconds=1))
+    assert "rebooting" not in found.problems[0].what
+
+
+def test_the_bucket_alone_shows_an_instance_that_stops_again() -> None:
+    found = without_a_route(tried(two_stopped(), age_seconds=70))
+    assert "KMS key" in found.problems[0].detail
+    assert found.advice[0].do is Do.START
+
+
+# ---- the history
+
+
+@pytest.mark.parametrize(
+    ("result", "answer"),
+    [
+        (DONE, "EC2 accepted"),
+        (Result(Outcome.MAYBE, "timeout", ex.TIMEOUT), "EC2 did not answer"),
+        (Result(Outcome.REFUSED, DENIAL.detail, DENIAL), "AWS denied that"),
+        (Result(Outcome.REFUSED, "no capacity", replace(DENIAL, why=UnknownReason.FAILED)), "EC2 refused"),
+    ],
+)
+def test_the_history_has_each_call_once_with_its_answer(result, answer) -> None:
+    example = claimed(two_stopped())
+    assert example.action_as(BootInstance)
+    scene = scene_of(example, result)
+    scene.passes(15)
+    scene.plays(example, example.checked, result)
+    calls = [text for text in scene.history(D) if "asked EC2" in text]
+    assert calls == [f"i-d asked EC2 to start i-b, to bring the quorum back: {answer}"]
