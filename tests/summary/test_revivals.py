@@ -15,8 +15,10 @@ from agent.model.decision.advice import Do
 from agent.model.hold import Hold
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.observation import OPERATOR, Observation
+from agent.summary.display.deciding_agent import deciding
 from agent.summary.values import AgentState
 from agent.summary.without_agents import AwsState, summary_from_aws
+from agent.telemetry.json_values import plain
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import NOW, A, B, C, D
 from tests.kit.examples.hung_instances import listing
@@ -122,6 +124,11 @@ def test_the_alert_of_an_agent_that_knows_of_no_reboot_is_left_out_meanwhile() -
     found = scene.summary(D, watched=False)
     assert "the agents are rebooting" in found.verdict
     assert not any("needs an operator" in problem.what for problem in found.problems)
+
+
+def test_off_an_instance_the_agent_that_knows_of_the_reboots_decides() -> None:
+    unaware, aware = ({"summary": plain(summary(each))} for each in (two_hung(), tried(two_hung(), Boot.REBOOT)))
+    assert deciding([unaware, aware]) is aware
 
 
 # ---- after a failure
