@@ -33,6 +33,13 @@ def clock(fault):
     return [int(each) for each in re.findall(r"\d+", line)]
 
 
+def uncured(columns):
+    """Return the shortest and the longest of these outages, if no boot brings the majority back."""
+    rows = (row("benchmarks.md", calls) for calls in ("are denied", "are accepted, and the instances hang"))
+    minutes = [each for figures in rows for each in figures[columns]]
+    return min(minutes), max(minutes)
+
+
 def test_the_recovery_times_are_the_modelled_ones():
     outages = [row("benchmarks.md", f"{lost}, until clients write") for lost in ("two", "all")]
     for minutes in zip(*outages, strict=True):
@@ -60,22 +67,20 @@ def test_the_deadlines_for_hung_instances_are_those_of_the_examples_grace():
     for page in ("hung.md", "operate.md"):
         assert f"within {round(irreversible)} minutes of the hang" in text(page)
         assert f"booted within {int(deleted)} minutes of the hang" in text(page)
-    for page in BOTH:
-        assert f"about {round(deleted)} " in text(page)
-
-    outages = [row("benchmarks.md", f"{lost}, until clients write")[2] for lost in ("two", "all")]
-    assert clock("HANG") == [round(each) for each in (irreversible, deleted, *outages)]
+    assert clock("HANG") == [round(each) for each in (irreversible, deleted, *uncured(slice(2, 4)))]
 
 
 def test_the_deadline_for_stopped_instances_is_the_hooks_timeout():
     deleted = int(module_variable("leave_timeout_s")) // 60
     for page in ("hung.md", "operate.md"):
         assert f"booted within {deleted} minutes of the stop" in text(page)
-    for page in BOTH:
-        assert f"about {deleted} minutes" in text(page)
+    assert clock("STOP") == [round(each) for each in (deleted, *uncured(slice(0, 2)))]
 
-    outages = [row("benchmarks.md", f"{lost}, until clients write")[1] for lost in ("two", "all")]
-    assert clock("STOP") == [round(each) for each in (deleted, *outages)]
+
+@pytest.mark.parametrize(("fault", "column"), [("are stopped", 1), ("hang", 2)])
+def test_the_outages_that_a_boot_ends_are_the_modelled_ones(fault, column):
+    outages = [row("benchmarks.md", f"{lost}, until clients write")[column] for lost in ("two", "all")]
+    assert row("hung.md", fault) == [round(each) for each in outages]
 
 
 @pytest.mark.parametrize("grace", ["1m", "5m"])
