@@ -145,6 +145,17 @@ def test_only_with_the_setting_a_peer_completes_the_hook_of_a_stopped_voter(repl
     assert sim.acknowledged() <= sim.kept()
 
 
+def test_the_kept_volume_of_a_stopped_voter_moves_without_waiting_for_the_hooks_timeout() -> None:
+    sim = a_cluster(kept=True, replace_unhealthy=True)
+    stopped = sim.machines[sim.live()[0]]
+    members = set(sim.current().members)
+    sim.stop(stopped.id)
+    sim.health.replace_now(stopped)
+    sim.run_until(lambda: not stopped.exists and sim.whole(), within=90)
+    assert set(sim.current().members) == members
+    assert sim.acknowledged() <= sim.kept()
+
+
 def test_without_the_grace_the_alert_names_the_command_that_ends_the_deadlock() -> None:
     sim = a_cluster()
     hung = hang(sim)

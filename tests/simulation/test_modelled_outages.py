@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from tests.bench.modelled_group import AUTOSCALING, Fault
+from tests.bench.modelled_group import AUTOSCALING, Fault, ModelledSim
 from tests.bench.outages import MAJORITIES, deadlines, longest_outage_if_two_are_terminated, outage
 from tests.simulation.simulator.boots import Fate
+from tests.simulation.simulator.kept import KeptSim
 
 MINUTES = {Fault.TERMINATED: (2, 1, 4), Fault.STOPPED: (2, 3, 5), Fault.HUNG: (11, 14, 15)}
 """For one, two and three instances."""
@@ -20,6 +21,24 @@ WITHOUT_BOOTS = dict(zip(MAJORITIES, (12.1, 13.8, 30.7, 34.2), strict=True))
 @pytest.mark.parametrize("fault", Fault)
 def test_an_outage_takes_no_longer_than_published(fault: Fault, count: int) -> None:
     assert outage(count, fault) < MINUTES[fault][count - 1] + 1
+
+
+class WithKeptVolumes(ModelledSim, KeptSim):
+    """A volume is free once its instance is terminated, and is attached within seconds."""
+
+
+@pytest.mark.tier("release")
+@pytest.mark.parametrize("fault", Fault)
+def test_one_instance_with_a_kept_volume_is_replaced_as_fast(fault: Fault) -> None:
+    sim = WithKeptVolumes(0, AUTOSCALING["hung_grace"])
+    sim.strike(1, fault)
+    (victim,) = sim.victims
+
+    def three_others_vote() -> bool:
+        return sum(voter is not victim for voter in sim.serving_voters()) == 3
+
+    sim.run_until(three_others_vote, within=60 * (MINUTES[fault][0] + 1))
+    assert sim.acknowledged() <= sim.kept()
 
 
 @pytest.mark.tier("release")

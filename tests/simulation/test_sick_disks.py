@@ -243,6 +243,19 @@ def test_the_kept_volume_of_a_stalled_voter_is_retired(begin, agent_hangs):
     assert not any(sim.machines[each].hangs for each in sim.voters())
 
 
+def test_the_kept_volume_of_a_stalled_voter_is_retired_also_if_a_peer_completes_its_hook():
+    sim = at_rest(KeptSim, replace_unhealthy=True)
+    sick = a_follower(sim)
+    volume = sim.volume_of(sick)
+    sim.hang_disk(sick)
+    sim.run(40)
+    sim.stop(sick)
+    sim.health.replace_now(sim.machines[sick])
+    sim.run_until(lambda: is_gone(sim, sick) and sim.whole(), within=120)
+    assert sim.is_retired(volume)
+    assert volume not in map(sim.volume_of, sim.live())
+
+
 def test_every_agent_forgets_a_stall_that_has_passed():
     sim = at_rest(KeptSim)
     sick = a_follower(sim)

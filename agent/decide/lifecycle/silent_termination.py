@@ -8,8 +8,10 @@ Any other agent may act, because a second completion does nothing. All of these 
 - This round's listing shows the instance in `Terminating:Wait`. So its termination is decided, and only delayed.
 - Its agent does not answer. Its etcd has not answered for `LONG_SILENT`, or EC2 says that the instance is stopped.
 - After a probe, the other voters that are fit and listed as healthy are a quorum of all voters. They have every write.
-- Its data is on no kept volume. Its group does not retain an instance whose hook times out, because completing the hook
-  would defeat that policy.
+- Its group does not retain an instance whose hook times out, because completing the hook would defeat that policy.
+
+A kept volume outlasts the termination, as it would after the timeout. It then moves to the replacement, or is retired
+if it may hang (`agent.decide.volumes.retirement`).
 
 Without a quorum no agent does this. A silent majority may only be cut off, and its hooks then protect its writes.
 """
@@ -64,7 +66,7 @@ def complete_hook_of_silent_member(s: Situation) -> Decision | None:
     for member, instance in silent_in_their_hooks(s.observed, s.policy).items():
         action = CompleteHookOf(member.id, instance.id, instance.group or "")
         # The silent member is not fit, so the voters that `_others_are_a_quorum` counts never include it.
-        is_unneeded = _others_are_a_quorum(s, membership, fleet) and not _is_to_be_kept(s, instance, fleet)
+        is_unneeded = _others_are_a_quorum(s, membership, fleet) and not _may_be_retained(instance, fleet)
         if is_unneeded and _stays_silent(s, member, instance) and s.may_try(action):
             return do(action, f"{member} is silent in its terminating hook, and the other voters are a quorum")
 
@@ -122,14 +124,6 @@ def _others_are_a_quorum(s: Situation, membership: Membership, fleet: Fleet) -> 
     return len(reliable) >= quorum_of(len(membership.voters))
 
 
-def _is_to_be_kept(s: Situation, instance: Instance, fleet: Fleet) -> bool:
-    """Return whether the instance or its volume may be meant to outlast the hook.
-
-    In doubt it is: an unread ledger and a group that is not listed both leave the hook alone.
-    """
-    ledger = s.observed.volumes
-    if isinstance(ledger, Unknown):
-        return True
-    has_kept_volume = any(entry.instance == instance.id and not entry.retired for entry in ledger)
-    lets_it_go = any(group.name == instance.group and not group.retains for group in fleet.groups)
-    return has_kept_volume or not lets_it_go
+def _may_be_retained(instance: Instance, fleet: Fleet) -> bool:
+    """Return whether the instance's group may keep it when its hook times out. A group that is not listed may."""
+    return not any(group.name == instance.group and not group.retains for group in fleet.groups)

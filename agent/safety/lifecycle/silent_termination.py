@@ -1,4 +1,4 @@
-"""The safety check for completing the terminating hook of another instance, which then ends with its disk.
+"""The safety check for completing the terminating hook of another instance, which AWS then terminates.
 
 An instance that is stopped or hangs cannot complete its own hook. Its member's vote would be missing until the hook
 times out. So another agent may complete the hook. That loses no write if the group has already decided on the
@@ -17,7 +17,7 @@ from agent.model.observation import Observation
 from agent.safety.handover import has_an_agent, has_open_handover, tag_holds
 from agent.safety.shared import seen
 from agent.safety.shared.members import applies_commits
-from agent.safety.truth import exists, failing, given
+from agent.safety.truth import exists, failing
 
 
 def check_complete_hook_of(action: CompleteHookOf, observed: Observation, memory: Memory) -> tuple[str, ...]:
@@ -41,10 +41,6 @@ def check_complete_hook_of(action: CompleteHookOf, observed: Observation, memory
         its_agent_is_silent=exists(observed.silent_agents, lambda silent: action.instance in silent),
         voters_that_stay_are_a_quorum=seen.voters(observed, lambda voters: _a_quorum_stays(voters, fleet, observed)),
         its_group_retains_no_instance=action.group not in retaining,
-        # The ledger has the last entry of each kept volume. A volume that is not retired is meant to outlast the hook.
-        it_has_no_kept_volume=given(
-            observed.volumes, lambda ledger: all(entry.retired for entry in ledger if entry.instance == action.instance)
-        ),
         # An operator may just have set a hold or begun a handover, so this round must have read both. `observed.hold`
         # is None only if it was read and there is none. A hold tag on any instance counts, because an operator may be
         # examining the silent instance's disk.

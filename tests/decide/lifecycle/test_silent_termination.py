@@ -22,10 +22,7 @@ HUNG = one_hangs_in_its_hook()
 COMPLETE = CompleteHookOf(MEMBERS[C], C, GROUP.name)
 HOLD = Hold("alice", "a look", NOW)
 SEEN_BY_A = cluster.a_healthy_three(A).seeing(
-    **{
-        fact: getattr(HUNG.observed, fact)
-        for fact in ("fleet", "answers", "silent_agents", "volumes", "hold", "handover")
-    }
+    **{fact: getattr(HUNG.observed, fact) for fact in ("fleet", "answers", "silent_agents", "hold", "handover")}
 )
 SEEN_BY_A = SEEN_BY_A.with_policy(replace_unhealthy=True).remembering(
     groups_read_at=NOW, silent_since={MEMBERS[C]: SINCE}
@@ -43,7 +40,7 @@ def with_members(*members: object) -> Example:
     it_is_stopped=listing(JUST_SILENT, C, state=InstanceState.STOPPED),
     this_instance_still_launches=listing(HUNG, D, lifecycle="Pending:Wait"),
     a_voter_is_in_no_group=listing(HUNG, A, group=None, lifecycle=None, healthy=None),
-    its_volume_is_retired=HUNG.seeing(volumes=(first_use(C, retired="by a test"),)),
+    its_volume_is_kept=HUNG.seeing(volumes=(first_use(C),)),
     it_is_a_learner=with_members(cluster.voter(A), cluster.voter(B), cluster.learner(C)),
 )
 def test_the_hook_is_completed_after_a_probe(example: Example) -> None:
@@ -68,7 +65,6 @@ def test_the_hook_is_completed_after_a_probe(example: Example) -> None:
     it_returns_to_a_warm_pool=listing(HUNG, C, lifecycle="Warmed:Pending:Wait"),
     the_groups_were_read_earlier=HUNG.remembering(groups_read_at=SINCE),
     its_group_retains_instances=HUNG.seeing(fleet=replace(HUNG.observed.fleet, groups=(replace(GROUP, retains=True),))),
-    its_volume_is_kept=HUNG.seeing(volumes=(first_use(C),)),
     on_hold=HUNG.seeing(hold=HOLD),
     the_hold_could_not_be_read=HUNG.seeing(hold=TIMEOUT),
     it_has_a_hold_tag=listing(HUNG, C, hold=HOLD),
@@ -79,7 +75,7 @@ def test_the_rule_and_the_safety_check_each_leave_the_hook_alone(example: Exampl
     assert example.checks_against(COMPLETE)
 
 
-@pytest.mark.parametrize("fact", ["fleet", "volumes", "silent_agents"])
+@pytest.mark.parametrize("fact", ["fleet", "silent_agents"])
 @pytest.mark.parametrize("unknown", [TIMEOUT, NOT_ASKED])
 def test_an_unknown_fact_permits_nothing(fact: str, unknown: Unknown) -> None:
     assert not isinstance(HUNG.seeing(**{fact: unknown}).decided.action, CompleteHookOf)

@@ -70,7 +70,7 @@ def two_woke_in_their_hooks() -> Example:
 def one_hangs_in_its_hook() -> Example:
     """A and B have a quorum. The group is terminating C, which has been silent for six minutes. D is in service."""
     example = listing(listing(one_hangs(), D, lifecycle="InService"), C, lifecycle="Terminating:Wait")
-    example = example.seeing(silent_agents=frozenset({C}), volumes=(), handover=None)
+    example = example.seeing(silent_agents=frozenset({C}), handover=None)
     return example.with_policy(replace_unhealthy=True).remembering(silent_since={cluster.MEMBERS[C]: SINCE})
 
 

@@ -102,10 +102,10 @@ MUTANTS = (
         sets("check_complete_hook_of", "its_agent_is_silent", "True"),
     ),
     Mutant(
-        "a-peer-ends-an-instance-that-is-to-be-kept",
+        "a-peer-ends-an-instance-that-is-to-be-retained",
         "A group's policy to retain instances is defeated.",
         SILENT,
-        always("complete_hook_of_silent_member", "not _is_to_be_kept(...)"),
+        always("complete_hook_of_silent_member", "not _may_be_retained(...)"),
         sets("check_complete_hook_of", "its_group_retains_no_instance", "True"),
     ),
     Mutant(
