@@ -10,7 +10,8 @@ import pytest
 from agent.model.aws.fleet import Fleet
 from agent.model.bucket.generation import Report
 from tests.simulation.scenes.scenarios import Begin, is_gone, whole
-from tests.simulation.simulator.ageing import age
+from tests.simulation.simulator.ageing import age, refresh
+from tests.simulation.simulator.kept import KeptSim
 from tests.simulation.simulator.machines import TlsSetting
 from tests.simulation.simulator.sim import Sim
 
@@ -51,6 +52,14 @@ def test_an_aged_cluster_names_instances_that_aws_has_forgotten(begin: Begin, re
     assert bool(reported) != reports_expire
     assert sorted(member.name for member in sim.newest_manifest().members) == sim.live()
     assert sim.acknowledged() <= sim.kept()
+
+
+@pytest.mark.parametrize(("launches_first", "retired"), [(True, 3), (False, 0)])
+def test_only_a_refresh_that_launches_first_leaves_retired_volumes(launches_first: bool, retired: int) -> None:
+    sim = whole(KeptSim, 0, launches_first=launches_first)
+    sim.run(20)
+    refresh(sim)
+    assert sum(map(sim.is_retired, sim.machine_of)) == retired
 
 
 def test_a_long_drain_is_no_wait_for_an_unread_fact(begin: Begin) -> None:

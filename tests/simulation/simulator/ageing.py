@@ -13,6 +13,7 @@ from datetime import timedelta
 
 from agent.model.decision.tasks import TaskRunning
 from agent.model.ids import InstanceId
+from tests.simulation.simulator.machines import Machine
 from tests.simulation.simulator.sim import Sim
 
 REPORTS_EXPIRE_AFTER = timedelta(days=30)
@@ -28,7 +29,9 @@ Life = tuple[tuple[Callable[[Sim], None], float], ...]
 def refresh(sim: Sim) -> None:
     """Replace every instance, one at a time, as an instance refresh does."""
     for old in sim.live():
-        _launch_for(sim, old)
+        new = _launch_for(sim, old)
+        if sim.health.launches_first:
+            _await_service(sim, new)
         leave(sim, old)
         sim.run_until(sim.whole, WITHIN)
 
@@ -63,9 +66,16 @@ def lose_one(sim: Sim) -> None:
         _launch_for(sim, name)
 
 
-def _launch_for(sim: Sim, old: InstanceId) -> None:
+def _launch_for(sim: Sim, old: InstanceId) -> Machine:
     gone, new = sim.machines[old], sim.machines[sim.launch()]
     new.group, new.zone = gone.group, gone.zone
+    return new
+
+
+def _await_service(sim: Sim, new: Machine) -> None:
+    """Run until the agent has completed the launching hook. No kept volume is free meanwhile, so it gets a new one."""
+    sim.health.await_launch(new)
+    sim.run_until(lambda: new.lifecycle == "InService", WITHIN)
 
 
 USUAL_LIFE: Life = ((refresh, 40), (cut_one_off, 20), (refresh, 30), (lose_one, 14))

@@ -13,13 +13,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from copy import copy
 from dataclasses import replace
+from datetime import datetime, timedelta
 from typing import Any
 
-from agent.cli.volumes.plan.attachment import UNHEALTHY_HOOK_WAIT
+from agent.cli.volumes.plan.attachment import UNHEALTHY_HOOK_WAIT, Topic
 from agent.model.aws.ebs import Attachment, EbsVolume, Owner, VolumeSize, VolumeState
-from agent.model.aws.fleet import InstanceState
+from agent.model.aws.fleet import SHUTTING_DOWN_OR_TERMINATED, InstanceState
 from agent.model.bucket.generation import GenerationRecord
-from agent.model.bucket.kept_volumes import VolumeEntry, entry_of
+from agent.model.bucket.kept_volumes import SMALLEST_TO_MOVE, VolumeEntry, entry_of
 from agent.model.etcd.cluster import Member
 from agent.model.ids import InstanceId, MemberId, VolumeId
 from tests.simulation.simulator.fakes.fake_bucket import ledger
@@ -46,6 +47,7 @@ class KeptSim(Sim):
         self.provided: set[VolumeId] = set()  # made by an operator from an EBS snapshot
         self.stuck: set[VolumeId] = set()  # cannot be detached
         self.attaching: set[InstanceId] = set()
+        self.waiting_since: dict[tuple[InstanceId, int, Topic], datetime] = {}  # the timers of each boot's `attach`
         self.handed_over: set[InstanceId] = set()
         self.has_handover_unit = True
         self.created = 0
@@ -79,12 +81,7 @@ class KeptSim(Sim):
             return
         wanted = [each for each in sorted(self.machine_of) if self._is_wanted(each, machine.zone)]
         free = sorted(filter(self.is_free, wanted), key=self._is_outdated)
-        soon = [each for each in wanted if self._is_about_to_be_free(each)]
-        owners = [self.machine_of[each] for each in soon]
-        patience = VOLUME_WAIT + UNHEALTHY_HOOK_WAIT.total_seconds() * any(
-            observed.exists and observed.unhealthy for observed in owners
-        )
-        if not free and soon and (self.now - machine.launched_at).total_seconds() < patience:
+        if not free and self._waits_for_one_of(wanted, machine):
             self.after(3, lambda: self._attach(machine))
             return
         if free:
@@ -116,10 +113,24 @@ class KeptSim(Sim):
         owner = self.machine_of[volume]
         return volume not in self.stuck and (not owner.exists or owner.id in self.handed_over)
 
-    def _is_about_to_be_free(self, volume: VolumeId) -> bool:
-        owner = self.machine_of[volume]
-        is_terminating = (owner.lifecycle or "").startswith("Terminating") and self.desired >= 3
-        return is_terminating or owner.state in (InstanceState.SHUTTING_DOWN, InstanceState.TERMINATED)
+    def _waits_for_one_of(self, volumes: Sequence[VolumeId], newcomer: Machine) -> bool:
+        """Return whether a volume is still awaited. A hook and the release that follows it have a timer each."""
+        owners = [self.machine_of[each] for each in volumes]
+        in_their_hooks = list(filter(self._releases_after_its_hook, owners))
+        limit = timedelta(seconds=VOLUME_WAIT)
+        if any(owner.state in SHUTTING_DOWN_OR_TERMINATED for owner in owners):
+            topic = Topic.VOLUME
+        elif in_their_hooks:
+            topic = Topic.HOOK
+            limit += UNHEALTHY_HOOK_WAIT * any(owner.unhealthy for owner in in_their_hooks)
+        else:
+            return False
+        since = self.waiting_since.setdefault((newcomer.id, newcomer.boot, topic), self.now)
+        return self.now - since < limit
+
+    def _releases_after_its_hook(self, owner: Machine) -> bool:
+        is_terminating = (owner.lifecycle or "").startswith("Terminating")
+        return is_terminating and (owner.state is InstanceState.STOPPED or self.desired >= SMALLEST_TO_MOVE)
 
     def hand_over(self, machine: Machine) -> None:
         def detach() -> None:
