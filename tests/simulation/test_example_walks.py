@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 
+from agent.model.memory.cluster import LONG_SILENT
 from tests.simulation.scenes.scenarios import seeds
 from tests.simulation.simulator.health import BOOT_SECONDS
 from tests.simulation.simulator.walks.features import IN_PRODUCTION, Feature
@@ -21,7 +22,9 @@ def example_trial(seed: int, *also: Feature) -> Trial:
     chance = random.Random(f"example {seed}")
     first, *others = steps_of(chance, STEPS // 2, trial.parts, is_fatal=bool(trial.fatal))
     silence = Step("silence_one", chance.getrandbits(32), 0)  # in a damaged cluster it seldom finds a target
-    around_the_completion = replace(first, pause=BOOT_SECONDS + chance.uniform(-15, 30), moment="")
+    # A replacement that waits for a kept volume runs no agent yet, so the voters' agents complete the hook, and later.
+    completion = LONG_SILENT.total_seconds() if Feature.KEPT in also else BOOT_SECONDS
+    around_the_completion = replace(first, pause=completion + chance.uniform(-15, 30), moment="")
     return replace(trial, steps=(silence, around_the_completion, *others))
 
 
