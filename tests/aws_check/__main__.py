@@ -25,7 +25,7 @@ from agent import __version__
 from tests.aws_check import prices, production
 from tests.aws_check.account import require_room
 from tests.aws_check.assumptions import Assumption
-from tests.aws_check.cluster import SIZE, Aws
+from tests.aws_check.cluster import SIZE, Aws, kept_volumes
 from tests.aws_check.place import NotHere, Place, look
 from tests.aws_check.report import Report, without_accounts
 from tests.aws_check.scenarios import KEY_FOLDERS, SCENARIOS, Check, add_a_client, form
@@ -33,7 +33,7 @@ from tests.kit.checkout import ROOT
 from tests.kit.production_example import module_variable
 from tests.kit.terraform import Terraform, TerraformFailed, copied_to
 
-HOURS = 3
+HOURS = 4
 FAILED, REFUSED, INTERRUPTED = 1, 2, 130
 TROUBLE = (TerraformFailed, ClientError, BotoCoreError, OSError, RuntimeError, ValueError)
 """The last three also come from botocore's providers of credentials."""
@@ -102,7 +102,7 @@ def consents(place: Place, args: argparse.Namespace) -> bool:
     """Whether the operator types yes to the price."""
     say(
         f"This makes a cluster of {SIZE} instances in {place.vpc_id} ({args.region}), and destroys it again. With "
-        f"all scenarios it takes two to three hours, for which your credentials must last, and costs about "
+        f"all scenarios it takes three to four hours, for which your credentials must last, and costs about "
         f"{prices.total(hours=HOURS):.2f} USD (prices of {prices.REGION}, "
         f"{prices.LOOKED_UP}, without traffic and taxes). If it cannot be destroyed, it goes on costing "
         f"{prices.total() / 30:.0f} USD a day."
@@ -193,7 +193,7 @@ def left_over(work: Path) -> list[Path]:
 
 
 def destroy(folder: Path) -> str:
-    """Delete what terraform made, and the agents' certificate authority. Return why something is left, or ""."""
+    """Delete what terraform made, and the agents' CA and kept volumes. Return why something is left, or ""."""
     for each in folder.glob(f"{KEY_FOLDERS}*"):  # of a killed check
         shutil.rmtree(each)
     terraform = terraform_in(folder)
@@ -205,7 +205,9 @@ def destroy(folder: Path) -> str:
     for _ in range(3):
         try:
             terraform("destroy", "-input=false", "-no-color", "-auto-approve")
-            forget_authority(Aws(given["region"], given["aws_endpoint"]).client("ssm"), given["name"])
+            aws = Aws(given["region"], given["aws_endpoint"])
+            forget_authority(aws.client("ssm"), given["name"])
+            delete_kept_volumes(aws.client("ec2"), given["name"])
         except TROUBLE as error:
             say(why := without_accounts(str(error) or repr(error)))
         else:
@@ -219,6 +221,14 @@ def forget_authority(ssm: Any, name: str) -> None:
     pages = ssm.get_paginator("get_parameters_by_path").paginate(Path=f"/etcd-asg-agent/{name}", Recursive=True)
     for each in [each["Name"] for page in pages for each in page["Parameters"]]:
         ssm.delete_parameter(Name=each)
+
+
+def delete_kept_volumes(ec2: Any, name: str) -> None:
+    """They are not in terraform's state. EC2 may release one only some time after its instance has ended."""
+    for volume in kept_volumes(ec2, name):
+        if volume["State"] in ("creating", "in-use"):
+            ec2.get_waiter("volume_available").wait(VolumeIds=[volume["VolumeId"]])
+        ec2.delete_volume(VolumeId=volume["VolumeId"])
 
 
 if __name__ == "__main__":

@@ -5,6 +5,7 @@ from __future__ import annotations
 from enum import StrEnum
 
 MOST_DETOUR_S = 180
+MOST_MOVE_S = 540
 MOST_PAUSE_S = 30
 MOST_LOSS_S = 10
 """The log archive's interval, and the 7 s of a takeover if EC2 ends the shipping instance first."""
@@ -30,6 +31,10 @@ class Assumption(StrEnum):
     ARCHIVES = f"That loses only the last writes, of at most {MOST_LOSS_S} s"
     HOOK_HOLDS = "The terminating hook holds the last voter until it has saved its log: a scale to zero loses no write"
     STAYS_CLOSED = "A cluster that is restored from the bucket still refuses a write outside the client's prefix"
+    KEEPS = "The instance role creates and attaches kept volumes, and a refresh moves the data onto them"
+    MOVES = f"A stopped instance's member moves with its kept volume within {MOST_MOVE_S} s, before its hook times out"
+    OUTLASTS = "After all instances end without a shutdown, new ones attach the same kept volumes, and serve"
+    KEEPS_WRITES = "With kept volumes, none of these events loses a write"
     DESTROYS = "A forced `terraform destroy` removes the cluster and its bucket"
 
     # No scenario tries these.
@@ -38,7 +43,6 @@ class Assumption(StrEnum):
     HUNG = "EC2 reports a hung instance as impaired, and its group replaces it"
     GRACE = "After `hung_grace`, a replacement lets its group terminate a hung majority"
     ASKS = "With `replace_unhealthy`, the group replaces an instance that its agent marks as unhealthy"
-    VOLUMES = "A kept volume moves to the next instance of its zone"
     VERSIONS = "Old versions and Object Lock keep deleted backups for `--as-of`"
     COPIES = "S3 replicates the backups into the copy, and reports its failures"
     PEOPLE = "The policies of a viewer and an operator suffice, also for Session Manager"

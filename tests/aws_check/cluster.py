@@ -17,6 +17,7 @@ from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
 from agent.lab.etcd.members import Status
+from agent.model.aws.ebs import CLUSTER_TAG
 from tests.aws_check.etcd import Endpoint, User
 
 SIZE = 3
@@ -123,6 +124,14 @@ class Cluster:
                 AutoScalingGroupName=self.name, LifecycleHookName="terminating", InstanceId=instance
             )
 
+    def zones(self) -> list[str]:
+        found = self.aws.client("autoscaling").describe_auto_scaling_groups(AutoScalingGroupNames=[self.name])
+        return list(found["AutoScalingGroups"][0]["AvailabilityZones"])
+
+    def attached_volumes(self) -> set[str]:
+        """Return the kept volumes that an instance has."""
+        return {each["VolumeId"] for each in kept_volumes(self.aws.client("ec2"), self.name) if each.get("Attachments")}
+
     def newest_refresh(self) -> dict[str, Any]:
         found = self.aws.client("autoscaling").describe_instance_refreshes(AutoScalingGroupName=self.name)
         return next(iter(found["InstanceRefreshes"]), {})
@@ -156,6 +165,9 @@ class Cluster:
         found = {instance: Endpoint(address, self.root).status() for instance, address in self.instances().items()}
         return {instance: status for instance, status in found.items() if status is not None}
 
+    def member_ids(self) -> set[int]:
+        return {status.member_id for status in self.statuses().values()}
+
     def in_role(self, role: str) -> str | None:
         return next((instance for instance, status in self.statuses().items() if status.role == role), None)
 
@@ -169,6 +181,14 @@ class Cluster:
 
     def client_addresses(self) -> Sequence[str]:
         return [self.balancer.address] if self.balancer else self.addresses
+
+
+def kept_volumes(ec2: Any, cluster: str) -> list[dict[str, Any]]:
+    """Return EC2's description of each kept volume of this cluster that is not being deleted."""
+    pages = ec2.get_paginator("describe_volumes").paginate(
+        Filters=[{"Name": f"tag:{CLUSTER_TAG}", "Values": [cluster]}]
+    )
+    return [each for each in pages.search("Volumes[]") if each["State"] not in ("deleting", "deleted")]
 
 
 def failed_launches(autoscaling: Any, group: str) -> list[str]:

@@ -20,7 +20,7 @@ from botocore.exceptions import ClientError
 from agent.lab.etcd.ledger import Write, absent
 from tests.aws_check import phases, production
 from tests.aws_check.alarm import Alarm
-from tests.aws_check.assumptions import MOST_DETOUR_S, MOST_LOSS_S, MOST_PAUSE_S, Assumption
+from tests.aws_check.assumptions import MOST_DETOUR_S, MOST_LOSS_S, MOST_MOVE_S, MOST_PAUSE_S, Assumption
 from tests.aws_check.cluster import SIZE, Aws, Balancer, Cluster, failed_launches
 from tests.aws_check.etcd import Endpoint, User
 from tests.aws_check.report import Report
@@ -245,9 +245,10 @@ def load_balancer(check: Check) -> None:
     check.compare(client)
 
 
-def refresh(check: Check) -> None:
-    """Terraform starts it, so that it has the module's preferences."""
+def _refresh_with(check: Check, what: str, variables: dict[str, str]) -> None:
+    """Apply the variables, and await their refresh. Terraform starts it, so that it has the module's preferences."""
     cluster, old = check.cluster, check.cluster.instances()
+    earlier = cluster.newest_refresh().get("InstanceRefreshId")
 
     def has_ended() -> bool:
         found, serving = cluster.newest_refresh(), cluster.in_service()
@@ -257,12 +258,16 @@ def refresh(check: Check) -> None:
         assert status in ("Pending", "InProgress", "Baking", "Successful"), f"{status}: {found.get('StatusReason')}"
         return bool(status == "Successful")
 
+    (check.terraform.folder / f"{'-'.join(variables)}.auto.tfvars.json").write_text(json.dumps(variables))
+    check.apply(f"apply {what}")
+    check.wait("a refresh begins", lambda: cluster.newest_refresh().get("InstanceRefreshId") != earlier, 300)
+    check.wait("the refresh succeeds", has_ended, SIZE * PATIENCE_S)
+    check.wait_replaced(*old)
+
+
+def refresh(check: Check) -> None:
     with check.report.trying(Assumption.REFRESHES), check.writing("refresh") as client:
-        (check.terraform.folder / "refresh.auto.tfvars.json").write_text(json.dumps(production.refreshing_variables()))
-        check.apply("apply other user data")
-        check.wait("a refresh begins", cluster.newest_refresh, 300)
-        check.wait("the refresh succeeds", has_ended, SIZE * PATIENCE_S)
-        check.wait_replaced(*old)
+        _refresh_with(check, "other user data", production.refreshing_variables())
     with check.report.trying(Assumption.KEEPS_SERVING):
         check.compare(client)
         assert client.longest_gap_s() <= MOST_PAUSE_S, f"no write succeeded for {client.longest_gap_s():.0f} s"
@@ -316,6 +321,42 @@ def scale_to_zero(check: Check) -> None:
         check.wait_confined()
 
 
+def kept_volumes(check: Check) -> None:
+    """Turn kept volumes on, stop one instance, and then terminate all."""
+    cluster, report = check.cluster, check.report
+    if SIZE % len(cluster.zones()):
+        check.say("kept-volumes is not tried: one group needs one or three subnets for them")
+        return
+
+    with check.writing("kept-volumes") as client:
+        with report.trying(Assumption.KEEPS):
+            _refresh_with(check, "kept volumes", {"data_volumes": "kept"})
+            volumes = cluster.attached_volumes()
+            assert len(volumes) == SIZE, f"{SIZE} instances have {len(volumes)} kept volumes"
+        with report.trying(Assumption.MOVES):
+            _move_a_stopped_member(check)
+        with report.trying(Assumption.OUTLASTS):
+            old = cluster.instances()
+            check.step("terminate all instances without a shutdown", lambda: cluster.power_off(*old))
+            check.wait_replaced(*old)
+            assert cluster.attached_volumes() == volumes, "the new instances have other volumes than the old ones had"
+    with report.trying(Assumption.KEEPS_WRITES):
+        check.compare(client)
+
+
+def _move_a_stopped_member(check: Check) -> None:
+    cluster, old = check.cluster, check.cluster.instances()
+    members = check.wait("each member answers", lambda: len(found := cluster.member_ids()) == SIZE and found)
+    stopped = check.wait("a follower", lambda: cluster.in_role("voter"))
+
+    def has_moved() -> bool:
+        return stopped not in cluster.instances() and cluster.member_ids() == members
+
+    check.step("stop it", lambda: check.aws.client("ec2").stop_instances(InstanceIds=[stopped]))
+    check.wait("its member answers on another instance", has_moved, MOST_MOVE_S)
+    check.wait_only_replaced(stopped, old)
+
+
 SCENARIOS = {
     "alarm": alarm,
     "leader": leader,
@@ -324,9 +365,10 @@ SCENARIOS = {
     "stopped-majority": stopped_majority,
     "total-loss": total_loss,
     "scale-to-zero": scale_to_zero,
+    "kept-volumes": kept_volumes,
 }
 """In their order.
 
 A recovery may keep the alarm standing for an hour, so `alarm` comes first. A total loss needs its generation's first
-snapshot, so it comes before any other recovery.
+snapshot, so it comes before any other recovery. Kept volumes stay on, so they come last.
 """

@@ -13,8 +13,9 @@ from types import SimpleNamespace
 import pytest
 
 from agent.lab.etcd.ledger import Write
+from agent.model.aws.ebs import CLUSTER_TAG
 from tests.aws_check import prices, production
-from tests.aws_check.__main__ import destroy
+from tests.aws_check.__main__ import delete_kept_volumes, destroy
 from tests.aws_check.account import Account, InstanceType, obstacles, vcpus_in_use
 from tests.aws_check.assumptions import Assumption
 from tests.aws_check.cluster import Aws
@@ -165,6 +166,20 @@ def test_the_key_of_a_killed_check_goes_also_if_its_cluster_stays(tmp_path: Path
     assert destroy(tmp_path)
     assert example.exists()
     assert not key.exists()
+
+
+@pytest.mark.usefixtures("gateway")
+def test_only_the_checks_own_kept_volumes_are_deleted() -> None:
+    ec2 = client("ec2")
+    zone = ec2.describe_availability_zones()["AvailabilityZones"][0]["ZoneName"]
+
+    def volume_of(cluster: str) -> str:
+        tags = [{"ResourceType": "volume", "Tags": [{"Key": CLUSTER_TAG, "Value": cluster}]}]
+        return ec2.create_volume(AvailabilityZone=zone, Size=1, TagSpecifications=tags)["VolumeId"]
+
+    own, other = volume_of("check-0"), volume_of("prod")
+    delete_kept_volumes(ec2, "check-0")
+    assert {each["VolumeId"] for each in ec2.describe_volumes()["Volumes"]} & {own, other} == {other}
 
 
 @pytest.mark.parametrize(
