@@ -52,6 +52,7 @@ from agent.lab.aws.autoscaling import api as autoscaling_api
 from agent.lab.aws.autoscaling import attached_targets, hazards, lifecycle
 from agent.lab.aws.calls import USER, Call
 from agent.lab.aws.ec2 import images, instance_ids, launch_volumes
+from agent.lab.aws.ec2.boots import Boots
 from agent.lab.aws.ec2.ebs import Ebs
 from agent.lab.aws.ec2.power import StateTransitions
 from agent.lab.aws.ec2.volume_folders import VolumeFolders
@@ -126,6 +127,7 @@ class Cloud:
         self.groups = cast("autoscaling_api.Backend", autoscaling_backends[ACCOUNT][REGION])
         self.keys = metadata.RoleKeys(sts_backends[ACCOUNT]["aws"])
         self.transitions = StateTransitions()
+        self._boots = Boots(self.ec2, self.transitions, self._may_grant)
         self.iam: Any = iam_backends[ACCOUNT]["aws"]
         backends = Backends(self.iam, s3_backends[ACCOUNT]["aws"], self.groups, self.ec2)
         self._enforcement = Enforcement(backends, checks_identities=spec.enforces_iam)
@@ -221,7 +223,10 @@ class Cloud:
 
         self.transitions.settle(self.ec2, now, self.pace)
         before = set(self.fleet.machines)
-        self.fleet.follow(self.ec2.all_instances(), self._leaves, now)
+        self.fleet.follow(self.ec2.all_instances(), self.transitions.failing_starts, self._leaves, now)
+        frozen = {name for name, machine in self.fleet.machines.items() if machine.frozen}
+        for name in self._boots.due_reboots(frozen, now, self.pace) & self.fleet.machines.keys():
+            self.act(name, "reboot")
         self.ebs.settle(now)  # after the machines: a terminated instance has no power when its volume is released
         terminated = before - set(self.fleet.machines)
         if terminated:  # moto drops a target only on TerminateInstances, not on a scale-in or an interruption
@@ -259,8 +264,16 @@ class Cloud:
         if not self._enforcement.concerns(call):
             return None
         with self.lock:
-            role = self._role_of(call.caller) if call.caller.startswith("i-") else ""
-            return self._enforcement.denial(environ, call, None if call.caller == "operator" else role)
+            return self._enforcement.denial(environ, call, self._role_of_caller(call.caller))
+
+    def _may_grant(self, caller: str, key: str) -> bool:
+        return self._enforcement.may_grant(caller, self._role_of_caller(caller), key)
+
+    def _role_of_caller(self, caller: str) -> str | None:
+        """Return an instance's role, "" for an IAM user, or None for the operator."""
+        if caller == "operator":
+            return None
+        return self._role_of(caller) if caller.startswith("i-") else ""
 
     def _switch_s3_denial(self) -> None:
         if bucket := s3_backends[ACCOUNT]["aws"].buckets.get(self.spec.bucket):
@@ -268,7 +281,8 @@ class Cloud:
 
     def _in_place_of_moto(self, call: Call, sent: Mapping[str, str]) -> ec2_refusals.Reply | None:
         on = refusals.read(self.spec.refusals)
-        return ec2_refusals.answer(call, sent, on, self._zone_of) or hazards.answer(call, sent)
+        refusal = ec2_refusals.answer(call, sent, on, self._zone_of)
+        return refusal or hazards.answer(call, sent) or self._boots.answer(call, sent, self.pace)
 
     def _zone_of(self, instance_id: str) -> str:
         instance = self.ec2.get_instance_by_id(instance_id)

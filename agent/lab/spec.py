@@ -53,6 +53,8 @@ class Pace:
     """Time from a group noticing a dead or unhealthy instance to the launch of its replacement."""
     impaired_s: float = 2.0
     """Time from `hang` until the group lists the instance as unhealthy."""
+    forced_reboot_s: float = 3.0
+    """Time from RebootInstances to the reboot of a frozen machine (AWS: about four minutes)."""
     refresh_stuck_s: float = 3600.0
     """How long an instance refresh waits for one batch, or for a protected instance, before it fails (as on AWS)."""
     warmup_second_s: float = 1.0

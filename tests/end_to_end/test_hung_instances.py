@@ -125,8 +125,6 @@ def test_an_operator_starts_reboots_and_gives_up_a_majority_as_the_page_says(
     wait_until(lambda: prod.type(looks).startswith("No quorum"), WITHIN_S, "the loss of the quorum", 2)
     prod.type(holds)
     prod.type(reboots.filled(examples))
-    for each in two:
-        lab.reboot(each)  # the lab checks the right to that call, but does not carry it out
     wait_until(lambda: leader(lab), WITHIN_S, "a leader")
     prod.type(releases)
     prod.wait_healthy()

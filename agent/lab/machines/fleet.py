@@ -52,12 +52,14 @@ class Fleet:
         self._reserved.add(address)
         return address
 
-    def follow(self, instances: Iterable[Any], leaves_of: Callable[[str], Leaves], now: float) -> None:
+    def follow(
+        self, instances: Iterable[Any], failing_starts: frozenset[str], leaves_of: Callable[[str], Leaves], now: float
+    ) -> None:
         """Create, power on, power off and remove machines to match the EC2 states of their instances."""
         present = set()
         for instance in instances:
             present.add(instance.id)
-            if self._block.contains(instance.private_ip):
+            if self._block.contains(instance.private_ip) and instance.id not in failing_starts:
                 self._follow_one(instance, leaves_of, now)
         for instance_id in set(self.machines) - present:
             self._retire(self.machines[instance_id])

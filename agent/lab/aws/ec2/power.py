@@ -39,6 +39,17 @@ class StateTransitions:
             if not reservation.instances:
                 ec2.reservations.pop(reservation.id, None)
 
+    def fail_start(self, instance: Any, now: float, pace: Pace) -> None:
+        """Show a stopped instance as `pending`, and then as `stopped` again. Its launch time stays."""
+        self._transitions[instance.id] = _Transition("pending", "stopped", now + pace.pending_s)
+        instance.instance_state.name, instance.instance_state.code = "pending", CODES["pending"]
+
+    @property
+    def failing_starts(self) -> frozenset[str]:
+        """The instances that are `pending`, but whose machines must not boot."""
+        transitions = self._transitions.items()
+        return frozenset(name for name, each in transitions if (each.written, each.goal) == ("pending", "stopped"))
+
     def _settle_one(self, instance: Any, now: float, pace: Pace) -> None:
         transition = self._transitions.get(instance.id)
         shown = str(instance.state)

@@ -54,9 +54,14 @@ def _creating(sent: Mapping[str, str], context: Context) -> Iterator[Request]:
     if "aws:tagkeys" in context:
         yield Request("ec2:CreateTags", _arn("*"), {**volume, "ec2:createaction": ["CreateVolume"]})
     if sent.get("KmsKeyId", "").startswith("arn:"):
-        through = {"kms:viaservice": [f"ec2.{REGION}.amazonaws.com"], "kms:grantisforawsresource": ["true"]}
         for action in ("kms:GenerateDataKeyWithoutPlaintext", "kms:CreateGrant"):
-            yield Request(action, sent["KmsKeyId"], {**context, **through})
+            yield on_a_key(action, sent["KmsKeyId"], context)
+
+
+def on_a_key(action: str, key: str, context: Context) -> Request:
+    """Return a request that EC2 makes to KMS in the caller's name."""
+    through = {"kms:viaservice": [f"ec2.{REGION}.amazonaws.com"], "kms:grantisforawsresource": ["true"]}
+    return Request(action, key, {**context, **through})
 
 
 def _requested_tags(sent: Mapping[str, str]) -> Context:

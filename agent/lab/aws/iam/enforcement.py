@@ -117,6 +117,12 @@ class Enforcement:
 
         return None
 
+    def may_grant(self, caller: str, role: str | None, key: str) -> bool:
+        """Return whether EC2 may create a grant on the key for the caller. A start fails without it."""
+        _, granted = self._identity(caller, role)
+        request = ec2_requests.on_a_key("kms:CreateGrant", key, _common_context())
+        return granted is None or not self._checks_identities or allowed(request, granted)
+
     # ---- what a call needs -------------------------------------------------------------------------------------------
 
     def _s3_requests(self, environ: Mapping[str, Any], call: Call) -> Iterator[Request]:
