@@ -119,7 +119,6 @@ class Resource(StrEnum):
     INSTANCES = "instances"  # those of the cluster
     SHELL = "shell"  # the document of Session Manager's default session
     TUNNEL = "tunnel"  # its documents for port forwarding
-    CHANNELS = "channels"  # IAM lists no resource and no condition key; opening one takes the session's token
     OWN_SESSIONS = "own sessions"
     VOLUMES = "volumes"  # those that have the cluster's tags
     NEW_VOLUMES = "new volumes"
@@ -509,6 +508,7 @@ TABLE = (
         Resource.BOOT_KEYS,
         ("kms:CreateGrant",),
         informational=True,
+        holders=WRITERS,
     ),
     # ---- only for a viewer ----
     Permission(
@@ -670,7 +670,7 @@ TABLE = (
     Permission("StartSessions", "log in to an instance", Resource.INSTANCES, ("ssm:StartSession",), holders=OPERATOR),
     Permission("UseShell", "get a shell in that session", Resource.SHELL, ("ssm:StartSession",), holders=OPERATOR),
     Permission("UseTunnel", "forward a port in that session", Resource.TUNNEL, ("ssm:StartSession",), holders=OPERATOR),
-    Permission("Connect", "connect to it", Resource.CHANNELS, ("ssmmessages:OpenDataChannel",), holders=OPERATOR),
+    Permission("Connect", "use its token", Resource.EVERYTHING, ("ssmmessages:OpenDataChannel",), holders=OPERATOR),
     Permission(
         "UseOwnSessions",
         "resume or terminate that session",
@@ -879,7 +879,7 @@ def statement(need: Permission, scope: Scope) -> dict[str, Any]:
 def _resources(need: Permission, scope: Scope) -> list[str]:
     """Return the `Resource` list of the permission's statement."""
     match need.on:
-        case Resource.EVERYTHING | Resource.CHANNELS | Resource.METRICS:
+        case Resource.EVERYTHING | Resource.METRICS:
             return ["*"]
         case Resource.GROUPS:
             prefix = f"arn:{scope.partition}:autoscaling:{scope.region}:*:autoScalingGroup:*:autoScalingGroupName/"
@@ -952,7 +952,7 @@ def _conditions(need: Permission, scope: Scope) -> Mapping[str, Any]:
         # Groups can also be given by name. But no volume has its group's name as a tag.
         return {"StringEquals": {f"aws:ResourceTag/{key}": value for key, value in scope.tags_or_name}}
     if need.on is Resource.INSTANCES:
-        return _instance_conditions(need, scope)
+        return _instance_conditions(scope)
     if need.on is Resource.OWN_SESSIONS:  # unlike the session's ID, this tag also identifies a federated user
         return {"StringLike": {"ssm:resourceTag/aws:ssmmessages:session-id": "${aws:userid}*"}}
 
@@ -984,13 +984,12 @@ def _key_conditions(need: Permission, scope: Scope) -> Mapping[str, Any]:
     return {**via, "ForAnyValue:StringEquals": {"kms:ResourceAliases": alias}} if alias else via
 
 
-def _instance_conditions(need: Permission, scope: Scope) -> Mapping[str, Any]:
+def _instance_conditions(scope: Scope) -> Mapping[str, Any]:
     """Return the `Condition` block that confines a call to the instances with the cluster's tags, or of its groups."""
-    # Session Manager has its own condition key for an instance's tags.
-    tag = "ssm:resourceTag" if "ssm:StartSession" in need.calls else "aws:ResourceTag"
+    # AWS's reference lists this key for ssm:StartSession too. `ssm:resourceTag` would take a statement of its own.
     by_group = scope.groups and not scope.tags
     wanted: Mapping[str, object] = {GROUP_TAG: list(scope.groups)} if by_group else dict(scope.tags_or_name)
-    return {"StringEquals": {f"{tag}/{key}": value for key, value in wanted.items()}}
+    return {"StringEquals": {f"aws:ResourceTag/{key}": value for key, value in wanted.items()}}
 
 
 def _volume_conditions(need: Permission, owner: Owner) -> Mapping[str, Any]:

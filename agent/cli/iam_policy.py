@@ -57,7 +57,8 @@ PARTITIONS = {"cn-": "aws-cn", "us-gov-": "aws-us-gov"}
 """AWS's partitions other than "aws", by the beginning of a region's name."""
 
 MANAGED_POLICY_CHARACTERS = 6144
-"""IAM's limit, without white space. The inline policies of a role may have 10,240 in all."""
+INLINE_POLICY_CHARACTERS = 10240
+"""IAM's limits, without white space. The second is for all inline policies of a role together."""
 
 FAMILIES = ("ec2:DescribeApplicationStatus", "ec2:DescribeVolumes")
 """Beginnings of actions that `_shortened` may write with a wildcard, as in `ec2:DescribeVolumes*`.
@@ -106,9 +107,11 @@ def show_policy(args: argparse.Namespace) -> int:
         why = f'tls.mode is "{settings.tls.mode}": the cluster has its own CA only with "ca"'
         raise Refused(f"there is nothing to issue from, because {why}", UnknownReason.OURS)
 
-    # 3. Make the policy and print it. The instance's policy is meant to be inline, so it is never shortened. The others
-    # should fit a managed policy, whose limit is lower.
+    # 3. Make the policy and print it. The instance's policy is meant to be inline. It loses only its names, because
+    # it lacks some actions of `FAMILIES`. The others should fit a managed policy, whose limit is lower.
     document = policy(scope, holder)
+    if holder is Holder.INSTANCE and _size(document) > INLINE_POLICY_CHARACTERS:
+        document = _without_names(document)
     if holder is not Holder.INSTANCE and _size(document) > MANAGED_POLICY_CHARACTERS:
         document = _shortened(document)
 
@@ -130,17 +133,23 @@ def show_policy(args: argparse.Namespace) -> int:
 def _shortened(document: dict[str, Any]) -> dict[str, Any]:
     """Return the policy in fewer characters. It may still be too long.
 
-    First the statements lose their names (`Sid`). Only if that is not enough do they also get the wildcards of
+    First the statements lose their names. Only if that is not enough do they also get the wildcards of
     `FAMILIES`, and lose the brackets around a single value.
     """
-    statements = [
-        {key: value for key, value in statement.items() if key != "Sid"} for statement in document["Statement"]
-    ]
-    if _size(document | {"Statement": statements}) > MANAGED_POLICY_CHARACTERS:
-        for statement in statements:
+    shorter = _without_names(document)
+    if _size(shorter) > MANAGED_POLICY_CHARACTERS:
+        for statement in shorter["Statement"]:
             statement["Action"] = sorted(set(map(_with_its_family, statement["Action"])))
             # IAM accepts a single value without the brackets of a list.
             statement |= {part: statement[part][0] for part in ("Action", "Resource") if len(statement[part]) == 1}
+    return shorter
+
+
+def _without_names(document: dict[str, Any]) -> dict[str, Any]:
+    """Return the policy without its statements' names (`Sid`), which grant nothing."""
+    statements = [
+        {key: value for key, value in statement.items() if key != "Sid"} for statement in document["Statement"]
+    ]
     return document | {"Statement": statements}
 
 

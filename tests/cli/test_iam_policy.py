@@ -123,13 +123,6 @@ def test_the_role_boots_only_the_clusters_instances(scope: Scope, tag: str, valu
     assert boot["Condition"] == {"StringEquals": {f"aws:ResourceTag/{tag}": value}}
 
 
-def test_only_ec2_creates_a_grant_and_only_for_its_own_resource() -> None:
-    assert statements(SCOPE)["GrantBootKeys"]["Condition"] == {
-        "StringLike": {"kms:ViaService": "ec2.*.amazonaws.com"},
-        "Bool": {"kms:GrantIsForAWSResource": "true"},
-    }
-
-
 @pytest.mark.parametrize(
     ("key", "resource", "alias"),
     [

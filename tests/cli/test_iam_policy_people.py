@@ -9,7 +9,7 @@ from botocore.loaders import Loader
 
 from agent.aws.permissions import Holder, Scope, permissions_of, policy, statement
 from agent.aws.session import DIAGNOSTICS, OPERATORS
-from agent.cli.iam_policy import MANAGED_POLICY_CHARACTERS
+from agent.cli.iam_policy import INLINE_POLICY_CHARACTERS, MANAGED_POLICY_CHARACTERS
 from agent.cli.main import main
 from agent.lab.aws.iam.policies import Request, allowed
 from agent.model.aws.ebs import Owner
@@ -27,6 +27,9 @@ VOLUME = "arn:aws:ec2:eu-west-1:1:volume/vol-0abc"
 GROUP = "arn:aws:autoscaling:eu-west-1:1:autoScalingGroup:uuid:autoScalingGroupName/"
 PARAMETER = "arn:aws:ssm:eu-west-1:1:parameter/etcd-asg-agent/"
 NEW = {"s3:if-none-match": "*"}
+TARGET_GROUP = f"arn:aws:elasticloadbalancing:ap-southeast-1:123456789012:targetgroup/{'t' * 32}/0123456789abcdef"
+KEYED = ("storage", "tls", "volumes")
+LONGEST_NAME, LONGEST_BUCKET = "n" * 63, "b" * 63
 
 
 gateway, desk = operators_machine.gateway, operators_machine.desk
@@ -145,14 +148,22 @@ def test_an_operator_runs_by_hand_what_the_agents_have_switched_off():
     [(SCOPE, "etcd-cluster"), (replace(SCOPE, tags=(), groups=("prod", "prod-b")), "aws:autoscaling:groupName")],
 )
 def test_an_operator_reaches_only_the_clusters_instances(scope, tag, cluster):
-    for action, resource, key in (
-        ("ssm:StartSession", INSTANCE, "ssm:resourceTag"),
-        ("ec2:TerminateInstances", INSTANCE, "aws:ResourceTag"),
-        ("ec2:GetConsoleOutput", INSTANCE, "aws:ResourceTag"),
-        ("autoscaling:TerminateInstanceInAutoScalingGroup", GROUP + cluster, "aws:ResourceTag"),
-        ("autoscaling:CancelInstanceRefresh", GROUP + cluster, "aws:ResourceTag"),
+    for action, resource in (
+        ("ssm:StartSession", INSTANCE),
+        ("ec2:TerminateInstances", INSTANCE),
+        ("ec2:GetConsoleOutput", INSTANCE),
+        ("autoscaling:TerminateInstanceInAutoScalingGroup", GROUP + cluster),
+        ("autoscaling:CancelInstanceRefresh", GROUP + cluster),
     ):
-        assert may(Holder.OPERATOR, action, resource, {f"{key}/{tag}": cluster}, scope) is (cluster == "prod")
+        assert may(Holder.OPERATOR, action, resource, {f"aws:ResourceTag/{tag}": cluster}, scope) is (cluster == "prod")
+
+
+@pytest.mark.parametrize("holder", Holder)
+@pytest.mark.parametrize(("service", "for_aws"), [("ec2", "true"), ("ec2", "false"), ("rds", "true")])
+def test_only_those_that_start_instances_create_a_grant_and_only_through_ec2(holder, service, for_aws):
+    context = {"kms:ViaService": f"{service}.eu-west-1.amazonaws.com", "kms:GrantIsForAWSResource": for_aws}
+    works = holder in (Holder.INSTANCE, Holder.OPERATOR) and (service, for_aws) == ("ec2", "true")
+    assert may(holder, "kms:CreateGrant", KEY, context) is works
 
 
 @pytest.mark.parametrize("scope", [SCOPE, replace(SCOPE, tags=(), groups=("prod",))])
@@ -232,19 +243,39 @@ def test_no_policy_lets_an_operator_end_every_instance_of_the_account(printed):
     assert printed("--for", "operator", "--group", "prod")[0] == 0
 
 
-def test_with_every_feature_and_the_modules_longest_name_it_fits_a_managed_policy(printed):
-    name = "n" * 24
-    settings = [f"cluster.name={name}", f"storage.bucket={name}-etcd-123456789012", "storage.prefix=etcd"]
-    settings += ["storage.owner=123456789012"]
-    settings += ["tls.mode=ca", "volumes.kept=true", *(f"{each}.kms_key_id={KEY}" for each in ("storage", "tls"))]
-    groups = [f"--group={name}-ap-southeast-1{zone}" for zone in "abc"]
-    longest_bucket = [f"--set=storage.bucket={'b' * 63}", "--set=storage.prefix=platform/etcd"]
-    for more in (groups, [f"--set=discovery.tags=etcd-cluster={name}", *longest_bucket]):
-        code, out, err = printed(
-            "--for=operator", "--region=ap-southeast-1", *(f"--set={each}" for each in settings), *more
-        )
-        assert (code, err) == (0, "")
-        assert len("".join(out.split())) <= MANAGED_POLICY_CHARACTERS
+def with_every_feature(name, bucket, groups, prefix="etcd"):
+    """Return the arguments for a cluster with so many named groups, or with none for one that is found by its tag."""
+    settings = [f"cluster.name={name}", f"storage.bucket={bucket}", f"storage.prefix={prefix}"]
+    settings += ["storage.owner=123456789012", f"discovery.tags=etcd-cluster={name}"]
+    settings += ["tls.mode=ca", "volumes.kept=true", *(f"{each}.kms_key_id={KEY}" for each in KEYED)]
+    settings += ["autoscaling.protect_voters=true", f"dns.zone_id={'Z' * 21}", "dns.name=etcd.internal"]
+    settings += [f"load_balancer.target_groups={TARGET_GROUP}"]
+    names = [name] if groups == 1 else [f"{name}-ap-southeast-1{zone}" for zone in "abc"[:groups]]
+    return ["--region=ap-southeast-1", *(f"--set={each}" for each in settings), *(f"--group={each}" for each in names)]
+
+
+@pytest.mark.parametrize(
+    ("name", "bucket", "groups", "prefix"),
+    [
+        (LONGEST_NAME, "acme-etcd-123456789012", 0, "etcd"),
+        (LONGEST_NAME, "acme-etcd-123456789012", 1, "etcd"),
+        ("n" * 28, f"{'n' * 28}-etcd-123456789012", 3, "etcd"),
+        ("n" * 24, LONGEST_BUCKET, 0, "platform/etcd"),
+    ],
+    ids=["longest name by tag", "longest name by group", "a group in each zone", "longest bucket"],
+)
+def test_with_every_feature_an_operators_policy_fits_a_managed_policy(printed, name, bucket, groups, prefix):
+    code, out, err = printed("--for=operator", *with_every_feature(name, bucket, groups, prefix))
+    assert (code, err) == (0, "")
+    assert len("".join(out.split())) <= MANAGED_POLICY_CHARACTERS
+
+
+@pytest.mark.parametrize("holder", [Holder.INSTANCE, Holder.OPERATOR])
+def test_with_every_feature_and_the_longest_names_a_policy_fits_inline(printed, holder):
+    code, out, _ = printed("--for", holder, *with_every_feature(LONGEST_NAME, LONGEST_BUCKET, groups=1))
+    assert code == 0
+    assert len("".join(out.split())) <= INLINE_POLICY_CHARACTERS
+    assert ("ec2:DescribeVolumes*" in out) is (holder is Holder.OPERATOR)
 
 
 @pytest.mark.tier("push")
