@@ -167,7 +167,7 @@ class Permission:
     informational: bool = False
     """Whether a role may lack the statement, so that `doctor` does not demand it.
 
-    Operators then see less. Without SeeHazards, they may also have to terminate hung instances themselves.
+    Operators then see less. Without SeeHazards or BootInstances, they may have to act on a lost majority themselves.
     """
     holders: tuple[Holder, ...] = (Holder.INSTANCE,)
 

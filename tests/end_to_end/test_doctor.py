@@ -236,12 +236,13 @@ def test_the_printed_policy_allows_every_trial(lab: Lab, instance: Instance, opt
 @pytest.mark.parametrize("sid", ORDINARY)
 def test_a_missing_statement_is_named(sid: str, lab: Lab, instance: Instance, options: tuple[str, ...]) -> None:
     left = [each for each in printed(instance, options) if each["Sid"] != sid]
-    of_the_image = sid == "SeeVolumes"
+    only_warns = sid in ("SeeVolumes", "BootInstances")
     with with_policy(lab, left):
-        found = doctor(instance, *options, code=0 if of_the_image else 1)
+        found = doctor(instance, *options, code=0 if only_warns else 1)
     wrong = problems(found)
-    assert wrong.pop(f"permission-{sid}") == ("warning" if of_the_image else "failure")
-    assert f'"Sid":"{sid}"' in found[f"permission-{sid}"]["found"]
+    assert wrong.pop(f"permission-{sid}") == ("warning" if only_warns else "failure")
+    advice = f"add {sid} and GrantBootKeys from" if sid == "BootInstances" else f'"Sid":"{sid}"'
+    assert advice in found[f"permission-{sid}"]["found"]
     if wrong.pop("agent", None):  # the running agent has made that call meanwhile
         assert (found["agent"]["level"], sid in found["agent"]["found"]) == ("warning", True), found["agent"]
     assert set(wrong) <= {"discovery"}, "without instances or groups there is no fleet"

@@ -11,6 +11,7 @@ Nothing is changed. A write permission is tested only with a call that has no ef
 - A call that names a lifecycle hook, an instance or an upload that does not exist.
 - An attachment of this instance's kept volume to this instance, under the device name of another of its volumes.
 - The deletion of a tag that this volume does not have.
+- A dry run of a start of this instance, which runs already.
 
 Other statements are reported as untried.
 """
@@ -25,7 +26,7 @@ from enum import StrEnum
 from agent.aws.ebs import described
 from agent.aws.errors import AlreadyExists, ApiCall, NotFound, NotSupported
 from agent.aws.objects import Objects
-from agent.aws.permissions import IMAGE_CALLS, PERMISSIONS, Permission, Scope
+from agent.aws.permissions import PERMISSIONS, Permission, Resource, Scope
 from agent.aws.session import Aws
 from agent.cli.doctor.bucket import PROBE, Precondition, lifecycle_rules
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
@@ -44,6 +45,16 @@ NO_INSTANCE = "i-00000000000000000"
 
 CONTINUE = {"LifecycleActionResult": "CONTINUE"}
 
+LOST_WITHOUT = {
+    # Only programs of the image make this call. An image with only the package works without the statement.
+    "SeeVolumes": "instances of an image that needs it do not start etcd: it formats a volume only if EC2 calls it new",
+    "BootInstances": (
+        "the agents cannot start or reboot a stopped or hung majority. Unless an operator does, its group deletes "
+        "those disks: the outage lasts longer, and the last writes may be lost"
+    ),
+}
+"""What is lost without each statement that a cluster can run without. The denial of one of these only warns."""
+
 
 class Outcome(StrEnum):
     """The result of a trial that has not failed. A denial, like any other failure, is an Unknown instead."""
@@ -59,8 +70,6 @@ class Trial:
     sid: str  # the statement's name in the policy
     what_for: str
     outcome: Outcome | Unknown
-    image_only: bool = False
-    """Whether only programs of the image need the statement. An operator's own image may not have them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,18 +111,13 @@ def examine(machine: Machine, objects: Objects, group: str, precondition: Precon
 
 
 def read(context: TrialContext, scope: Scope) -> tuple[Trial, ...]:
-    """Try each statement that this configuration needs, except the `informational` ones, which a role may lack."""
+    """Try each statement that this configuration needs. Of the `informational` ones, take only those for a boot."""
     # `only` is the feature without which a statement is not needed, such as kept volumes.
-    needs = [permission for permission in PERMISSIONS if scope.has(permission.only) and not permission.informational]
+    needs = [permission for permission in PERMISSIONS if scope.has(permission.only)]
     return tuple(
-        Trial(
-            permission.sid,
-            permission.what_for,
-            _try(permission, context),
-            # `IMAGE_CALLS` are made by programs of the machine image, and never by the agent.
-            image_only=set(permission.calls).issubset(IMAGE_CALLS),
-        )
+        Trial(permission.sid, permission.what_for, _try(permission, context))
         for permission in needs
+        if not permission.informational or permission.on in (Resource.INSTANCES, Resource.BOOT_KEYS)
     )
 
 
@@ -326,6 +330,14 @@ def _retired_tag(context: TrialContext) -> Outcome:
     return Outcome.ALLOWED
 
 
+def _start(context: TrialContext) -> Outcome:
+    """Make a dry run of this instance's start. EC2 answers an allowed one with 412. A reboot has the same statement."""
+    if not context.instance:
+        return Outcome.UNTRIED
+    context.aws.call(ApiCall("ec2", "StartInstances", context.instance), InstanceIds=[context.instance], DryRun=True)
+    return Outcome.ALLOWED
+
+
 ATTEMPTS: Mapping[str, Callable[[TrialContext], Outcome | Unknown]] = {
     "SeeInstances": _instances,
     "SeeVolumes": _volumes,
@@ -347,6 +359,7 @@ ATTEMPTS: Mapping[str, Callable[[TrialContext], Outcome | Unknown]] = {
     "AttachVolumes": _attach,
     "AttachHere": _attach,  # one call needs both statements: the first for the volume, and this one for the instance
     "ShowRetired": _retired_tag,
+    "BootInstances": _start,
 }
 """The trial of each statement, by its name. The other statements have no harmless call:
 
@@ -372,11 +385,8 @@ def check(trials: Sequence[Trial]) -> Iterator[Finding]:
     for trial, why in unknowns:
         if why.why is UnknownReason.DENIED:
             fix = remedy_for(why)
-            # An image with only the package makes none of these calls, and works without the statement.
-            # So a denial only warns.
-            if trial.image_only:
-                impact = f"instances of an image that needs it do not start etcd: {trial.what_for}"
-                yield warning(f"permission-{trial.sid}", why.detail, impact, fix)
+            if trial.sid in LOST_WITHOUT:
+                yield warning(f"permission-{trial.sid}", why.detail, LOST_WITHOUT[trial.sid], fix)
             else:
                 impact = f"the agent lacks the permission for: {trial.what_for}"
                 yield failure(f"permission-{trial.sid}", why.detail, impact, fix)

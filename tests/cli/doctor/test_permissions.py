@@ -34,16 +34,19 @@ def test_a_denial_fails_and_untried_statements_are_listed() -> None:
         Trial("ListObjects", "the head", THROTTLED),
         Trial("WriteHold", "a hold", Outcome.UNTRIED),
         Trial("UseKey", "encryption", Outcome.UNTRIED),
-        Trial("SeeVolumes", "a new volume", DENIED, image_only=True),
+        Trial("SeeVolumes", "a new volume", DENIED),
+        Trial("BootInstances", "a lost majority", DENIED),
     ]
     found = list(permissions.check(trials))
     assert not_ok(found) == {
         "permission-WriteSnapshots": Level.FAILURE,
         "permission-SeeVolumes": Level.WARNING,
+        "permission-BootInstances": Level.WARNING,
         "permissions-unknown": Level.UNKNOWN,
         "permissions-untried": Level.UNKNOWN,
     }
     assert "WriteHold, UseKey" in found[-1].found
+    assert "the last writes may be lost" in str(found[3])
 
 
 EVERYTHING = Scope(
@@ -100,7 +103,8 @@ def calls(context: TrialContext) -> list[tuple[str, Mapping[str, Any]]]:
 @pytest.mark.tier("push")
 def test_every_statement_is_tried_or_listed_as_untried(context: TrialContext) -> None:
     outcomes = tried(context)
-    assert list(outcomes) == [each.sid for each in PERMISSIONS if EVERYTHING.has(each.only) and not each.informational]
+    demanded = [each.sid for each in PERMISSIONS if EVERYTHING.has(each.only) and not each.informational]
+    assert list(outcomes) == [*demanded, "BootInstances", "GrantBootKeys"]
     untried = {sid for sid, outcome in outcomes.items() if outcome is Outcome.UNTRIED}
     assert untried == set(outcomes) - set(permissions.ATTEMPTS)
     assert untried >= {"WriteHold", "DeleteSnapshots"}
@@ -126,6 +130,8 @@ def test_no_trial_can_change_anything(context: TrialContext) -> None:
                 assert parameters["Targets"] == [{"Id": permissions.NO_INSTANCE}]
             case "AttachVolume":
                 assert parameters == {"VolumeId": context.volume, "InstanceId": context.instance, "Device": "/dev/sda1"}
+            case "StartInstances":
+                assert parameters == {"InstanceIds": [context.instance], "DryRun": True}
             case "DeleteTags":
                 assert parameters == {"Resources": [context.volume], "Tags": [{"Key": RETIRED_TAG}]}
             case _:
