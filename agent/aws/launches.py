@@ -5,8 +5,8 @@ That would show only when a member needs a replacement. So this module reads eac
 state of everything that they refer to. A part that cannot be read is `Unknown`, and the other parts are still returned.
 
 - The image is taken from the launch template. A running instance may have been launched from an earlier image.
-- By default the instance role may not read launch templates, because they show user data. Only the image is then
-  checked, and only if the group's `IMAGE_TAG` names it.
+- By default the instance role may not read launch templates, because they show user data. An agent reads one only if
+  the group's `IMAGE_TAG` says so. Otherwise only the image is checked, and only if that tag names it.
 - EC2 sends a template's user data too, which may have secrets. The agent's description of EC2's API (`loader.py`) lacks
   that field, so botocore drops it.
 - A dry run of RunInstances would show more, but the role would need the right to launch instances.
@@ -44,6 +44,8 @@ IMAGE_TAG = "etcd-asg-agent:image"
 
 A numbered version never changes. So the tag cannot mislead after the group has been given another version by hand.
 """
+IN_THE_TEMPLATE = "template"
+"""The other value of `IMAGE_TAG`: the role may read the launch template, so agents take the image from there."""
 
 
 def launches_of(aws: Aws, names: Collection[str], own_hooks: Collection[str]) -> tuple[GroupLaunch, ...]:
@@ -130,6 +132,7 @@ class _Choice(NamedTuple):
     version: str
     image: str  # an image that overrides the template's; "": none
     tagged_image: str  # the image of this version, as `IMAGE_TAG` names it; "": the tag is missing, or about another
+    role_may_read: bool  # as `IMAGE_TAG` says
 
 
 def _templates(aws: Aws, group: Raw, read: Callable[[_Choice], Template]) -> tuple[Template, ...] | Unknown:
@@ -159,6 +162,7 @@ def _choices(configuration: Raw, image_tag: str) -> list[_Choice]:
     default = mixed.get("LaunchTemplateSpecification") or configuration.get("LaunchTemplate")
 
     tagged_version, _, tagged_image = image_tag.partition("=")
+    role_may_read = image_tag == IN_THE_TEMPLATE
 
     choices = set()
     # Each override may name its own template or image. Without overrides, one empty override gives the default.
@@ -170,7 +174,8 @@ def _choices(configuration: Raw, image_tag: str) -> list[_Choice]:
             # `$Latest` and `$Default` can come to mean a version with another image.
             is_tagged = version.isdecimal() and tagged_version == f"{template_id}:{version}"
             overriding_image = override.get("ImageId", "")
-            choices.add(_Choice(template_id, name, version, overriding_image, tagged_image if is_tagged else ""))
+            image_of_version = tagged_image if is_tagged else ""
+            choices.add(_Choice(template_id, name, version, overriding_image, image_of_version, role_may_read))
     return sorted(choices)
 
 
@@ -178,8 +183,8 @@ def _template(aws: Aws, choice: _Choice) -> Template:
     """Return the template, with the state of what it refers to."""
     name = f"{choice.name or choice.id} (version {choice.version})"
 
-    # The tag stands in for a right that the role lacks. Asking anyway would put a denial into CloudTrail every hour.
-    if choice.tagged_image and not aws.by_a_person:
+    # An agent that tried without the right would put a denial into CloudTrail every hour.
+    if not (choice.role_may_read or aws.by_a_person):
         return _unread_template(aws, name, choice)
     try:
         data = _template_data(aws, choice)

@@ -103,13 +103,13 @@ run "a_prefix_too_long_for_a_tag_only_warns" {
 
   variables {
     prefix       = format("%0234d", 0) # with the bucket and a slash, 257 characters
-    see_launches = true                # so the group has no tag for its image, which a plan does not know
+    see_launches = true                # so the group's tag does not name the template, whose ID a plan does not know
   }
 
   expect_failures = [check.found_by_name]
 
   assert {
-    condition     = [for each in aws_autoscaling_group.this["prod"].tag : each.key if startswith(each.key, "etcd-asg-agent:")] == ["etcd-asg-agent:alarm"]
+    condition     = [for each in aws_autoscaling_group.this["prod"].tag : each.key if startswith(each.key, "etcd-asg-agent:")] == ["etcd-asg-agent:alarm", "etcd-asg-agent:image"]
     error_message = "AWS would refuse the tag, and with it every apply"
   }
 }
@@ -182,6 +182,11 @@ run "a_companys_rules" {
   assert {
     condition     = one([for each in jsondecode(aws_iam_role_policy.agent.policy).Statement : each.Condition if each.Sid == "ReadTemplates"]).StringEquals["aws:RequestedRegion"] == "eu-west-1"
     error_message = "with see_launches, the role may read user data, but only in its region"
+  }
+
+  assert {
+    condition     = one([for each in aws_autoscaling_group.this["prod"].tag : each.value if each.key == "etcd-asg-agent:image"]) == "template"
+    error_message = "with see_launches, the group's tag tells the agents to read the template"
   }
 
   assert {

@@ -14,6 +14,9 @@ from tests.kit.aws.moto_server import PATIENT, REGION, answer_of, ec2_error
 
 pytestmark = pytest.mark.tier("push")
 
+MAY_READ = {"Key": "etcd-asg-agent:image", "Value": "template"}
+"""The group's tag with the module's `see_launches`."""
+
 
 class Account(MotoFleet):
     """A group of three, whose template has an image, a security group and a key pair."""
@@ -26,6 +29,8 @@ class Account(MotoFleet):
         self.ec2.create_key_pair(KeyName=self.tag, KeyType="ed25519")
         self.template = self.version(ImageId=self.image, SecurityGroupIds=[self.security_group], KeyName=self.tag)
         self.asg.update_auto_scaling_group(AutoScalingGroupName=self.names[0], LaunchTemplate=self.template)
+        tag = {"ResourceId": self.names[0], "ResourceType": "auto-scaling-group", "PropagateAtLaunch": False}
+        self.asg.create_or_update_tags(Tags=[tag | MAY_READ])
 
     def version(self, **data):
         made = self.ec2.create_launch_template_version(LaunchTemplateName=self.tag, LaunchTemplateData=data)
@@ -38,7 +43,7 @@ class Account(MotoFleet):
         """Return the group. `described` takes the place of moto's description of it."""
         self.says("autoscaling", "DescribeInstanceRefreshes", InstanceRefreshes=list(refreshes))
         if described:
-            raw = {"AutoScalingGroupName": self.names[0], "DesiredCapacity": 3, **described}
+            raw = {"AutoScalingGroupName": self.names[0], "DesiredCapacity": 3, "Tags": [MAY_READ], **described}
             self.says("autoscaling", "DescribeAutoScalingGroups", AutoScalingGroups=[raw])
         (group,) = launches_of(self.aws, self.names, hooks)
         return group
@@ -127,6 +132,14 @@ def test_a_role_that_may_not_read_templates_gives_no_warning(account):
     assert seen.unread == {}
 
 
+def test_without_the_tag_an_agent_does_not_ask_for_the_template(account):
+    account.gateway.clear()
+    seen = Prerequisites((account.read(LaunchTemplate=account.template, Tags=[]),))
+    assert not account.gateway.requests("DescribeLaunchTemplateVersions"), "CloudTrail would show a denial each hour"
+    assert findings(seen) == ()
+    assert seen.unread == {}
+
+
 def test_the_groups_tag_shows_a_deleted_image_without_a_read_of_the_template(account):
     template, tags = by_id(account)
     account.ec2.deregister_image(ImageId=account.image)
@@ -141,7 +154,6 @@ def test_the_groups_tag_shows_a_deleted_image_without_a_read_of_the_template(acc
 def test_a_tag_about_another_version_of_the_template_says_nothing(account, version):
     template, tags = by_id(account)
     account.ec2.deregister_image(ImageId=account.image)
-    deny_templates(account)
     seen = Prerequisites((account.read(LaunchTemplate=template | {"Version": version}, Tags=tags),))
     assert findings(seen) == ()
     assert seen.unread == {}

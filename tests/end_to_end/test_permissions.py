@@ -65,21 +65,11 @@ def answered(lab: Lab, words: tuple[str, ...], sid: str) -> list[str]:
     return [line for line in said.stderr.splitlines() if f'add {{"Sid":"{sid}"' in line and "was denied: " in line]
 
 
-def test_in_a_group_without_the_images_tag_only_the_read_of_its_template_is_denied(make_lab: MakeLab) -> None:
-    lab = make_lab(instances=1, settings=QUICK, pace=PACE, enforces_iam=True)
-
-    def denied() -> set[str]:
-        return {call["operation"] for call in lab.calls() if call["status"] == 403}
-
-    wait_until(denied, 90, "the agent's check of its group")
-    assert denied() == {"DescribeLaunchTemplateVersions"}
-    assert denials(lab) == []
-
-
 @pytest.mark.tier("release")
 def test_a_cluster_forms_with_the_printed_policy_and_names_a_missing_statement(make_lab: MakeLab) -> None:
     lab = make_lab(settings=QUICK, pace=PACE, launch_hook_s=120, enforces_iam=True)
     wait_in_service(lab, 3)
+    wait_until(lambda: calls(lab, "DescribeSubnets"), 90, "an agent's check of its group")
     assert denials(lab) == []
 
     RolePolicy(lab).without("SeeInstances")
@@ -238,7 +228,7 @@ def test_every_statement_of_the_agent_has_a_trial() -> None:
     """The statements for kept volumes are root's, or only show something. The next test tries those that block."""
     ordinary = [each for each in PERMISSIONS if each.only not in (Feature.KEPT_VOLUMES, Feature.VOLUMES_KMS_KEY)]
     unlogged = {"SeeVolumes", "SeeReplication", "SeeLaunches", "ReadTemplates"}  # the log names none of them
-    elsewhere = {"RaiseAlarm"}  # test_alarm.py
+    elsewhere = {"RaiseAlarm", "BootInstances", "GrantBootKeys"}  # test_alarm.py and test_stopped_majority.py
     assert list(TRIALS) == [each.sid for each in ordinary if each.sid not in unlogged | elsewhere]
 
 

@@ -247,13 +247,13 @@ resource "aws_autoscaling_group" "this" {
     propagate_at_launch = false
   }
 
-  # It names the image to agents that may not read the launch template, so that they can warn if it is deleted.
-  # A parameter's image can change without an apply, so it has no such tag.
+  # It names the image, so that the agents can warn if it is deleted, or tells them that they may read the launch
+  # template. A parameter's image can change without an apply, so the tag cannot name it.
   dynamic "tag" {
-    for_each = var.see_launches || local.image_is_a_parameter ? [] : [var.image_id]
+    for_each = var.see_launches || !local.image_is_a_parameter ? [var.image_id] : []
     content {
       key                 = "etcd-asg-agent:image"
-      value               = "${aws_launch_template.this.id}:${aws_launch_template.this.latest_version}=${tag.value}"
+      value               = var.see_launches ? "template" : "${aws_launch_template.this.id}:${aws_launch_template.this.latest_version}=${tag.value}"
       propagate_at_launch = false
     }
   }

@@ -7,12 +7,10 @@ import re
 from dataclasses import dataclass
 from typing import Any
 
-from agent.aws.launches import IMAGE_TAG
 from agent.lab.client import Lab
 from agent.lab.spec import ROLE
 
 KMS_KEY = "arn:aws:kms:eu-west-1:123456789012:key/11111111-2222-3333-4444-555555555555"
-READ_OF_A_TEMPLATE = "DescribeLaunchTemplateVersions"
 
 
 @dataclass(frozen=True)
@@ -42,18 +40,9 @@ class RolePolicy:
 
 
 def denials(lab: Lab) -> list[str]:
-    """Return the calls of instances that were denied, except the one denial that the printed policy intends.
-
-    An agent learns only by trying whether its role may read launch templates. In a group with `IMAGE_TAG` it must not
-    try, so there that denial counts too.
-    """
-    denied = [call for call in lab.calls() if call["status"] == 403 and call["caller"].startswith("i-")]
-    others = [call for call in denied if call["operation"] != READ_OF_A_TEMPLATE]
-    if others != denied and not _names_an_image(lab):
-        denied = others
-    return [f"{call['operation']} {call['resource']}" for call in denied]
-
-
-def _names_an_image(lab: Lab) -> bool:
-    groups = lab.aws("autoscaling").describe_auto_scaling_groups()["AutoScalingGroups"]
-    return any(tag["Key"] == IMAGE_TAG for group in groups for tag in group["Tags"])
+    """Return the calls of instances that were denied."""
+    return [
+        f"{call['operation']} {call['resource']}"
+        for call in lab.calls()
+        if call["status"] == 403 and call["caller"].startswith("i-")
+    ]
