@@ -101,6 +101,8 @@ def _check_health(group: Group, member: Member, now: float, pace: Pace) -> None:
     if is_checked and member.hung_since is not None and now - member.hung_since >= pace.impaired_s:
         member.health_status = "Unhealthy"
     if not member.terminating and _is_unhealthy(group, member):
+        if member.power in ("stopping", "stopped"):
+            member.health_status = "Unhealthy"  # also after a start in its hook
         group.launch_after = now + pace.replacement_s
         begin_terminating(group, member, HEALTH_CHECK)
 

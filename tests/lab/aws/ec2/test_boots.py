@@ -73,6 +73,7 @@ def test_an_instance_starts_in_its_terminating_hook_once_it_has_stopped(
     peer.start_instance(name)
     wait_boots(other, 2)
     assert cloud.instance(name).lifecycle == "Terminating:Wait"
+    assert cloud.instance(name).health == "Unhealthy"
 
 
 def test_a_second_start_changes_nothing(cloud: Lab, peer: Cloud, other: Instance) -> None:
