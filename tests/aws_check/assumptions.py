@@ -26,7 +26,7 @@ class Assumption(StrEnum):
     DETOURS = f"The load balancer avoids a dead member within {MOST_DETOUR_S} s, and uses its replacement"
     REFRESHES = "A new launch template starts an instance refresh, which keeps three instances in service"
     KEEPS_SERVING = f"A refresh loses no write, and pauses writes for at most {MOST_PAUSE_S} s"
-    STARTS_IN_HOOK = "Stopped instances wait in their terminating hooks, take a heartbeat, start, and lose no write"
+    STARTS_IN_HOOK = "The instance role starts stopped instances in their terminating hooks, and they lose no write"
     RETURNS = "After all instances end without a shutdown, new ones restore the cluster without an operator"
     ARCHIVES = f"That loses only the last writes, of at most {MOST_LOSS_S} s"
     HOOK_HOLDS = "The terminating hook holds the last voter until it has saved its log: a scale to zero loses no write"
@@ -39,6 +39,9 @@ class Assumption(StrEnum):
 
     # No scenario tries these.
     STAYS_DEAD = "A terminated instance never runs again, and EBS keeps what was synced"
+    DELAYS = "The terminating hook of a stopped or hung instance takes a heartbeat"
+    REBOOTS = "EC2 forces the reboot of a hung instance, also in its terminating hook"
+    GRANTS = "The instance role starts an instance whose volumes have a customer managed key"
     RESETS = "The load balancer resets the open connections of an unhealthy or deregistered member"
     HUNG = "EC2 reports a hung instance as impaired, and its group replaces it"
     GRACE = "After `hung_grace`, a replacement lets its group terminate a hung majority"

@@ -117,13 +117,6 @@ class Cluster:
     def in_service(self) -> set[str]:
         return {instance for instance, state in self.lifecycle_states().items() if state == "InService"}
 
-    def gain_time(self, *instances: str) -> None:
-        """Send the heartbeat that `status` advises."""
-        for instance in instances:
-            self.aws.client("autoscaling").record_lifecycle_action_heartbeat(
-                AutoScalingGroupName=self.name, LifecycleHookName="terminating", InstanceId=instance
-            )
-
     def zones(self) -> list[str]:
         found = self.aws.client("autoscaling").describe_auto_scaling_groups(AutoScalingGroupNames=[self.name])
         return list(found["AutoScalingGroups"][0]["AvailabilityZones"])

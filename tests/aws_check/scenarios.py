@@ -274,25 +274,17 @@ def refresh(check: Check) -> None:
 
 
 def stopped_majority(check: Check) -> None:
-    """Follow the runbook for stopped instances that their group has begun to terminate."""
+    """Only stop them. The agents start an instance once it waits in its terminating hook, and nothing else does."""
     cluster, ec2 = check.cluster, check.aws.client("ec2")
     stopped = sorted(cluster.instances())[:2]
-
-    def wait_in_their_hooks() -> bool:
-        states = cluster.lifecycle_states()
-        assert states.keys() >= {*stopped}, "the group has terminated a stopped instance without its hook"
-        is_waiting = all(states[each] == "Terminating:Wait" for each in stopped)
-        return is_waiting and {each["InstanceId"] for each in cluster.described("stopped")} == {*stopped}
 
     with check.report.trying(Assumption.STARTS_IN_HOOK):
         with check.writing("stopped-majority") as client:
             check.step("stop two instances", lambda: ec2.stop_instances(InstanceIds=stopped))
-            check.wait("their terminating hooks wait", wait_in_their_hooks)
-            check.step("gain time", lambda: cluster.gain_time(*stopped))
-            check.step("start them", lambda: ec2.start_instances(InstanceIds=stopped))
+            check.wait("the group has replaced them", lambda: cluster.lifecycle_states().keys().isdisjoint(stopped))
             check.wait_replaced(*stopped)
         check.compare(client)
-        assert not cluster.has_a_document_in("generations/000002.json"), "they did not return before a recovery"
+        assert not cluster.has_a_document_in("generations/000002.json"), "the agents did not bring them back"
 
 
 def total_loss(check: Check) -> None:
