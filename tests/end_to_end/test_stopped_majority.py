@@ -1,0 +1,100 @@
+"""Most instances lose power or hang, and no operator acts. The agents boot them, as far as their role may."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+
+import pytest
+
+from agent.lab.client import Lab
+from tests.kit.lab.fixtures import MakeLab
+from tests.kit.lab.harness import wait_until, wait_whole
+from tests.kit.lab.instance_role import RolePolicy, denials
+from tests.kit.lab.kept_volumes import settings
+from tests.kit.lab.production import MakeProduction
+from tests.kit.lab.recovery import PACE, generations, roles, wait_formed, wait_snapshot
+from tests.kit.load import under_load
+
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
+
+WITHIN_S = 600.0
+
+
+def accepted(lab: Lab, operation: str) -> Counter[str]:
+    """Return how often EC2 has accepted this call from an agent, for each instance that it named."""
+    calls = [call for call in lab.calls() if call["operation"] == operation and call["caller"].startswith("i-")]
+    return Counter(name for call in calls if call["status"] == 200 for name in re.findall(r"i-\w+", call["resource"]))
+
+
+def wait_replaced(lab: Lab, old: list[str]) -> None:
+    wait_until(lambda: {*old}.isdisjoint(each.id for each in lab.instances()), WITHIN_S, "the end of the old ones", 1)
+    wait_whole(lab, 3, WITHIN_S)
+
+
+def a_lab(make_lab: MakeLab, hook_s: int) -> Lab:
+    lab = make_lab(
+        settings=settings(),
+        pace=PACE,
+        enforces_iam=True,
+        launches_first=True,
+        launch_hook_s=600,
+        terminate_hook_s=hook_s,
+    )
+    wait_until(lambda: [each.lifecycle for each in lab.instances()] == ["InService"] * 3, WITHIN_S, "three launches")
+    wait_snapshot(lab, 1)
+    return lab
+
+
+def test_after_all_lose_power_the_same_generation_serves_every_write(make_production: MakeProduction) -> None:
+    production = make_production()
+    lab = production.lab
+    old = [each.id for each in lab.instances()]
+    lab.change(pace={"stopping_s": 10})
+
+    with under_load(lab) as load:
+        load.grows()
+        lab.aws("ec2").stop_instances(InstanceIds=old)  # the lab kills every process at once
+        wait_replaced(lab, old)
+        load.grows()
+
+    production.wait_healthy()
+    assert generations(lab) == [1]
+    load.assert_nothing_lost()
+    assert set(accepted(lab, "StartInstances").values()) == {1}
+    assert not accepted(lab, "RebootInstances")
+    assert denials(lab) == []
+
+
+def test_a_hung_majority_is_rebooted_once_and_passes_its_writes_on(make_lab: MakeLab) -> None:
+    lab = a_lab(make_lab, hook_s=600)
+    three = roles(lab)
+    with under_load(lab) as load:
+        load.grows()
+        hung = [lab.hang(each.id) for each in (three.leader, three.one)]
+    wait_replaced(lab, hung)
+
+    assert generations(lab) == [1]
+    load.assert_nothing_lost()
+    assert set(accepted(lab, "RebootInstances").values()) == {1}
+    assert denials(lab) == []
+
+
+@pytest.mark.parametrize(("sid", "starts"), [("BootInstances", 0), ("GrantBootKeys", 1)])
+def test_without_this_statement_the_hooks_time_out_and_the_agents_recover(
+    make_lab: MakeLab, sid: str, starts: int
+) -> None:
+    lab = a_lab(make_lab, hook_s=60)
+    RolePolicy(lab).without(sid)
+    three = roles(lab)
+    stopped = [three.one.id, three.other.id]
+    with under_load(lab) as load:
+        load.grows()
+        lab.aws("ec2").stop_instances(InstanceIds=stopped)
+
+    wait_formed(lab, 2, WITHIN_S)
+    wait_replaced(lab, stopped)
+    load.assert_nothing_lost()  # the leader has survived
+    assert [accepted(lab, "StartInstances")[name] for name in stopped] == [starts] * 2
+    names_the_statements = any("BootInstances and GrantBootKeys" in each.log.read_text() for each in lab.instances())
+    assert names_the_statements is (sid == "BootInstances")
