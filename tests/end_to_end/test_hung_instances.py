@@ -1,4 +1,7 @@
-"""Instances hang, in a group with the Terraform module's maintenance policy and hooks."""
+"""Instances hang, in a group with the Terraform module's maintenance policy and hooks.
+
+The role may not reboot them, so the grace or an operator ends the outage. test_stopped_majority.py has the reboot.
+"""
 
 from __future__ import annotations
 
@@ -10,6 +13,7 @@ import pytest
 from agent.lab.client import Instance, Lab
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import leader, summary_of, wait_until, wait_whole
+from tests.kit.lab.instance_role import RolePolicy
 from tests.kit.lab.kept_volumes import assert_nothing_lost, kept_lab, settings
 from tests.kit.lab.production import MakeProduction
 from tests.kit.lab.recovery import generations, roles, wait_formed
@@ -25,10 +29,13 @@ WITHIN_S = 600.0
 
 def a_lab(make_lab: MakeLab, *, kept: bool, grace: str, hook_s: int = 30) -> Lab:
     chosen: dict[str, Any] = {**settings(), "autoscaling": {"hung_grace": grace}}
+    group = {"launches_first": True, "launch_hook_s": 600, "terminate_hook_s": hook_s}
     if kept:
-        return kept_lab(make_lab, settings=chosen, launches_first=True, launch_hook_s=600, terminate_hook_s=hook_s)
-    lab = make_lab(settings=chosen, enforces_iam=True, launches_first=True, launch_hook_s=600, terminate_hook_s=hook_s)
+        lab = kept_lab(make_lab, settings=chosen, **group)
+    else:
+        lab = make_lab(settings=chosen, enforces_iam=True, **group)
     wait_until(lambda: [each.lifecycle for each in lab.instances()] == ["InService"] * 3, WITHIN_S, "three launches")
+    RolePolicy(lab).without("BootInstances")
     return lab
 
 
@@ -110,6 +117,7 @@ def test_an_operator_starts_reboots_and_gives_up_a_majority_as_the_page_says(
     looks, starts, holds, reboots, releases, terminates = blocks
     prod = make_production()
     lab, cast = prod.lab, roles(prod.lab)
+    RolePolicy(lab).without("BootInstances")
     two = [cast.one.id, cast.other.id]
     examples = {"i-0abc123 i-0def456": " ".join(two)}
     prod.type("etcdctl put /app/state kept --command-timeout 30s")

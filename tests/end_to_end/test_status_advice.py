@@ -142,6 +142,7 @@ def test_members_that_die_while_every_agent_is_stopped(cluster: Cluster) -> None
 def test_a_hung_majority(make_lab: MakeLab, tmp_path: Path, awaits_alert: bool) -> None:
     """The alert of a new instance words the condition differently, and may come before the first step is taken."""
     cluster = everything_on(make_lab, tmp_path, autoscaling={"hung_grace": "0s"})
+    RolePolicy(cluster.lab).without("BootInstances")  # a reboot would end the outage without the follower
     with cluster.under_load():
         hung = [cluster.lab.hang(each.id) for each in cluster.lab.instances()[1:]]
     if awaits_alert:
