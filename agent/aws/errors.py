@@ -151,8 +151,10 @@ VOLUME_BUSY = frozenset({"VolumeInUse", "IncorrectState", "InvalidVolume.NotFoun
 OVER_QUOTA = frozenset({"VolumeLimitExceeded", "MaxIOPSLimitExceeded", "AttachmentLimitExceeded"})
 
 BOOT_CALLS = ("StartInstances", "RebootInstances")
-CANNOT_BOOT_NOW = frozenset({"IncorrectInstanceState", "IncorrectState", "InsufficientInstanceCapacity"})
-"""The codes with which EC2 refuses one of `BOOT_CALLS` for the time being. The last comes with a status of 500."""
+CANNOT_BOOT_NOW = re.compile(r"Insufficient\w*Capacity|Unavailable")
+"""The codes with which EC2 refuses one of `BOOT_CALLS`, although their status of 500 or 503 leaves that open."""
+NEVER_SENT = (aws.EndpointConnectionError, aws.ConnectTimeoutError, aws.NoCredentialsError)
+"""The errors that botocore raises before it has sent a request."""
 
 
 # ---- the errors ------------------------------------------------------------------------------------------------------
@@ -254,9 +256,23 @@ def translating_errors(request: ApiCall) -> Iterator[None]:
 def translate_error(error: Exception, request: ApiCall) -> CallError:
     """Return the agent's error for an error of botocore."""
     if isinstance(error, aws.ClientError):
-        return _by_code(error, request)
-    why = next((why for kind, why in _REASONS_BY_TYPE if isinstance(error, kind)), UnknownReason.FAILED)
-    return Unavailable(why, f"{request}: {_explained(error)}")
+        translated = _by_code(error, request)
+    else:
+        why = next((why for kind, why in _REASONS_BY_TYPE if isinstance(error, kind)), UnknownReason.FAILED)
+        translated = Unavailable(why, f"{request}: {_explained(error)}")
+
+    # An instance is booted only once, so no agent repeats a boot after `Unavailable`. Its disk would then be deleted.
+    if request.operation in BOOT_CALLS and isinstance(translated, Unavailable) and _has_booted_nothing(error):
+        return Refused(translated.unknown.detail, translated.unknown.why)
+    return translated
+
+
+def _has_booted_nothing(error: Exception) -> bool:
+    """Return whether this error of one of `BOOT_CALLS` shows that the call has had no effect."""
+    if not isinstance(error, aws.ClientError):
+        return isinstance(error, NEVER_SENT)
+    code, status = _code_of(error)
+    return code in THROTTLED or status == 429 or code in LOCAL_FAULTS or CANNOT_BOOT_NOW.fullmatch(code) is not None
 
 
 def _explained(error: Exception) -> str:
@@ -310,13 +326,8 @@ def _by_code(error: aws.ClientError, request: ApiCall) -> CallError:
     code, status = _code_of(error)
     message = f"{request}: {code} {_one_line(error.response.get('Error', {}).get('Message') or '')}".rstrip()
 
-    # An instance is booted only once, so a boot that may have taken effect is not repeated. These errors had no effect.
-    is_throttled = code in THROTTLED or status == 429
-    if request.operation in BOOT_CALLS and (is_throttled or code in CANNOT_BOOT_NOW):
-        return Refused(message, UnknownReason.THROTTLED if is_throttled else UnknownReason.FAILED)
-
     # Throttling and a local fault say nothing about the resource, so the caller may try again.
-    if is_throttled:
+    if code in THROTTLED or status == 429:
         return Unavailable(UnknownReason.THROTTLED, message)
     if code in LOCAL_FAULTS:
         credentials = "your credentials, which may have expired," if request.by_a_person else "the instance role"
@@ -334,6 +345,8 @@ def _by_code(error: aws.ClientError, request: ApiCall) -> CallError:
 
     if request.operation in VOLUME_CALLS:
         return _about_a_volume(error, message)
+    if request.operation in BOOT_CALLS and code in ("IncorrectInstanceState", "IncorrectState"):
+        return Refused(message, UnknownReason.FAILED)  # as while the instance is `stopping`
 
     return _by_other_code(error, request, message)
 

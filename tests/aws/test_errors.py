@@ -6,12 +6,19 @@ from datetime import timedelta
 from email.utils import format_datetime
 
 import pytest
-from botocore.exceptions import ClientError
+from botocore.exceptions import (
+    ClientError,
+    ConnectionClosedError,
+    ConnectTimeoutError,
+    EndpointConnectionError,
+    NoCredentialsError,
+    ReadTimeoutError,
+)
 
 from agent.aws.errors import ApiCall, translate_error
 from agent.cli.doctor.permissions import Trial, check
-from agent.model.faults import Refused
-from agent.model.known import Denial
+from agent.model.faults import Refused, Unavailable
+from agent.model.known import Denial, UnknownReason
 from agent.system.clock import SystemClock
 
 KINDS = ["resource-based policy", "service control policy", "VPC endpoint policy", "permissions boundary"]
@@ -123,3 +130,20 @@ def test_a_refused_signature_is_explained_by_the_clock_if_that_is_off(ahead: int
     date = format_datetime(SystemClock().wall() - timedelta(minutes=ahead), usegmt=True)
     answer = {"Error": {"Code": "AuthFailure"}, "ResponseMetadata": {"HTTPHeaders": {"date": date}}}
     assert said in str(translate_error(ClientError(answer, "DescribeInstances"), ApiCall("ec2", "DescribeInstances")))
+
+
+@pytest.mark.parametrize("operation", ["StartInstances", "RebootInstances"])
+@pytest.mark.parametrize(
+    ("error", "kind"),
+    [
+        (EndpointConnectionError, Refused),
+        (ConnectTimeoutError, Refused),
+        (NoCredentialsError, Refused),
+        (ReadTimeoutError, Unavailable),
+        (ConnectionClosedError, Unavailable),
+    ],
+)
+def test_a_boot_that_was_never_sent_may_be_repeated(operation: str, error: type, kind: type) -> None:
+    translated = translate_error(error(endpoint_url="https://ec2"), ApiCall("ec2", operation))
+    assert isinstance(translated, kind)
+    assert translated.unknown.why is not UnknownReason.DENIED
