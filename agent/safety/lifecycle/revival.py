@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from agent.model.aws.fleet import Fleet, Instance, InstanceState
 from agent.model.bucket.generation import GenerationRecord, LeaderView
+from agent.model.bucket.kept_volumes import Ledger
 from agent.model.bucket.revival import Boot, BootAnswer, Revival
 from agent.model.bucket.snapshot import Manifest
 from agent.model.decision.actions import BootInstance, ClaimRevival, HeartbeatHookOf, NoteRevival, Outcome
@@ -128,9 +129,15 @@ def _check_boot(claim: Revival, observed: Observation, memory: Memory) -> tuple[
     return failures + failing(
         no_hold_is_set_now=observed.hold is None and not has_hold_tag,
         no_handover_is_open=has_no_handover,
-        it_is_not_excluded=given(
-            observed.exclusions, lambda exclusions: all(exclusion.instance != instance.id for exclusion in exclusions)
-        ),
+        it_is_not_excluded=given(observed.volumes, lambda ledger: _is_not_excluded(instance.id, ledger, observed)),
+    )
+
+
+def _is_not_excluded(instance: InstanceId, ledger: Ledger, observed: Observation) -> Truth:
+    """Return whether no exclusion names the instance, or a kept volume that it uses."""
+    names = {instance, *(entry.volume for entry in ledger if entry.instance == instance)}
+    return given(
+        observed.exclusions, lambda exclusions: all(exclusion.instance not in names for exclusion in exclusions)
     )
 
 

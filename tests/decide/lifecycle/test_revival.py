@@ -32,6 +32,7 @@ from agent.model.settings.shared_settings import ServingMember, SharedSettings
 from tests.kit.examples import cluster, handover, log_archive
 from tests.kit.examples.cluster import NOW, TIMEOUT, A, B, C, D, E, Example
 from tests.kit.examples.hung_instances import GRACE, SINCE, listing, reporting
+from tests.kit.examples.kept_volumes import VOLUMES, ledger
 from tests.kit.examples.revivals import after, called, claimed, revival, started_late, two_hung, two_stopped
 
 STOPPED, HUNG = two_stopped(), two_hung()
@@ -107,6 +108,9 @@ def never(example: Example) -> dict[str, Example]:
         "the group retains instances": with_group(example, retains=True),
         "there is no record": example.seeing(head=None),
         "it is excluded": example.seeing(exclusions=(excluded,)),
+        "its kept volume is excluded": example.seeing(
+            exclusions=(replace(excluded, instance=VOLUMES[B]),), volumes=ledger()
+        ),
         "it is in standby": listing(example, B, lifecycle="Standby"),
         "it is retained": listing(example, B, lifecycle="Terminating:Retained"),
         "its hook has ended": listing(example, B, lifecycle="Terminating:Proceed"),
@@ -123,6 +127,7 @@ def never(example: Example) -> dict[str, Example]:
                 "fleet",
                 "reports",
                 "exclusions",
+                "volumes",
                 "revivals",
                 "snapshots",
                 "log_archive",

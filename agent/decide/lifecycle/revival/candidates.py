@@ -13,7 +13,8 @@ No instance is chosen in these cases:
 - An operator is at work: there is a hold or a handover, or a group does not replace instances (`_may_be_deliberate`).
 - The members may have a quorum that this instance cannot reach (`_may_have_a_quorum`). A reboot would stop its clients.
 
-Nor is an instance chosen that has no member of the newest generation, or that an operator has excluded from it.
+Nor is an instance chosen that has no member of the newest generation, or that an operator has excluded from it,
+itself or by its kept volume.
 """
 
 from __future__ import annotations
@@ -66,19 +67,23 @@ def boots_wanted(s: Situation) -> Mapping[InstanceId, Boot]:
         return {}
 
     # Even a lapsed exclusion counts: the operator may have stopped the instance to keep it from serving.
-    excluded = {exclusion.instance for exclusion in known_or(s.observed.exclusions, ())}
+    # An exclusion names an instance, or the kept volume that has its data.
+    excluded: set[str] = {exclusion.instance for exclusion in known_or(s.observed.exclusions, ())}
+    excluded |= {entry.instance for entry in known_or(s.observed.volumes, ()) if entry.volume in excluded}
     members = (instance for instance in fleet.live if instance.id in votes and instance.id not in excluded)
     return {instance.id: boot for instance in members if (boot := _boot_for(s, instance, fleet)) is not None}
 
 
 def _has_every_fact(s: Situation) -> bool:
-    """Return whether this round has read the groups, the exclusions and the revivals, and no needed read has failed.
+    """Return whether this round has read the groups, exclusions, ledger and revivals, and no needed read has failed.
 
     The hold may be unread. The loop reads it before the action, and decides again.
     """
     has_read_groups = s.memory.ec2.groups_read_at == s.observed.now
     has_failed = not NEEDED_FACTS.isdisjoint(s.observed.failed_reads())
-    is_unread = any(isinstance(fact, Unknown) for fact in (s.observed.exclusions, s.observed.revivals))
+    is_unread = any(
+        isinstance(fact, Unknown) for fact in (s.observed.exclusions, s.observed.volumes, s.observed.revivals)
+    )
     return has_read_groups and not is_unread and not has_failed
 
 
