@@ -30,7 +30,7 @@ from agent.model.aws.healing import findings
 from agent.model.aws.prerequisites import Prerequisites
 from agent.model.bucket.generation import GenerationRecord, fresh_reports
 from agent.model.containment import OnException, Where, attempt, describe_exception, reraise
-from agent.model.decision.actions import AlertOperator, BeginTask, FileReport, HeartbeatHook, NoAction, Wait
+from agent.model.decision.actions import AlertOperator, BeginTask, NoAction, Wait
 from agent.model.decision.names import external_name
 from agent.model.decision.tasks import TaskEnded, TaskState
 from agent.model.etcd.cluster import Membership
@@ -331,11 +331,11 @@ class Reporter:
         action = round_.decision.action
         blocked = action.blocker.value if isinstance(action, Wait) else None
 
-        # A report, a heartbeat, or another try of a task that has failed for good, only interrupts a wait or an alert.
+        # Like a report, another try of a task that has failed for good only interrupts a wait or an alert.
         # The gauges must keep showing that wait or alert, or Prometheus's alert on it would start over.
         refusal = round_.memory.tasks.refusal
         is_retry = refusal is not None and action == BeginTask(refusal.task)
-        only_interrupts = isinstance(action, FileReport | HeartbeatHook) or is_retry
+        only_interrupts = action.only_interrupts or is_retry
         self._metrics.record_decision(
             round_.decision.rule,
             blocked=blocked,

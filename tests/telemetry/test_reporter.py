@@ -9,7 +9,18 @@ from datetime import timedelta
 import pytest
 
 from agent.model.bucket.generation import FIRST_GENERATION, Report, ReportedData
-from agent.model.decision.actions import AlertOperator, BeginTask, Decision, FileReport, HeartbeatHook, Wait
+from agent.model.decision.actions import (
+    Action,
+    AlertOperator,
+    BeginTask,
+    BootInstance,
+    ClaimRevival,
+    Decision,
+    FileReport,
+    HeartbeatHook,
+    NoteRevival,
+    Wait,
+)
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.decision.tasks import FetchSource, TakeSnapshot, TaskEnded, TaskRunning
 from agent.model.hold import Hold
@@ -20,6 +31,7 @@ from agent.telemetry.metrics import Metrics
 from agent.telemetry.reporter import Reporter
 from tests.kit.examples import cluster
 from tests.kit.examples.memories import memory_with
+from tests.kit.examples.revivals import revival
 from tests.kit.examples.rounds import DENIED, HEALTHY, ME, NOW, POLICY, THROTTLED, metric_value, round_of
 
 
@@ -51,9 +63,20 @@ def test_refreshing_a_report_is_logged_once_and_ends_no_alert(
         assert metric_value(metrics, "needs_human") == needs_human
 
 
-def test_a_heartbeat_does_not_interrupt_the_metric_of_an_alert(reporter: Reporter, metrics: Metrics) -> None:
+@pytest.mark.parametrize(
+    "action",
+    [
+        HeartbeatHook(),
+        ClaimRevival(FIRST_GENERATION, revival(cluster.B)),
+        BootInstance(revival(cluster.B)),
+        NoteRevival(FIRST_GENERATION, revival(cluster.B)),
+    ],
+)
+def test_a_step_beside_an_alert_does_not_interrupt_its_metric(
+    reporter: Reporter, metrics: Metrics, action: Action
+) -> None:
     alert = Decision(AlertOperator("look", Reason.DISK_FULL), "the disk is full", "found")
-    for decision in (alert, Decision(HeartbeatHook(), "the hook would time out", "keep-hook")):
+    for decision in (alert, Decision(action, "it is due", "keep-hook")):
         reporter.report_round(replace(round_of(HEALTHY), decision=decision))
         assert metric_value(metrics, "needs_human") == 1
 

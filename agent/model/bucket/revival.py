@@ -45,7 +45,8 @@ class Revival:
     by: InstanceId  # the instance whose agent has claimed the call
     nonce: Nonce  # by it, that agent's process recognises its claim
     answer: BootAnswer = BootAnswer.NONE
-    detail: str = ""  # EC2's error, if it has refused or denied the call
+    detail: str = field(default="", compare=False)  # EC2's error, if it has refused this call or the previous one
+    previous: BootAnswer = field(default=BootAnswer.NONE, compare=False)  # to the call that this one repeats, if any
     age_seconds: float = field(default=0.0, compare=False)  # since the last write, by S3's clock
     version: str | None = field(default="", compare=False)  # the ETag. "": not stored yet; None: the store has none
 
@@ -61,6 +62,7 @@ class Revival:
             nonce=self.nonce,
             answer=self.answer.value,
             detail=clipped(self.detail),
+            previous=self.previous.value,
         )
 
     @classmethod
@@ -73,4 +75,5 @@ class Revival:
             nonce=Nonce(doc.name("nonce")),
             answer=doc.choice("answer", BootAnswer),
             detail=clipped(doc.text("detail")),
+            previous=doc.choice("previous", BootAnswer),
         )

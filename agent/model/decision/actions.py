@@ -70,6 +70,8 @@ class ActionTraits:
     tracked_by_value: ClassVar[bool] = False
     """Whether attempts with different fields are remembered separately, so that each target group has its own pause,
     for example."""
+    only_interrupts: ClassVar[bool] = False
+    """Whether it happens in the middle of a wait or an alert. `status` and the metrics then go on showing that."""
 
     def is_held_back(self, _disk: Disk, /) -> bool:
         """Return whether a hold suspends this action. Callers ask this, and not `runs_on_hold`."""
@@ -143,6 +145,7 @@ class FileReport(ActionTraits):
     report: Report
 
     runs_on_hold = True
+    only_interrupts = True
     changes_member = False
 
 
@@ -391,6 +394,7 @@ class HeartbeatHook(ActionTraits):
     transition: Transition = Transition.TERMINATING
 
     runs_on_hold = True
+    only_interrupts = True
     changes_member = False
     pause = Pause(timedelta(seconds=5), after=(Outcome.MAYBE,))  # it may have been lost; other rules act in between
 
@@ -489,6 +493,7 @@ class ClaimRevival(ActionTraits):
     generation: GenerationNumber
     claim: Revival
 
+    only_interrupts = True
     changes_member = False
     pause = Pause(timedelta(seconds=10), after=(Outcome.REFUSED, Outcome.MAYBE))  # other rules act in between
 
@@ -499,6 +504,7 @@ class BootInstance(ActionTraits):
 
     claim: Revival
 
+    only_interrupts = True
     changes_member = False
 
 
@@ -510,6 +516,7 @@ class NoteRevival(ActionTraits):
     answered: Revival
 
     runs_on_hold = True
+    only_interrupts = True
     changes_member = False
     pause = ClaimRevival.pause
 
@@ -523,6 +530,7 @@ class HeartbeatHookOf(ActionTraits):
 
     runs_on_hold = True
     changes_member = False
+    only_interrupts = True
     tracked_by_value = True
     pause = Pause(timedelta(seconds=10))
 

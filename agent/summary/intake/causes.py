@@ -159,7 +159,7 @@ def _checks(round_: Round) -> Iterator[tuple[object, Cause | None]]:
 
     # 4. Does a rule keep etcd down by waiting? The agent files reports and sends heartbeats in the middle of such a
     # wait. A round with one of those actions does not show that the wait has ended, so the earlier cause stays.
-    if not isinstance(round_.decision.action, actions.FileReport | actions.HeartbeatHook):
+    if not round_.decision.action.only_interrupts:
         yield "restart", _of_blocked_restart(observed, round_.decision)
 
     # 5. The reads of AWS. Not every round makes them, and a read that was not made keeps its earlier cause.

@@ -355,7 +355,8 @@ def test_a_revival_has_no_state(example: Example) -> None:
 
 def test_a_revival_survives_the_bucket() -> None:
     tried = revival(B, answer=BootAnswer.DENIED, detail="UnauthorizedOperation")
-    assert Revival.from_json(tried.to_json()) == tried
+    stored = Revival.from_json(tried.to_json())
+    assert (stored, stored.detail) == (tried, tried.detail)
 
 
 # ---- the grace
@@ -391,3 +392,20 @@ def test_the_grace_ends_less_than_five_minutes_late(example: Example) -> None:
 def test_without_the_grace_the_alert_follows_a_reboot_that_cures_nothing() -> None:
     assert not isinstance(rebooted(359).with_policy(hung_grace=None).action, AlertOperator)
     assert isinstance(rebooted(360).with_policy(hung_grace=None).action, AlertOperator)
+
+
+@pytest.mark.parametrize("answer", [BootAnswer.DENIED, BootAnswer.REFUSED])
+def test_the_repetition_of_a_refused_call_interrupts_no_alert(answer: BootAnswer) -> None:
+    refused = rebooted(120, answer=answer).with_policy(hung_grace=None)
+    claim = refused.action_as(ClaimRevival).claim
+    claim = Revival.from_json(claim.to_json())
+
+    def as_another_agent_sees_it(age_seconds: float) -> Example:
+        revivals = (
+            replace(claim, by=A, age_seconds=age_seconds),
+            revival(C, Boot.REBOOT, answer=answer, age_seconds=1),
+        )
+        return refused.seeing(revivals=revivals)
+
+    assert isinstance(as_another_agent_sees_it(2).action, AlertOperator)
+    assert not isinstance(as_another_agent_sees_it(40).action, AlertOperator), "its reply is lost, so it may boot"

@@ -19,6 +19,9 @@ BOOT_TIME = {Boot.START: timedelta(minutes=3), Boot.REBOOT: timedelta(minutes=6)
 LISTED_AS_STARTED_AFTER = timedelta(minutes=1)
 """EC2 is eventually consistent, so it may list a started instance as stopped for this long."""
 
+WITHDRAW_AFTER = timedelta(seconds=30)
+"""How long a claim waits for a round that allows its call. It is then left to the other agents."""
+
 LAPSES_AFTER_SERVICE = timedelta(hours=1)
 """A revival belongs to an earlier outage once a serving member has stored a snapshot this much later. A shorter time
 could mistake an upload that began before the outage, and would let an instance that keeps hanging be rebooted anew."""
@@ -78,11 +81,15 @@ def revival_states(observed: Observation, memory: Memory) -> tuple[RevivalState,
 
 
 def _progress(revival: Revival, instance: Instance, observed: Observation) -> Progress:
-    if not revival.may_have_booted:
-        return Progress.DENIED if revival.answer is BootAnswer.DENIED else Progress.REFUSED
+    # A refusal stands until its repetition has an answer, or should have one. Otherwise each repetition would look like
+    # a boot for some seconds: it would end the alert, and `status` would advise to wait.
+    age = timedelta(seconds=revival.age_seconds)
+    awaits_answer = revival.answer is BootAnswer.NONE and age < WITHDRAW_AFTER
+    last_answer = revival.previous if awaits_answer else revival.answer
+    if last_answer in (BootAnswer.DENIED, BootAnswer.REFUSED):
+        return Progress.DENIED if last_answer is BootAnswer.DENIED else Progress.REFUSED
 
     # Without EC2's answer, a stopped instance may never have been started.
-    age = timedelta(seconds=revival.age_seconds)
     if instance.is_stopped and age >= LISTED_AS_STARTED_AFTER:
         was_started = revival.boot is Boot.START and revival.answer is BootAnswer.ACCEPTED
         return Progress.STOPPED_AGAIN if was_started else Progress.NOT_CURED

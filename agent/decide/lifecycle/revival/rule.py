@@ -10,7 +10,7 @@ from dataclasses import replace
 from datetime import timedelta
 
 from agent.decide.lifecycle.revival.candidates import boots_wanted
-from agent.decide.lifecycle.revival.progress import Progress, revival_states, revivals_of_this_outage
+from agent.decide.lifecycle.revival.progress import WITHDRAW_AFTER, Progress, revival_states, revivals_of_this_outage
 from agent.decide.situation import Situation, do
 from agent.model.aws.fleet import Fleet, InstanceState
 from agent.model.bucket.generation import GenerationRecord
@@ -26,9 +26,6 @@ REPEAT_AFTER = {
     BootAnswer.DENIED: timedelta(minutes=2),  # only an operator can change that
 }
 """The pause before a call that has had no effect is claimed again."""
-
-WITHDRAW_AFTER = timedelta(seconds=30)
-"""How long a claim waits for a round that allows its call. It is then left to the other agents."""
 
 FAULTS = {
     Boot.START: "is stopped, and its group is about to delete it",
@@ -83,7 +80,7 @@ def _call_for(s: Situation, claim: Revival) -> Attempt | None:
 def _answered(claim: Revival, call: Attempt) -> Revival:
     """Return the claim with the answer to its call, which EC2 has accepted or refused."""
     if call.trouble is None:
-        return replace(claim, answer=BootAnswer.ACCEPTED)
+        return replace(claim, answer=BootAnswer.ACCEPTED, detail="")
     is_denied = call.trouble.why is UnknownReason.DENIED
     return replace(claim, answer=BootAnswer.DENIED if is_denied else BootAnswer.REFUSED, detail=call.trouble.detail)
 
@@ -102,8 +99,12 @@ def _claim_next(s: Situation, generation: GenerationNumber) -> Decision | None:
 
     # The write replaces only the version that this round has read, so of several agents one succeeds.
     name, boot = untried[0]
-    versions = {revival.instance: revival.version for revival in known_or(s.observed.revivals, ())}
-    claim = Revival(name, boot, s.me.instance, _nonce_for(s, name), version=versions.get(name, ""))
+    claim = Revival(name, boot, s.me.instance, _nonce_for(s, name))
+    stored = next((revival for revival in known_or(s.observed.revivals, ()) if revival.instance == name), None)
+    if stored is not None:
+        claim = replace(claim, version=stored.version)
+    if stored is not None and not stored.may_have_booted:
+        claim = replace(claim, previous=stored.answer, detail=stored.detail)
     return do(ClaimRevival(generation, claim), f"no quorum answers, and {name} {FAULTS[boot]}: claim its {boot}")
 
 
