@@ -13,12 +13,10 @@ All of that comes from `Facts.revivals`. Without that fact, nothing is claimed o
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from dataclasses import replace
 from datetime import timedelta
 
 from agent.decide.lifecycle.revival.progress import Progress
 from agent.model.bucket.revival import Boot
-from agent.model.decision.advice import Do, Step
 from agent.model.units import counted
 from agent.summary.evidence import Evidence
 from agent.summary.values import Problem
@@ -96,16 +94,6 @@ def with_setbacks(problem: Problem, silent: Collection[str], evidence: Evidence)
     return problem.reworded(problem.headline, "; ".join(filter(None, (*setbacks, problem.detail))))
 
 
-def with_planned_starts(problem: Problem, evidence: Evidence) -> Problem:
-    """Return the problem with each step that starts instances saying so, if the agents will try the same."""
-    planned = set(_current(evidence).planned)
-
-    def reworded(step: Step) -> Step:
-        if step.do is not Do.START or not planned.issuperset(step.instances):
-            return step
-        # The `what` of a start says what happens without it, such as "AWS deletes their disks in about 10 min".
-        before = f" before {step.what}" if step.what else ""
-        return replace(step, what=f"wait: the agents will try that{before}")
-
-    advice = tuple(map(reworded, problem.advice))
-    return problem if advice == problem.advice else problem.advising(*advice)
+def planned_starts(evidence: Evidence) -> tuple[str, ...]:
+    """Return the stopped instances that the agents will start, if a terminating hook comes to wait for them."""
+    return _current(evidence).planned

@@ -22,6 +22,7 @@ from agent.telemetry.json_values import plain
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import NOW, A, B, C, D
 from tests.kit.examples.hung_instances import listing
+from tests.kit.examples.prerequisites import LAUNCHING
 from tests.kit.examples.revivals import claimed, revival, two_hung, two_stopped
 from tests.summary.scene import DONE, Scene
 
@@ -79,6 +80,12 @@ def test_no_start_is_announced_that_the_rule_would_not_make(example) -> None:
     found = summary(example)
     assert found.advice[0].do is Do.START
     assert "agents will try" not in found.todo
+
+
+def test_no_start_is_announced_in_a_group_without_a_terminating_hook() -> None:
+    scene = scene_of(with_both(two_stopped(), lifecycle="InService", healthy=True))
+    found = scene.agents[D].refresh(scene.witnesses_of_hooks((LAUNCHING,), ()), watched=False)
+    assert found.todo.startswith("Start i-b and i-c, or AWS deletes their disks within 2 min")
 
 
 # ---- during the boot

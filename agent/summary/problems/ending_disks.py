@@ -21,6 +21,7 @@ The entry points are:
 - `with_ends_of_disks`, for a cluster without a quorum, whose last writes may be on those disks;
 - `with_end_of_disk`, for one silent member of a cluster that has a quorum;
 - `with_deadline`, which both use, and so does the summary that is made without agents;
+- `with_planned_starts`, which adds that the agents will try a start before that deadline;
 - `when_it_ends` and `longest_hook`, for advice to wait until an instance is terminated.
 """
 
@@ -36,6 +37,7 @@ from agent.model.known import known_or
 from agent.model.units import duration, timestamp
 from agent.summary.evidence import Evidence
 from agent.summary.problems.excluded_instances import unfenced
+from agent.summary.revivals import planned_starts
 from agent.summary.steps import AS_OPERATOR, cluster_holds
 from agent.summary.values import AgentState, Problem, Row, Summary
 from agent.summary.views import Hook, Machine
@@ -68,6 +70,23 @@ def with_ends_of_disks(problem: Problem, summary: Summary, evidence: Evidence) -
     at_stake = silent - {row.instance for row in summary.members if row.volume}  # a kept volume is not deleted
     machines = (machine for machine in evidence.machines if machine.instance in at_stake)
     return problem.advising(*with_deadline(problem.advice, machines, evidence.now, evidence.prerequisites))
+
+
+def with_planned_starts(problem: Problem, evidence: Evidence) -> Problem:
+    """Return the problem with each step that starts instances saying so, if the agents will try the same."""
+    # The agents start an instance only in its terminating hook. Without that hook, a wait would cost the disk.
+    with_hook = {machine.instance for machine in evidence.machines if _hook_timeout(machine, evidence.prerequisites)}
+    planned = with_hook.intersection(planned_starts(evidence))
+
+    def reworded(step: Step) -> Step:
+        if step.do is not Do.START or not planned.issuperset(step.instances):
+            return step
+        # The `what` of a start says what happens without it, such as "AWS deletes their disks in about 10 min".
+        before = f" before {step.what}" if step.what else ""
+        return replace(step, what=f"wait: the agents will try that{before}")
+
+    advice = tuple(map(reworded, problem.advice))
+    return problem if advice == problem.advice else problem.advising(*advice)
 
 
 def _silent_with_data(summary: Summary, evidence: Evidence) -> set[str]:
