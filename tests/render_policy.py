@@ -26,6 +26,7 @@ SCOPE = Scope(
     tags=(("etcd-cluster", "${cluster}"),),
     kms_key_id="arn:KEY",
     partition="${partition}",
+    boot_region="${region}",
     user_data_region="${region}",
     bucket_owner="${account}",
 )

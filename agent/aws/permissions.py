@@ -746,6 +746,8 @@ class Scope:
     volumes_key_id: str = ""
     region: str = "*"
     """The cluster's region, or "*". Another region may have a cluster with the same name, tags and parameters."""
+    boot_region: str = "*"
+    """The region in which the role may start and reboot instances, if `region` does not limit that already."""
     user_data_region: str = ""
     """The region in which the role may read launch templates, or "*" for all. Empty means that it may not."""
     bucket_owner: str = ""
@@ -897,6 +899,8 @@ def _resources(need: Permission, scope: Scope) -> list[str]:
             return [f"arn:{scope.partition}:route53:::hostedzone/{scope.zone_id}"]
         case Resource.TARGET_GROUPS:
             return list(scope.target_groups)
+        case Resource.INSTANCES if scope.region == "*":
+            return [f"arn:{scope.partition}:ec2:{scope.boot_region}:*:instance/*"]
         case _:
             service, name = _FIXED_RESOURCES[need.on]
             account = "" if need.on is Resource.EBS_SNAPSHOTS else "*"  # the ARN of an EBS snapshot has no account

@@ -34,8 +34,8 @@ Prints the policy that these settings need, as JSON for
             machine, never to an application.
 
 The policy finds the cluster's groups by discovery.tags. If the groups lack
-these tags, name them with --group. With --cluster or --region, every policy but
-the instance's holds only in that region."""
+these tags, name them with --group. With --cluster or --region, an instance may
+start or reboot others only in that region. Every other policy holds only there."""
 
 NEEDS = {
     Holder.VIEWER: (),

@@ -26,6 +26,7 @@ def iam_scope(settings: Settings, groups: tuple[str, ...] = (), partition: str =
         parameters_key_id=settings.tls.kms_key_id,
         target_groups=settings.load_balancer.target_groups,
         partition=partition,
+        boot_region=settings.aws.region or "*",
         volumes=volume_owner(settings) if settings.volumes.kept else None,
         volumes_key_id=settings.volumes.kms_key_id,
         bucket_owner=HOLDERS_ACCOUNT if storage.owner == OWN_ACCOUNT else storage.owner,

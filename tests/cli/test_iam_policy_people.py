@@ -224,8 +224,10 @@ def test_the_default_is_the_instance(printed):
 
 
 @pytest.mark.parametrize(("region", "partition"), [("eu-west-1", "aws"), ("cn-north-1", "aws-cn")])
-def test_a_region_gives_the_role_only_its_partition(printed, region, partition):
+def test_a_region_gives_the_role_its_partition_and_limits_only_its_boots(printed, region, partition):
     expected = json.loads(printed("--partition", partition)[1])
+    (boot,) = (each for each in expected["Statement"] if each["Sid"] == "BootInstances")
+    boot["Resource"] = [f"arn:{partition}:ec2:{region}:*:instance/*"]
     assert json.loads(printed("--region", region)[1]) == expected
     assert f"arn:{partition}:s3:::" in str(expected)
 

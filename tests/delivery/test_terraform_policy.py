@@ -90,6 +90,15 @@ def test_the_role_reads_user_data_only_in_the_clusters_region() -> None:
         assert allowed(request, statements) is (region == GIVEN["region"])
 
 
+@pytest.mark.parametrize("action", ["ec2:StartInstances", "ec2:RebootInstances"])
+def test_the_role_boots_no_cluster_of_the_same_name_in_another_region(action: str) -> None:
+    statements = json.loads(filled(TEMPLATE.read_text()))["Statement"]
+    for region in ("eu-west-1", "us-east-1"):
+        instance = f"arn:aws:ec2:{region}:{GIVEN['account']}:instance/i-0abc"
+        request = Request(action, instance, {"aws:resourcetag/etcd-cluster": ["prod"]})
+        assert allowed(request, statements) is (region == GIVEN["region"])
+
+
 def test_with_an_authority_both_policies_equal_iam_policy(tmp_path: Path) -> None:
     assert AUTHORITY.read_text() == rendered_for_an_authority(), "python -m tests.render_policy writes it anew"
     settings = settings_with(tmp_path, 'tls != "off"', "authority")
