@@ -13,19 +13,16 @@ Any other boot gets `BOOTS_WITHIN`. After that, the instance gets the same advic
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from datetime import datetime, timedelta
+from datetime import datetime
 
 from agent.decide.lifecycle.revival.progress import Progress
-from agent.model.aws.fleet import InstanceState
+from agent.model.aws.fleet import BOOTS_WITHIN, InstanceState
 from agent.model.decision.advice import Do, Step
 from agent.summary.evidence import RECENT, Evidence
 from agent.summary.revivals import attempt_on, under_way
 from agent.summary.values import AgentState, EtcdState, Row, Summary
 from agent.summary.views import Machine
 from agent.summary.wording import listed
-
-BOOTS_WITHIN = timedelta(minutes=5)
-"""For so long after its launch, start or reboot, an instance is not expected to have a running agent."""
 
 SYSTEMD = "systemd"
 

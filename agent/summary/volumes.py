@@ -15,8 +15,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from agent.model.aws.fleet import SHUTTING_DOWN_OR_TERMINATED
-from agent.summary.booting import BOOTS_WITHIN
+from agent.model.aws.fleet import BOOTS_WITHIN, SHUTTING_DOWN_OR_TERMINATED
 from agent.summary.evidence import Evidence
 from agent.summary.values import AgentState, EtcdState, Role, Row, Summary, Volume, Volumes, VolumeState
 from agent.summary.views import Machine, UsedVolume

@@ -14,7 +14,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
-from agent.model.aws.fleet import UP, Fleet, InstanceState
+from agent.model.aws.fleet import BOOTS_WITHIN, UP, Fleet, InstanceState
 from agent.model.aws.prerequisites import Prerequisites
 from agent.model.bucket.generation import GenerationRecord, LeaderView, Report
 from agent.model.bucket.log_archive import ListedChunk
@@ -30,7 +30,7 @@ from agent.model.policy import Policy
 from agent.model.units import counted, duration, timestamp
 from agent.summary import revivals, views
 from agent.summary.assembly import holds_in
-from agent.summary.booting import BOOTS_WITHIN, wait_until_booted
+from agent.summary.booting import wait_until_booted
 from agent.summary.evidence import Evidence
 from agent.summary.intake import rounds
 from agent.summary.intake.revivals import revivals_fact

@@ -60,6 +60,9 @@ UNKNOWN_FOR = timedelta(minutes=5)
 EC2 is eventually consistent, so it may not know a new instance. AWS advises retrying for "up to about five minutes".
 """
 
+BOOTS_WITHIN = timedelta(minutes=5)
+"""For so long after its launch, start or reboot, an instance is not expected to have a running agent."""
+
 TERMINATED_LISTED_FOR = timedelta(hours=1)
 """How long a terminated instance stays in DescribeInstances.
 

@@ -10,12 +10,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from agent.model.aws.fleet import InstanceState
+from agent.model.aws.fleet import BOOTS_WITHIN, InstanceState
 from agent.model.aws.lifecycle import LifecyclePhase, phase_of
 from agent.model.decision.advice import AS_ADMINISTRATOR, Step, repair, start, terminate
 from agent.model.policy import Policy
 from agent.summary import steps
-from agent.summary.booting import BOOTS_WITHIN
 from agent.summary.evidence import Evidence
 from agent.summary.problem_kinds import Kind
 from agent.summary.problems.excluded_instances import unfenced

@@ -175,6 +175,7 @@ def test_only_an_instance_that_its_group_has_given_up_is_booted(example: Example
     ),
     the_next_snapshot_is_not_overdue=HUNG.seeing(snapshots=(cluster.a_snapshot(age_seconds=200),)),
     an_operator_has_just_started_it=listing(HUNG, B, launched_at=NOW - timedelta(minutes=2)),
+    status_still_advises_to_wait_for_its_boot=listing(HUNG, B, launched_at=NOW - timedelta(minutes=4)),
     its_agent_may_only_restart=HUNG.seeing(
         reports=(*HUNG.observed.reports, *cluster.fresh(cluster.data_report(B, A, C), age_seconds=50))
     ),

@@ -22,12 +22,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from datetime import timedelta
 
-from agent.decide.lifecycle.revival.progress import BOOT_TIME
 from agent.decide.lifecycle.signs_of_life import backups_have_ceased
 from agent.decide.shared.hold import reason_to_pause
 from agent.decide.shared.missing_generation import lacks_own_generation
 from agent.decide.situation import Situation
-from agent.model.aws.fleet import Fleet, Instance, InstanceState
+from agent.model.aws.fleet import BOOTS_WITHIN, Fleet, Instance, InstanceState
 from agent.model.bucket.catalogue import unrecorded
 from agent.model.bucket.generation import GenerationRecord, LeaderView, Report, fresh_reports
 from agent.model.bucket.handover import may_have_unmanaged_members
@@ -152,6 +151,6 @@ def _boot_for(s: Situation, instance: Instance, fleet: Fleet) -> Boot | None:
 def _hangs(s: Situation, instance: Instance) -> bool:
     """Return whether the instance's agent has had the time to report, and has not."""
     # An operator may just have started it. EC2 then renews its launch time.
-    is_booting = s.observed.wall - instance.launched_at < BOOT_TIME[Boot.START]
+    is_booting = s.observed.wall - instance.launched_at < BOOTS_WITHIN
     recent = fresh_reports(known_or(s.observed.reports, ()), max(SILENT_AFTER, s.policy.report_max_age))
     return not is_booting and all(report.instance != instance.id for report in recent)
