@@ -336,6 +336,7 @@ def test_the_safety_check_rejects_a_heartbeat_that_only_prolongs_the_outage(exam
         (HUNG, revival(B, Boot.REBOOT, age_seconds=359), Progress.BOOTING),
         (HUNG, revival(B, Boot.REBOOT, age_seconds=360), Progress.NOT_CURED),
         (HUNG, revival(A, Boot.REBOOT), Progress.BACK),
+        (listing(STOPPED, A, state=InstanceState.STOPPED), revival(A, age_seconds=120), Progress.BACK),
     ],
 )
 def test_what_has_come_of_a_revival(example: Example, tried: Revival, progress: Progress) -> None:

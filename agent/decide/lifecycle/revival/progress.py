@@ -89,14 +89,16 @@ def _progress(revival: Revival, instance: Instance, observed: Observation) -> Pr
     if last_answer in (BootAnswer.DENIED, BootAnswer.REFUSED):
         return Progress.DENIED if last_answer is BootAnswer.DENIED else Progress.REFUSED
 
+    # A report shows that the boot has worked. So a later stop has another cause than a volume's key.
+    reports = (filed for filed in known_or(observed.reports, ()) if filed.report.instance == instance.id)
+    if any(filed.age_seconds < revival.age_seconds for filed in reports):
+        return Progress.BACK
+
     # Without EC2's answer, a stopped instance may never have been started.
     if instance.is_stopped and age >= LISTED_AS_STARTED_AFTER:
         was_started = revival.boot is Boot.START and revival.answer is BootAnswer.ACCEPTED
         return Progress.STOPPED_AGAIN if was_started else Progress.NOT_CURED
 
-    reports = (filed for filed in known_or(observed.reports, ()) if filed.report.instance == instance.id)
-    if any(filed.age_seconds < revival.age_seconds for filed in reports):
-        return Progress.BACK
     return Progress.BOOTING if age < BOOT_TIME[revival.boot] else Progress.NOT_CURED
 
 
