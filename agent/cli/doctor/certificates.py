@@ -20,7 +20,6 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Any
 
 from agent.cli.doctor.file_info import Account, FileInfo, entry
@@ -33,6 +32,7 @@ from agent.model.known import Unknown, UnknownReason
 from agent.model.units import timestamp
 from agent.settings.schema import Settings
 from agent.system import pem_blocks, tls_contexts
+from agent.system.transient_files import transient_file
 
 MAX_STEPS = 20
 """More steps than any handshake needs."""
@@ -134,11 +134,10 @@ def try_handshake(cert: Path, key: Path, authority: Path, address: str) -> Hands
 def _handshake_as_etcd(cert: Path, key: Path, authority: Path, address: str) -> Handshake:
     """Run the handshake without the certificates that etcd would skip."""
     # OpenSSL loads a chain only from a file. The key is not copied.
-    with TemporaryDirectory() as folder:
-        chain, bundle = Path(folder, "chain.pem"), Path(folder, "bundle.pem")
-        for original, copy in ((cert, chain), (authority, bundle)):
-            copy.write_text("".join(block.pem for block in pem_blocks.certificates_in(pem_blocks.read(original))))
-        return _handshake(chain, key, bundle, address)
+    chain, bundle = transient_file(), transient_file()
+    for original, copy in ((cert, chain), (authority, bundle)):
+        copy.write_text("".join(block.pem for block in pem_blocks.certificates_in(pem_blocks.read(original))))
+    return _handshake(chain, key, bundle, address)
 
 
 def _handshake(cert: Path, key: Path, authority: Path, address: str) -> Handshake:
