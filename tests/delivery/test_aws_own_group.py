@@ -12,6 +12,8 @@ from pathlib import Path
 
 import pytest
 
+from agent.aws.permissions import HOLDERS_ACCOUNT
+from agent.lab.spec import ACCOUNT
 from tests.delivery.own_group import AWS_STEPS, Reader, not_ok, reader_in
 from tests.kit import prometheus
 from tests.kit.lab import group, production, recovery
@@ -116,7 +118,10 @@ def assert_only_the_printed_policy(reader: Reader) -> None:
     printed = json.loads(reader.machine.run("iam-policy", "--cluster", "prod").stdout)
     assert iam.list_attached_role_policies(RoleName="prod-etcd")["AttachedPolicies"] == []
     assert iam.list_role_policies(RoleName="prod-etcd")["PolicyNames"] == ["agent"]
-    assert iam.get_role_policy(RoleName="prod-etcd", PolicyName="agent")["PolicyDocument"] == printed
+    # A settings file leaves it to IAM to fill in the bucket's owner. `--cluster` has looked that account up.
+    attached = json.dumps(iam.get_role_policy(RoleName="prod-etcd", PolicyName="agent")["PolicyDocument"])
+    assert HOLDERS_ACCOUNT in attached
+    assert json.loads(attached.replace(HOLDERS_ACCOUNT, ACCOUNT)) == printed
     assert read_imds(reader.lab.instance("any"), "meta-data/iam/security-credentials/") == (200, "prod-etcd")
 
 
