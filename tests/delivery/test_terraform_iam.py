@@ -25,6 +25,7 @@ OPTIONS = {
     "tls_operators": ["arn:aws:iam::123456789012:role/ops"],
     "data_volumes": "kept",
     "session_manager": True,
+    "see_launches": True,
     "object_lock_days": 14,
 }
 
