@@ -143,6 +143,8 @@ def run(aws: Aws, place: Place, operator: str, instance_type: str, args: argpars
         for each, scenario in SCENARIOS.items():
             if each in (args.only or SCENARIOS):
                 scenario(check)
+        with suppress(ClientError):  # a hook may just have timed out, and this only saves time
+            check.cluster.end_hooks_of_the_terminated()
     except KeyboardInterrupt:
         report.failed("interrupted")
         code = INTERRUPTED

@@ -106,6 +106,17 @@ class Cluster:
         """Terminate them without a hook or a shutdown, in which an agent could save its last writes."""
         self.aws.client("ec2").terminate_instances(InstanceIds=instances, SkipOsShutdown=True)
 
+    def end_hooks_of_the_terminated(self) -> None:
+        """After `power_off` no agent completes them, and the group's deletion would wait for their timeout."""
+        waiting = {instance for instance, state in self.lifecycle_states().items() if state == "Terminating:Wait"}
+        for instance in waiting & {each["InstanceId"] for each in self.described("terminated")}:
+            self.aws.client("autoscaling").complete_lifecycle_action(
+                AutoScalingGroupName=self.name,
+                LifecycleHookName="terminating",
+                InstanceId=instance,
+                LifecycleActionResult="CONTINUE",
+            )
+
     def scale(self, size: int) -> None:
         self.aws.client("autoscaling").set_desired_capacity(AutoScalingGroupName=self.name, DesiredCapacity=size)
 
