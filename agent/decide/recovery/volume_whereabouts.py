@@ -80,9 +80,10 @@ def awaited_volumes(observed: Observation, memory: Memory, policy: Policy) -> Aw
 
     # 2. The steps that keep the data: mend what holds a volume back, and find an instance for each that needs one.
     free = [place.entry for place in places if place.is_free]
+    freed_later = [place.entry for place in places if place.is_silent and search.ends_unreplaced(place.entry.instance)]
     last_users = {entry.instance for entry in missing}
     repairs = [place.step for place in places if place.step]
-    saving_steps = (*repairs, *search.steps_to_find_instances([*free, *leaving], last_users))
+    saving_steps = (*repairs, *search.steps_to_find_instances([*free, *freed_later, *leaving], last_users))
     if not missing and not saving_steps:
         return AwaitedVolumes()
     if saving_steps:
@@ -193,6 +194,11 @@ class _Search:
         ending_with_data = ending & {report.instance for report in leaderless if report.data is not ReportedData.NONE}
         staying = tuple(filed for filed in self.observed.reports if filed.report.instance not in ending_with_data)
         return missing_volumes(replace(self.observed, reports=staying), self.memory.bucket.head, self.policy)
+
+    def ends_unreplaced(self, name: InstanceId) -> bool:
+        """Return whether the group terminates this instance, and launches none that could then take its volume."""
+        ending = {instance.id for instance in self.fleet.instances if instance.group_terminates}
+        return name in ending and not self._group_will_launch
 
     def _will_detach(self, instance: Instance) -> bool:
         """Return whether this terminating instance is still expected to detach its volume by itself.

@@ -69,6 +69,8 @@ CASES = {
     "stopped, says EC2": (without_c(instance(C, STOPPED), ebs=on(C), late=False), [f"start {C}"]),
     "running": (without_c(instance(C), ebs=on(C)), []),
     "terminating": (without_c(TERMINATING), []),
+    "terminating in a full group": (without_c(TERMINATING, in_zone_of(A, E), late=False), LAUNCH[:1]),
+    "terminating beside its replacement": (without_c(TERMINATING, NEW), []),
     "about to leave for a new instance": (without_c(TERMINATING, NEW, reports=(OF_C,)), []),
     "about to leave a full group": (without_c(TERMINATING, in_zone_of(A, E), reports=(OF_C,), late=False), LAUNCH[:1]),
     "about to leave for an empty instance": (LEAVING, [f"terminate {E}"]),
