@@ -25,6 +25,7 @@ from agent.aws.session import Aws
 from agent.lab.client import Lab
 from agent.lab.etcd import members
 from agent.lab.spec import LabSpec
+from agent.model.bucket.revival import Revival
 from agent.model.bucket.snapshot import SUFFIXES, Origin
 from agent.model.hold import Hold
 from tests.kit.aws.moto_server import PATIENT, REAL, REGION, Gateway, client
@@ -43,7 +44,7 @@ each_of_the_releases = pytest.mark.parametrize("release", RELEASES, ids=lambda r
 
 WITHIN_S = 120.0
 
-NOT_YET_RELEASED: set[type] = set()
+NOT_YET_RELEASED: set[type] = {Revival}
 """The documents that only this checkout writes. Empty it once the next release has its fixtures."""
 
 OpenAll = Callable[[Release], list[Opened]]
