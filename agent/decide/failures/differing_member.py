@@ -82,6 +82,9 @@ def _is_contradicted(s: Situation, own: Member, fitness: Fitness) -> bool:
     comparison = s.observed.comparison
     if isinstance(comparison, Unknown):
         return False
+    # The comparison has a member list of its own. If the voters have changed since, its quorum is not the cluster's.
+    if comparison.voters != {voter.id for voter in fitness.membership.voters}:
+        return False
 
     # The witnesses are also the quorum that remains, so each must be fit: it works, and is not about to stop.
     fit = (voter.id for voter in fitness.membership.voters if fitness.standing(voter).grade is Grade.FIT)
