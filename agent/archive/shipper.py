@@ -464,8 +464,11 @@ class Shipper:
             return self._standby_wait(job.turn)
 
         # 5. The archive has caught up. If that took a chunk, clients are writing, so later writes may be missing.
+        # Without a chunk, the raft log ends with entries that this member has not applied. The leader may have
+        # acknowledged them, so the time up to which all is saved does not advance.
         if header is not None and header.end.index >= status.applied_index:
-            progress.note_saved(job, now)
+            if chunk is not None:
+                progress.note_saved(job, now)
             progress.is_behind = chunk is not None
             return self._interval
 

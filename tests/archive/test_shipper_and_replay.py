@@ -11,6 +11,7 @@ from contextlib import closing
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -245,6 +246,21 @@ def test_a_chunk_of_a_backlog_does_not_date_the_rest_of_it(one: ArchiveRig, vers
     assert state.unsaved_since < written
     rig.ship()
     assert rig.shipper.state().saved_at > written
+
+
+def test_an_entry_that_is_not_applied_here_may_be_acknowledged_and_unsaved(one: ArchiveRig) -> None:
+    """A follower that is cut off has the last entry, and does not learn that the leader has committed it."""
+    as_it_answers = SimpleNamespace(status=one.etcd.status, membership=one.etcd.membership)
+    log, interval = LogTail(one.server.data), timedelta(seconds=1)
+    one.shipper = Shipper(one.where.instance, interval, one.chunks, as_it_answers, log, SystemClock())
+    one.begin()
+
+    before = one.etcd.status(one.server.client_url)
+    as_it_answers.status = lambda _: before
+    write(one, "acknowledged", 1)
+    written = SystemClock().now()
+    one.shipper.step()
+    assert one.shipper.state().saved_at < written
 
 
 def test_a_chunk_that_may_not_be_deleted_names_the_statement(one: ArchiveRig, gateway: Gateway) -> None:
