@@ -16,7 +16,7 @@ from collections.abc import Iterable, Sequence
 from datetime import datetime
 
 from agent.decide.lifecycle.revival.progress import Progress
-from agent.model.aws.fleet import BOOTS_WITHIN, InstanceState
+from agent.model.aws.fleet import BOOTS_WITHIN, SHUTTING_DOWN_OR_TERMINATED, InstanceState
 from agent.model.decision.advice import Do, Step
 from agent.summary.evidence import RECENT, Evidence
 from agent.summary.revivals import attempt_on, under_way
@@ -35,7 +35,9 @@ def booting_until(row: Row, evidence: Evidence, before: Summary | None) -> datet
         return None
 
     # This comes before EC2's state, because EC2 may list an instance as stopped for a while after its start.
-    if (attempt := under_way(evidence).get(row.instance)) is not None:
+    # A termination ends any boot. The agents may then read the attempts no more, so their last state is outdated.
+    attempt = under_way(evidence).get(row.instance)
+    if attempt is not None and machine.state not in SHUTTING_DOWN_OR_TERMINATED:
         return attempt.until
     if not machine.expected:
         return None

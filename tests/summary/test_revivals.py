@@ -108,6 +108,14 @@ def test_the_advice_is_to_wait_until_the_boots_time_is_over(example, does, until
     assert not any(step.may_lose_writes for step in found.advice)
 
 
+def test_a_terminated_instance_is_not_being_started_although_the_attempts_are_read_no_more() -> None:
+    scene = scene_of(tried(two_stopped()))
+    ended = with_both(two_stopped(), state=InstanceState.TERMINATED, lifecycle=None).seeing(revivals=NOT_ASKED)
+    scene.listing = ended.observed.fleet
+    scene.plays(ended, ended.checked, DONE)
+    assert "are starting" not in scene.summary(D, watched=False).verdict
+
+
 def test_the_first_line_counts_three_instances_because_their_ids_would_not_fit() -> None:
     example = listing(two_stopped(), A, state=InstanceState.STOPPED).seeing(reports=ex.fresh(ex.empty_report(D)))
     scene = scene_of(example.seeing(revivals=tuple(map(revival, (A, B, C)))))
