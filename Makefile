@@ -12,14 +12,14 @@ BIN := $(VENV)/bin
 # PYTHON=… overrides its choice.
 FIND_PYTHON = PYTHON='$(PYTHON)' packer/package/find-python
 
-# tests/etcd_builds pins one release of each line of etcd. Labs, the demo, chaos runs and benchmarks run ETCD_LINE.
-GET_ETCD := tests/etcd_builds/get
+# tools/etcd_builds pins one release of each line of etcd. Labs, the demo, chaos runs and benchmarks run ETCD_LINE.
+GET_ETCD := tools/etcd_builds/get
 PRODUCTION_LINE := $(basename $(shell sed -n 's/^PINNED=//p' packer/install-etcd))
 GIVEN_LINE := $(ETCD_LINE)
 export ETCD_LINE ?= $(PRODUCTION_LINE)
 NEEDS_LINUX = [ "$$(uname -s)" = Linux ] || \
 	{ echo "The lab and the tests need Linux. docs/get-started/lab.md says how to get the lab in a container." >&2; exit 1; }
-TOOLS := tests/tools
+TOOLS := tools/prerequisites
 export PATH := $(CURDIR)/.cache/go/bin:$(CURDIR)/.cache/tools/terraform/bin:$(CURDIR)/.cache/tools/tofu/bin:$(CURDIR)/.cache/tools/actionlint/bin:$(PATH)
 
 PLANS := $(basename $(wildcard agent/cli/*/plan agent/cli/*/plan.py))
@@ -28,7 +28,7 @@ PURE := agent.model agent.decide agent.safety agent.loop.facts agent.summary.int
 LOGIC := tests/model tests/decide tests/safety tests/telemetry tests/summary \
 	$(wildcard tests/cli/*/plan tests/cli/*/test_plan.py)
 comma := ,
-PROGRESS := tests/progress
+PROGRESS := tools/progress
 STEP = @printf '\n== %s\n' "$(1)"
 
 FIRST_TARGETS := demo lab test format ci release-check
@@ -126,7 +126,7 @@ ci: etcd setup promtool ## what .ci/run adds to `make test` on every push: cover
 	@$(TOOLS) check ci
 	$(call STEP,lint: shellcheck$(comma) gofmt and actionlint)
 	@shellcheck packer/install-etcd packer/image/provision packer/image/check packer/image/check-base packer/image/drop-backports packer/image/*-ssm-agent .ci/* $(GET_ETCD) $(PROGRESS) $(TOOLS) tests/arm64/unpack
-	@gofmt -d tests | { ! grep ''; }
+	@gofmt -d tests tools | { ! grep ''; }
 	@actionlint .github/workflows/*.yml
 	@$(MAKE) coverage
 	$(call STEP,the other tests of a push)
@@ -139,13 +139,13 @@ coverage: setup ## the tests of the decision logic, which must cover every branc
 
 .PHONY: release-check
 release-check: setup ## for a release: each feature, version and way of delivery once (needs root; SUITES='features chaos')
-	@$(BIN)/python -m tests.suites $@ $(SUITES)
+	@$(BIN)/python -m tools.suites $@ $(SUITES)
 
 .PHONY: everything
 everything: setup ## for the night: all that a push leaves out (many hours; needs root; SUITES='mutants features-1')
-	@$(BIN)/python -m tests.suites $@ $(SUITES)
+	@$(BIN)/python -m tools.suites $@ $(SUITES)
 
-# tests/suites/plan.py sets these. They are not read from the environment, because some tests run `make` themselves.
+# tools/suites/plan.py sets these. They are not read from the environment, because some tests run `make` themselves.
 SUITE := scenarios,features,versions
 TIERS := push,release,night
 SHARD :=
@@ -225,13 +225,13 @@ simulate: setup ## SEEDS=1000 FIRST=0 JOBS=2 STEPS=6 ALSO=: whole fleets in virt
 chaos: setup ## real etcd broken in every way we know (CASE=name,name TIMES=3, RANDOM_MINUTES=60 SEED=7, ETCD_LINE=3.7)
 	@$(TOOLS) check chaos
 	@$(GET_ETCD) $(ETCD_LINE)
-	@$(BIN)/python -m tests.chaos --case '$(CASE)' --times $(or $(TIMES),1) --random $(or $(RANDOM_MINUTES),0) --seed $(SEED) $(PART)
+	@$(BIN)/python -m tools.chaos --case '$(CASE)' --times $(or $(TIMES),1) --random $(or $(RANDOM_MINUTES),0) --seed $(SEED) $(PART)
 
 .PHONY: bad-day
 bad-day: setup ## one lab, trouble after trouble: no leaks, no log floods (MINUTES=60, ONLY='s3-down hold'; needs root)
 	@$(TOOLS) check bad-day
 	@$(GET_ETCD) $(ETCD_LINE)
-	@$(BIN)/python -m tests.chaos.bad_day --minutes $(or $(MINUTES),60) --only $(ONLY) $(KEPT)
+	@$(BIN)/python -m tools.chaos.bad_day --minutes $(or $(MINUTES),60) --only $(ONLY) $(KEPT)
 
 PATRONI := .cache/tools/patroni
 
@@ -312,13 +312,13 @@ awscli: ## fetch AWS CLI 2 for the pages' commands and the benchmarks, into .cac
 bench: setup ## how fast it forms, replaces and recovers, and what it costs (hours; ONLY='replacing idle', ETCD_LINE=3.7)
 	@$(GET_ETCD) $(ETCD_LINE)
 	@$(MAKE) awscli
-	@$(BIN)/python -m tests.bench $(ONLY)
+	@$(BIN)/python -m tools.bench $(ONLY)
 
 .PHONY: mutants
 mutants: setup ## the agent made wrong on purpose, one rule at a time: each time a check must break (JOBS=2)
 	@$(MAKE) etcd
 	@$(BIN)/python -m compileall -q agent tests # once, and not in every trial
-	@$(BIN)/python -m tests.mutants --jobs $(JOBS) $(PART)
+	@$(BIN)/python -m tools.mutants --jobs $(JOBS) $(PART)
 
 CHECKOV := .cache/checkov
 
@@ -340,7 +340,7 @@ terraform: setup promtool checkov ## the Terraform example, the trial, the produ
 
 .PHONY: aws-check
 aws-check: setup ## the Terraform example on a real AWS account, and away again: asks before it spends money (CHECK=--help)
-	@$(BIN)/python -m tests.aws_check $(CHECK)
+	@$(BIN)/python -m tools.aws_check $(CHECK)
 
 AUDITOR := .cache/pip-audit
 # checkov's lock is not audited. It needs `ecdsa`, whose known vulnerability will get no fix, and it signs nothing here.

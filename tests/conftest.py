@@ -18,7 +18,7 @@ from tests.kit.releases import LAST_RELEASE, Release
 pytest.register_assert_rewrite(
     *(f"tests.kit.{name}" for name in ("aws", "etcd", "examples", "host_parity", "lab", "recover", "task_rig"))
 )
-pytest_plugins = ["tests.kit.fixtures", "tests.suites.plugin"]
+pytest_plugins = ["tests.kit.fixtures", "tools.suites.plugin"]
 
 # Examples have no deadline, which a busy machine would miss. The database makes failed examples run first next time.
 settings.register_profile(

@@ -18,7 +18,7 @@ def imported_test_files(source: str) -> list[str]:
 
 
 def test_no_module_imports_a_test_file() -> None:
-    paths = [path for path in (ROOT / "tests").rglob("*.py") if not path.samefile(__file__)]
+    paths = [path for path in (*ROOT.glob("tests/**/*.py"), *ROOT.glob("tools/**/*.py")) if not path.samefile(__file__)]
     assert ROOT / "tests/kit/fixtures.py" in paths
     found = {str(path.relative_to(ROOT)): names for path in paths if (names := imported_test_files(path.read_text()))}
     assert not found, "move what they share to tests/kit/, or to a module beside them"

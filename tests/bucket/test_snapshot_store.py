@@ -28,7 +28,6 @@ from agent.etcd.files.snapshot_digest import SnapshotDigest
 from agent.model.bucket.snapshot import Manifest
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.known import UnknownReason
-from tests.bench import sink
 from tests.kit.aws.bucket_contents import (
     BIG,
     CLUSTER,
@@ -59,6 +58,7 @@ from tests.kit.aws.moto_server import (
     s3_error,
     unavailable,
 )
+from tools.bench import sink
 
 TRANSFERS = Transfers(part_bytes=PART, uploads=2, range_bytes=2 * MIB, downloads=2, silence=timedelta(seconds=3))
 """With these, `BIG` has two parts and three ranges."""

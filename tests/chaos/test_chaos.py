@@ -9,13 +9,13 @@ from pathlib import Path
 import pytest
 
 from agent.lab.etcd.members import connection
-from tests.chaos import network, runner
-from tests.chaos.case import Case
-from tests.chaos.cases import CASES
-from tests.chaos.clients import HOLDING_PATIENCE_S, REGISTERS, read_over
-from tests.chaos.history import Compacted, Outcome
-from tests.chaos.planted import PLANTED, findings
-from tests.chaos.scene import Scene
+from tools.chaos import network, runner
+from tools.chaos.case import Case
+from tools.chaos.cases import CASES
+from tools.chaos.clients import HOLDING_PATIENCE_S, REGISTERS, read_over
+from tools.chaos.history import Compacted, Outcome
+from tools.chaos.planted import PLANTED, findings
+from tools.chaos.scene import Scene
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 

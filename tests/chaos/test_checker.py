@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from tests.chaos.checker import Loss, Verdict, judge
-from tests.chaos.examples import (
+from tools.chaos.checker import Loss, Verdict, judge
+from tools.chaos.examples import (
     BUMP,
     FOUR,
     ONE,
@@ -29,7 +29,7 @@ from tests.chaos.examples import (
     refused,
     with_,
 )
-from tests.chaos.history import History, Write
+from tools.chaos.history import History, Write
 
 HEALTHY, RESTORED = a_healthy_history(), a_restored_history()
 NO_REPLY = instead(HEALTHY, THREE, lost_answer(THREE))

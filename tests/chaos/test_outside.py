@@ -9,9 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.chaos import outside
-from tests.chaos.checker import Loss
-from tests.chaos.examples import (
+from tests.kit.checkout import ROOT
+from tools.chaos import outside
+from tools.chaos.checker import Loss
+from tools.chaos.examples import (
     BUMP,
     FOUR,
     ONE,
@@ -33,9 +34,8 @@ from tests.chaos.examples import (
     refused,
     with_,
 )
-from tests.chaos.history import Compacted, Event, History, Listing, Watched, Write, keep
-from tests.chaos.planted import PLANTED, findings
-from tests.kit.checkout import ROOT
+from tools.chaos.history import Compacted, Event, History, Listing, Watched, Write, keep
+from tools.chaos.planted import PLANTED, findings
 
 
 def listed(at_s: float, revision: int, *writes: Write, lineage: int = A) -> Listing:
@@ -172,7 +172,7 @@ def test_an_unreadable_ledger_is_no_pass(last_line: str, tmp_path: Path) -> None
 
 
 def test_missing_go_is_a_failure(tmp_path: Path) -> None:
-    command = [sys.executable, "-c", "from tests.chaos import outside; outside.binary()"]
+    command = [sys.executable, "-c", "from tools.chaos import outside; outside.binary()"]
     done = subprocess.run(command, cwd=ROOT, env={"PATH": str(tmp_path)}, capture_output=True, text=True, check=False)
     assert done.returncode == 1
     assert "install Go" in done.stderr.splitlines()[-1]

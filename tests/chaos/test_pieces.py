@@ -15,14 +15,14 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 from agent.lab.etcd.members import ClientTls
-from tests.chaos import combined, relay, report
-from tests.chaos.case import Next
-from tests.chaos.cases import CASES
-from tests.chaos.checker import Loss
-from tests.chaos.clients import REGISTERS, read_over
-from tests.chaos.history import Outcome
-from tests.chaos.report import Row
 from tests.kit.tls_material import Authority, Pair
+from tools.chaos import combined, relay, report
+from tools.chaos.case import Next
+from tools.chaos.cases import CASES
+from tools.chaos.checker import Loss
+from tools.chaos.clients import REGISTERS, read_over
+from tools.chaos.history import Outcome
+from tools.chaos.report import Row
 
 ROW = Row("kill-leader", 1, True, 500, 0, 0.0, 1.5, 0, "3.5.30", "2026-01-02")
 

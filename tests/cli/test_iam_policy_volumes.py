@@ -9,7 +9,7 @@ import pytest
 from agent.aws.permissions import Scope, policy
 from agent.lab.aws.iam.policies import Request, allowed
 from agent.model.aws.ebs import CLUSTER_TAG, RETIRED_TAG, Owner
-from tests import render_policy
+from tools import render_policy
 
 OWNER, OTHER = Owner("prod", "acme/etcd"), Owner("prod", "acme")
 PLAIN = Scope("acme", "etcd/prod/")

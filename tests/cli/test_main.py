@@ -18,7 +18,7 @@ import pytest
 from agent.cli.main import COMMANDS, main, parser_for
 from agent.cli.shared.suggestions import OTHER_WORDS
 from agent.lab.prerequisites import LIBRARIES
-from tests.render_docs.commands import all_commands
+from tools.render_docs.commands import all_commands
 
 
 class Said(NamedTuple):

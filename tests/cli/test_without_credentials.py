@@ -23,7 +23,7 @@ from tests.kit.aws.moto_server import REAL, REGION, Gateway
 from tests.kit.checkout import ROOT
 from tests.kit.etcd import versions
 from tests.kit.lab.harness import wait_until
-from tests.render_docs.commands import all_commands
+from tools.render_docs.commands import all_commands
 
 pytestmark = pytest.mark.timeout(1800)
 

@@ -26,7 +26,7 @@ AS_NOBODY = (
 
 
 def installed(package: str, name: str) -> Path:
-    """Return a program that tests/tools has fetched, or else the one on PATH."""
+    """Return a program that tools/prerequisites has fetched, or else the one on PATH."""
     found = shutil.which(name, path=TOOLS / package / "bin") or shutil.which(name)
     if found is None:
         pytest.fail(f"there is no {name}: run `make clients`", pytrace=False)

@@ -23,15 +23,15 @@ from botocore.exceptions import ClientError
 
 from agent.lab.client import Lab
 from agent.lab.spec import ACCOUNT, REGION, LabSpec
-from tests.aws_check.alarm import Alarm
-from tests.aws_check.assumptions import Assumption
-from tests.aws_check.scenarios import SCENARIOS
 from tests.delivery.account import assert_nothing_left, strict_account
 from tests.kit.aws_delays import Delay
 from tests.kit.checkout import ROOT
 from tests.kit.lab.harness import running_lab, wait_until
 from tests.kit.lab.log_archive import CHUNK_UPLOADS, SETTINGS
 from tests.kit.terraform import EXAMPLE, copied_to, emulated, network_of
+from tools.aws_check.alarm import Alarm
+from tools.aws_check.assumptions import Assumption
+from tools.aws_check.scenarios import SCENARIOS
 
 pytestmark = [pytest.mark.delivery, pytest.mark.timeout(3000)]
 
@@ -63,7 +63,7 @@ class Check:
         ]
         with self.log.open("w") as output:
             self.process = subprocess.Popen(
-                [sys.executable, "-m", "tests.aws_check", *where, *files, *words],
+                [sys.executable, "-m", "tools.aws_check", *where, *files, *words],
                 cwd=ROOT, env=emulated(folder) | environment, text=True,
                 stdin=subprocess.PIPE, stdout=subprocess.PIPE if piped else output, stderr=subprocess.STDOUT,
             )  # fmt: skip

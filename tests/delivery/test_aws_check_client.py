@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.aws_check.etcd import Endpoint, User
-from tests.aws_check.writes import APP, PREFIX, is_confined
 from tests.kit.etcd.secured import Secured, secured
 from tests.kit.etcd.versions import EtcdVersion
+from tools.aws_check.etcd import Endpoint, User
+from tools.aws_check.writes import APP, PREFIX, is_confined
 
 pytestmark = pytest.mark.etcd
 

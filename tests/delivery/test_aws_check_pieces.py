@@ -14,21 +14,21 @@ import pytest
 
 from agent.lab.etcd.ledger import Write
 from agent.model.aws.ebs import CLUSTER_TAG
-from tests.aws_check import prices, production
-from tests.aws_check.__main__ import delete_kept_volumes, destroy
-from tests.aws_check.account import Account, InstanceType, obstacles, vcpus_in_use
-from tests.aws_check.assumptions import Assumption
-from tests.aws_check.cluster import Aws
-from tests.aws_check.phases import BEGAN
-from tests.aws_check.place import NotHere, Place, look, seen_as
-from tests.aws_check.report import Report, without_accounts
-from tests.aws_check.scenarios import KEY_FOLDERS, Check
-from tests.aws_check.writes import lost_tail_s
 from tests.kit.aws.moto_server import client
 from tests.kit.aws_delays import Delay
 from tests.kit.checkout import ROOT
 from tests.kit.production_example import module_arguments
 from tests.kit.terraform import EXAMPLE, TerraformFailed
+from tools.aws_check import prices, production
+from tools.aws_check.__main__ import delete_kept_volumes, destroy
+from tools.aws_check.account import Account, InstanceType, obstacles, vcpus_in_use
+from tools.aws_check.assumptions import Assumption
+from tools.aws_check.cluster import Aws
+from tools.aws_check.phases import BEGAN
+from tools.aws_check.place import NotHere, Place, look, seen_as
+from tools.aws_check.report import Report, without_accounts
+from tools.aws_check.scenarios import KEY_FOLDERS, Check
+from tools.aws_check.writes import lost_tail_s
 
 VPC = [IPv4Network("10.0.0.0/16"), IPv4Network("10.8.0.0/16")]
 PAGE = ROOT / "docs/reference/costs.md"
@@ -250,7 +250,7 @@ def test_a_report_keeps_the_first_reason_and_every_step() -> None:
 
 
 def test_the_page_has_the_prices_that_the_check_counts_with() -> None:
-    assert prices.table() in PAGE.read_text(encoding="utf-8"), "paste what `python -m tests.aws_check.prices` prints"
+    assert prices.table() in PAGE.read_text(encoding="utf-8"), "paste what `python -m tools.aws_check.prices` prints"
     assert f"{prices.REGION}, {prices.LOOKED_UP}" in PAGE.read_text(encoding="utf-8")
 
 

@@ -115,7 +115,7 @@ def test_the_installed_command_fetches_etcd_and_runs_the_demo_outside_the_checko
     assert (tmp_path / "cache/etcd-asg-agent/etcd/etcdutl").exists()
 
 
-@runs("tests/bench/README.md", "tests/methods.md")
+@runs("tools/bench/README.md", "tests/methods.md")
 def test_measurements_rewrite_their_pages(shell: Shell, blocks: Blocks) -> None:
     for block in blocks:  # a page's own size would take 16 GB of memory
         shell(re.sub(r"BENCH_KEYS=\d+", f"BENCH_KEYS={SMALL_BENCHMARKS['BENCH_KEYS']}", block.script))

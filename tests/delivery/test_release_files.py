@@ -103,5 +103,5 @@ def test_the_wheel_has_all_code_and_pages() -> None:
 def test_the_sdist_has_what_builds_the_packages() -> None:
     with tarfile.open(BUILT / SDIST) as sdist:
         names = {name.partition("/")[2] for name in sdist.getnames()}
-    pages = (":(glob)*.md", ":(glob)tests/*.md", "contributing")
+    pages = (":(glob)*.md", ":(glob)tests/*.md", ":(glob)tools/*.md", "contributing")
     assert tracked("Makefile", "requirements.lock", "packer", "systemd", *pages) <= names

@@ -19,12 +19,12 @@ from botocore.exceptions import ClientError
 from agent.lab.aws.ec2.user_data import settings_in
 from agent.lab.client import Lab
 from agent.lab.spec import REGION, LabSpec
-from tests.aws_check import prices
 from tests.delivery.account import strict_account
 from tests.kit.lab.harness import running_lab, wait_until, wait_whole
 from tests.kit.lab.instance_role import denials
 from tests.kit.lab.recovery import end_hooks_of_the_terminated
 from tests.kit.terraform import Terraform, example_in, network_of
+from tools.aws_check import prices
 
 pytestmark = [pytest.mark.delivery, pytest.mark.timeout(900)]
 

@@ -19,7 +19,7 @@ from agent.settings import loading
 from agent.settings.schema import AwsOptions, Settings
 from agent.telemetry.runbook import served_page
 from agent.wiring.iam_scope import iam_scope
-from tests.render_policy import (
+from tools.render_policy import (
     AUTHORITY,
     MODULE,
     PEOPLE,
@@ -73,8 +73,8 @@ def role_with_see_launches(settings: Settings) -> dict:
 
 
 def test_the_template_matches_the_permission_table() -> None:
-    assert REPLACE.read_text() == rendered_for_replacements(), "python -m tests.render_policy writes it anew"
-    assert TEMPLATE.read_text() == rendered(), "python -m tests.render_policy writes it anew"
+    assert REPLACE.read_text() == rendered_for_replacements(), "python -m tools.render_policy writes it anew"
+    assert TEMPLATE.read_text() == rendered(), "python -m tools.render_policy writes it anew"
 
 
 def test_the_roles_policy_equals_iam_policy(tmp_path: Path) -> None:
@@ -100,7 +100,7 @@ def test_the_role_boots_no_cluster_of_the_same_name_in_another_region(action: st
 
 
 def test_with_an_authority_both_policies_equal_iam_policy(tmp_path: Path) -> None:
-    assert AUTHORITY.read_text() == rendered_for_an_authority(), "python -m tests.render_policy writes it anew"
+    assert AUTHORITY.read_text() == rendered_for_an_authority(), "python -m tools.render_policy writes it anew"
     settings = settings_with(tmp_path, 'tls != "off"', "authority")
     assert settings.tls.mode == "ca"
     both = [json.loads(filled(each.read_text()))["Statement"] for each in (TEMPLATE, AUTHORITY)]
@@ -121,7 +121,7 @@ def test_own_certificates_need_no_further_policy(tmp_path: Path) -> None:
 
 
 def test_with_kept_volumes_both_policies_equal_iam_policy(tmp_path: Path) -> None:
-    assert VOLUMES.read_text() == rendered_for_kept_volumes(), "python -m tests.render_policy writes it anew"
+    assert VOLUMES.read_text() == rendered_for_kept_volumes(), "python -m tools.render_policy writes it anew"
     settings = settings_with(tmp_path, "kept")
     assert settings.volumes.kept
     both = [each for file in (TEMPLATE, VOLUMES) for each in json.loads(filled(file.read_text()))["Statement"]]
@@ -131,7 +131,7 @@ def test_with_kept_volumes_both_policies_equal_iam_policy(tmp_path: Path) -> Non
 @pytest.mark.parametrize("holder", PEOPLE)
 @pytest.mark.parametrize("conditions", [(), ("kept",), ('tls != "off"', "authority")])
 def test_a_persons_policy_equals_iam_policy(tmp_path, holder, conditions) -> None:
-    assert PEOPLE[holder].read_text() == rendered_for(holder), "python -m tests.render_policy writes it anew"
+    assert PEOPLE[holder].read_text() == rendered_for(holder), "python -m tools.render_policy writes it anew"
     statements = json.loads(filled(PEOPLE[holder].read_text()))["Statement"]
     as_in_the_module = [each for each in statements if "authority" in conditions or "Authority" not in each["Sid"]]
     scope = replace(iam_scope(settings_with(tmp_path, *conditions)), region=GIVEN["region"])

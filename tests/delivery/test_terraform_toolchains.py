@@ -12,11 +12,11 @@ import pytest
 
 from agent.lab.aws.autoscaling.lifecycle import NO_CAPACITY
 from agent.lab.spec import REGION
-from tests.aws_check.cluster import failed_launches
 from tests.delivery.account import assert_nothing_left, strict_account
 from tests.kit.lab.harness import running_lab, wait_whole
 from tests.kit.manual.pages import tokens
 from tests.kit.terraform import EXAMPLE, NEWEST, OLDEST, TOOLCHAINS, TerraformFailed, Toolchain, example_in, network_of
+from tools.aws_check.cluster import failed_launches
 
 pytestmark = [pytest.mark.delivery, pytest.mark.timeout(1800)]
 

@@ -1,4 +1,4 @@
-"""All disks are lost in the first seconds of a generation. `tests.bench.losing` measures how long they are at risk."""
+"""All disks are lost in the first seconds of a generation. `tools.bench.losing` measures how long they are at risk."""
 
 from __future__ import annotations
 

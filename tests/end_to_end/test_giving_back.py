@@ -9,7 +9,6 @@ from itertools import permutations
 import pytest
 
 from agent.lab.etcd import members
-from tests.chaos.network import one_way
 from tests.cli.give_back.dialogue import asked
 from tests.cli.give_back.parts import lost
 from tests.kit.keys_rig import KeysRig
@@ -19,6 +18,7 @@ from tests.kit.lab.observation import CALM, PATIENT_S
 from tests.kit.lab.recovery import wait_snapshot
 from tests.kit.lab.shell import type_on
 from tests.kit.manual.pages import Block
+from tools.chaos.network import one_way
 
 pytestmark = pytest.mark.lab
 

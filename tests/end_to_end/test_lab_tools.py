@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 
 from agent.lab.client import Lab
-from tests.chaos.certificates import Certificates
 from tests.kit.checkout import ROOT
 from tests.kit.lab import commands, group
 from tests.kit.lab.auth_switch import SETTINGS, switch_on, wait_settled, with_password
@@ -20,6 +19,7 @@ from tests.kit.lab.recovery import PACE, generations
 from tests.kit.lab.shell import type_with_lab_tools
 from tests.kit.lab.tls_change import CA, CA_AND_OFF, OFF, grow, launch, started, wait_serving
 from tests.kit.manual.pages import Block
+from tools.chaos.certificates import Certificates
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 

@@ -1,4 +1,4 @@
-"""The promises of the log archive under load. `tests.bench.losing` measures the seconds of the same faults.
+"""The promises of the log archive under load. `tools.bench.losing` measures the seconds of the same faults.
 
 ARCHIVE_POINTS shortens the test of points in time, and `pytest -s` prints its figures.
 """

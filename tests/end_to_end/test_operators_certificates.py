@@ -11,11 +11,11 @@ import pytest
 from agent.lab.client import Lab
 from agent.lab.etcd import members
 from agent.lab.etcd.members import ClientTls
-from tests.chaos.certificates import HOUR, Certificates
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import all_ready, cannot_see_its_etcd, etcd_processes, fetch, metrics, summary_of, wait_until
 from tests.kit.lab.recovery import PACE, acted, generations, on_machine
 from tests.kit.tls_material import Authority
+from tools.chaos.certificates import HOUR, Certificates
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 

@@ -15,7 +15,6 @@ from agent.lab.etcd import members
 from agent.lab.etcd.ledger import absent, longest_gap_s
 from agent.lab.etcd.members import ClientTls
 from agent.lab.spec import ZONES
-from tests.chaos.certificates import Certificates, issued
 from tests.kit.etcd import versions as etcd_versions
 from tests.kit.lab import group, recovery
 from tests.kit.lab.fixtures import MakeLab
@@ -38,6 +37,7 @@ from tests.kit.lab.tls_change import (
 )
 from tests.kit.load import Writer
 from tests.kit.releases import CHECKOUT, Release
+from tools.chaos.certificates import Certificates, issued
 
 __all__ = ["scenes"]
 

@@ -29,7 +29,7 @@ MIRRORS = {
     5: Path(os.environ.get("TERRAFORM_MIRROR", TOOLS / "terraform" / "plugins")),
     6: Path(os.environ.get("TERRAFORM_MIRROR", TOOLS / "tofu" / "plugins")),
 }
-"""Where each major version of the AWS provider is. tests/tools fetches one with each program."""
+"""Where each major version of the AWS provider is. tools/prerequisites fetches one with each program."""
 REGISTRIES = ("registry.terraform.io", "registry.opentofu.org")
 COPY = """
 provider "aws" {

@@ -2,11 +2,11 @@
 
 import re
 
-from tests.bench.report import IN_THE_MANUAL, document_of
 from tests.kit.checkout import ROOT
 from tests.kit.manual.small_benchmarks import SMALL_BENCHMARKS
+from tools.bench.report import IN_THE_MANUAL, document_of
 
-PROGRAM = (ROOT / "tests/bench/__main__.py").read_text()
+PROGRAM = (ROOT / "tools/bench/__main__.py").read_text()
 MARK = re.compile(r"<!-- (\S+): made by make bench -->\n## ")
 NOT_SIZES = {"BENCH_KEYS_COMMANDS", "BENCH_PEER"}
 
@@ -17,7 +17,7 @@ def test_each_benchmark_has_a_small_size() -> None:
 
 def test_the_readme_describes_each_benchmark() -> None:
     names = re.findall(r'"(\S+)": lambda', PROGRAM)
-    described = re.findall(r"^\| `(\S+)` \|", (ROOT / "tests/bench/README.md").read_text(), re.MULTILINE)
+    described = re.findall(r"^\| `(\S+)` \|", (ROOT / "tools/bench/README.md").read_text(), re.MULTILINE)
     assert names
     assert described == names
 

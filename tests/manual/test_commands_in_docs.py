@@ -115,7 +115,7 @@ def test_each_python_module_exists_with_its_options() -> None:
 
 def test_each_call_of_pytest_names_a_test() -> None:
     for section, words in calls_of("pytest"):
-        paths = [ROOT / word for word in words if word.startswith("tests")]
+        paths = [ROOT / word for word in words if word.startswith(("tests", "tools"))]
         assert paths, section
         files = [each for path in paths for each in (path.rglob("test_*.py") if path.is_dir() else [path])]
         source = "".join(each.read_text() for each in files)

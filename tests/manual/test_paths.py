@@ -9,14 +9,18 @@ import pytest
 from agent.telemetry.runbook_source import parse
 from tests.kit.checkout import ROOT
 from tests.kit.manual.pages import OUTSIDE_THE_MANUAL
-from tests.mutants.source import find_test
+from tools.mutants.source import find_test
 
-SOURCES = sorted(path for folder in ("agent", "tests", "packer") for path in (ROOT / folder).rglob("*.py"))
-PAGES = sorted(path for folder in ("", "docs/**/", "contributing/", "tests/**/") for path in ROOT.glob(f"{folder}*.md"))
+SOURCES = sorted(path for folder in ("agent", "tests", "tools", "packer") for path in (ROOT / folder).rglob("*.py"))
+PAGES = sorted(
+    path
+    for folder in ("", "docs/**/", "contributing/", "tests/**/", "tools/**/")
+    for path in ROOT.glob(f"{folder}*.md")
+)
 
 FILE = re.compile(r"`((?:\w+/)*[a-z_0-9]+\.py)(?:::\w+)?`")
-FOLDER = re.compile(r"`((?:agent|tests)/(?:[a-z_0-9]+/)*)`")
-DOTTED = re.compile(r"`((?:agent|tests)(?:\.\w+)+)`")
+FOLDER = re.compile(r"`((?:agent|tests|tools)/(?:[a-z_0-9]+/)*)`")
+DOTTED = re.compile(r"`((?:agent|tests|tools)(?:\.\w+)+)`")
 NO_MODULES = ("agent.log", "agent.key", "agent.crt")  # files that look like modules
 
 

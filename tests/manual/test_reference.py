@@ -20,8 +20,8 @@ from agent.settings.printing import example
 from agent.telemetry.metrics import Metrics
 from agent.telemetry.status import Sources, _answer
 from tests.kit.checkout import ROOT
-from tests.render_docs.markup import help_text, inline
-from tests.render_docs.reference import FOLDER, PAGES, rendered
+from tools.render_docs.markup import help_text, inline
+from tools.render_docs.reference import FOLDER, PAGES, rendered
 
 
 def page(name: str) -> str:
@@ -43,12 +43,12 @@ def sources(*patterns: str) -> list[str]:
 
 @pytest.mark.parametrize("name", PAGES)
 def test_the_page_is_current(name: str) -> None:
-    assert page(name) == rendered(name), "run `python -m tests.render_docs`"
+    assert page(name) == rendered(name), "run `python -m tools.render_docs`"
 
 
 @pytest.mark.tier("push")
 def test_the_pages_are_the_same_in_another_environment() -> None:
-    code = "import json, tests.render_docs.reference as r; print(json.dumps({n: r.rendered(n) for n in r.PAGES}))"
+    code = "import json, tools.render_docs.reference as r; print(json.dumps({n: r.rendered(n) for n in r.PAGES}))"
     other = {"COLUMNS": "30", "FORCE_COLOR": "1", "LC_ALL": "C", "TZ": "Asia/Tokyo", "ETCD_ASG_AGENT_CLUSTER": "other"}
     other |= dict.fromkeys(("HOME", "TMPDIR", "LAB_STATE_DIR"), "/elsewhere")
     printed = subprocess.check_output([sys.executable, "-c", code], cwd=ROOT, env=os.environ | other)

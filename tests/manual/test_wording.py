@@ -15,7 +15,7 @@ CHECKED = (
     "*.md",
     "contributing/*.md",
     "tests/*.md",
-    "tests/bench/*.md",
+    "tools/bench/*.md",
 )
 RETIRED_WORDS = re.compile(
     r"(?<![\w-])((?<!certificate\s)authorit(y|ies)|(un)?sound|anew|in turn|living|mend(s|ed)?|founde(d|rs?)"

@@ -11,10 +11,10 @@ import pytest
 from agent.decide.table import RULES
 from agent.safety.truth import failing
 from tests.kit.selection import only
-from tests.mutants.catalogue import MUTANTS
-from tests.mutants.mutant import Change, Mutant, always, never, replaces, returns, sets, skips
-from tests.mutants.source import StaleMutant, definitions, find_definition, find_test, modules
-from tests.mutants.trial import run_trial
+from tools.mutants.catalogue import MUTANTS
+from tools.mutants.mutant import Change, Mutant, always, never, replaces, returns, sets, skips
+from tools.mutants.source import StaleMutant, definitions, find_definition, find_test, modules
+from tools.mutants.trial import run_trial
 
 QUICK = ("ec2-of-another-account-is-believed", "an-unread-head-is-none", "quarantine-deletes")
 ATTRIBUTE = re.compile(r"\.([A-Za-z_]\w*)")

@@ -15,12 +15,12 @@ import pytest
 
 from tests.kit.checkout import ROOT
 from tests.kit.releases import RELEASES, Release
-from tests.mutants.catalogue.raft_judge import MUTANTS
-from tests.mutants.trial import run_trial
 from tests.raft_judge.findings import Fault
 from tests.raft_judge.judge import judge
 from tests.raft_judge.rescues import RESCUES
 from tests.raft_judge.simulator import SOURCE
+from tools.mutants.catalogue.raft_judge import MUTANTS
+from tools.mutants.trial import run_trial
 
 SEEDS_IN_A_TEST = 25
 VOTER_AT_A_LEARNERS_ADDRESS = 40124
@@ -74,7 +74,7 @@ def test_the_judge_uses_the_pinned_etcd():
     def pinned(folder):
         return re.search(r"go\.etcd\.io/etcd/server/v3 (\S+)", (folder / "go.mod").read_text())[1]
 
-    assert pinned(SOURCE) == pinned(ROOT / "tests/etcd_builds/3.6"), "`go get` that version, and run `go mod tidy`"
+    assert pinned(SOURCE) == pinned(ROOT / "tools/etcd_builds/3.6"), "`go get` that version, and run `go mod tidy`"
 
 
 # ---- the judge can fail ----------------------------------------------------------------------------------------------

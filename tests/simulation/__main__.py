@@ -19,7 +19,7 @@ from agent.model.decision.advice import Do
 from tests.simulation.simulator.sim import Sim
 from tests.simulation.simulator.walks.features import Feature, like_a_users, table_of_pairs
 from tests.simulation.simulator.walks.seeds import STEPS, Ended, Trial, play, play_seed, trial_of
-from tests.suites import results
+from tools.suites import results
 
 LAST_LINES = 60
 CALM_SEEDS = 5

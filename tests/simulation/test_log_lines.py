@@ -13,9 +13,9 @@ from agent.model.round import Round
 from agent.telemetry.log import JsonLines
 from agent.telemetry.metrics import Metrics
 from agent.telemetry.reporter import Reporter
-from tests.chaos.bad_day.judge import MOST_LINES, counted
 from tests.simulation.scenes.scenarios import Begin, backed_up
 from tests.simulation.simulator.sim import Sim
+from tools.chaos.bad_day.judge import MOST_LINES, counted
 
 Trouble = Callable[[Sim], Callable[[], object]]
 """Begins the trouble, and returns what ends it."""

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from tests.bench.modelled_group import AUTOSCALING, Fault, ModelledSim
-from tests.bench.outages import MAJORITIES, deadlines, longest_outage_if_two_are_terminated, outage
 from tests.simulation.simulator.boots import Fate
 from tests.simulation.simulator.kept import KeptSim
+from tools.bench.modelled_group import AUTOSCALING, Fault, ModelledSim
+from tools.bench.outages import MAJORITIES, deadlines, longest_outage_if_two_are_terminated, outage
 
 MINUTES = {Fault.TERMINATED: (2, 1, 4), Fault.STOPPED: (2, 3, 5), Fault.HUNG: (11, 14, 15)}
 """For one, two and three instances."""

@@ -7,10 +7,10 @@ from datetime import timedelta
 import pytest
 
 from agent.model.decision.advice import Do
-from tests.bench.modelled_group import AUTOSCALING, Fault, ModelledSim
 from tests.simulation.simulator.ageing import USUAL_LIFE, WITHIN, leave, pass_days, refresh
 from tests.simulation.simulator.boots import Fate
 from tests.simulation.simulator.sim import Sim
+from tools.bench.modelled_group import AUTOSCALING, Fault, ModelledSim
 
 
 def old_cluster(life=USUAL_LIFE, *, forgets=True):

@@ -8,12 +8,12 @@ import pytest
 
 from agent.model.aws.fleet import InstanceState
 from agent.model.decision.reasons import Reason
-from tests.bench.modelled_group import AUTOSCALING, Fault, ModelledSim
-from tests.bench.outages import served_from
 from tests.kit.selection import only
 from tests.simulation.scenes.scenarios import alert_of
 from tests.simulation.simulator.boots import Fate
 from tests.simulation.simulator.fakes.fake_services import Faults
+from tools.bench.modelled_group import AUTOSCALING, Fault, ModelledSim
+from tools.bench.outages import served_from
 
 
 def struck(count: int, fault: Fault, boot: Fate = Fate.CURES, grace: str = AUTOSCALING["hung_grace"]) -> ModelledSim:

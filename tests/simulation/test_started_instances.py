@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from tests.bench.modelled_group import AUTOSCALING, Fault, ModelledSim
 from tests.simulation.scenes.scenarios import Begin, a_follower, whole
 from tests.simulation.simulator.boots import Fate
+from tools.bench.modelled_group import AUTOSCALING, Fault, ModelledSim
 
 
 def test_members_that_are_started_in_their_terminating_hooks_hand_the_cluster_over() -> None:

@@ -7,9 +7,9 @@ from itertools import combinations, product
 
 import pytest
 
-from tests.bench.modelled_group import AUTOSCALING, Fault, ModelledSim
-from tests.bench.outages import LONGEST_S, served_from
 from tests.simulation.simulator.boots import Fate
+from tools.bench.modelled_group import AUTOSCALING, Fault, ModelledSim
+from tools.bench.outages import LONGEST_S, served_from
 
 NAMES = "ABC"
 """The hung instances, in the order in which the group replaces them."""

@@ -6,8 +6,8 @@ import sys
 
 from agent import __version__
 from tests.kit.checkout import ROOT
-from tests.suites import plan
-from tests.suites.results import Results
+from tools.suites import plan
+from tools.suites.results import Results
 
 SUITES = plan.night("")
 RESULTS = f"everything-{__version__}"
@@ -25,7 +25,7 @@ def everything(folder, *suites):
     (folder / "make").write_text(MAKE)
     (folder / "make").chmod(0o755)
     environment = os.environ | {"PATH": f"{folder}:{os.environ['PATH']}", "MAKEFLAGS": "SHARD=3/16", "SEEDS": "1"}
-    command = [sys.executable, "-m", "tests.suites", "--folder", folder, "everything", *suites]
+    command = [sys.executable, "-m", "tools.suites", "--folder", folder, "everything", *suites]
     done = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, check=False)
     return done.returncode, [line for line in done.stdout.splitlines() if line.startswith("ran ")]
 

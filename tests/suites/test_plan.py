@@ -2,9 +2,9 @@
 
 import re
 
-from tests.suites import plan
-from tests.suites.shards import Shard
-from tests.suites.tiers import SUITES
+from tools.suites import plan
+from tools.suites.shards import Shard
+from tools.suites.tiers import SUITES
 
 
 def test_the_draw_of_a_release_follows_from_its_version():

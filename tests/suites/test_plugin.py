@@ -10,8 +10,8 @@ import pytest
 
 from tests.kit.checkout import ROOT
 from tests.kit.etcd.versions import LINES
-from tests.suites.results import Results
-from tests.suites.shards import Shard
+from tools.suites.results import Results
+from tools.suites.shards import Shard
 
 MANY = "import pytest\n@pytest.mark.parametrize('n', range({}))\ndef test_it(n{}): pass\n"
 SHARED = "@pytest.fixture(scope='module')\ndef lab(): pass\n"
@@ -47,7 +47,7 @@ def test_with_a_line(size, line): pass
 
 
 def run(folder, *options, **variables):
-    plugins = ("-p", "tests.suites.plugin", "-p", "tests.kit.fixtures", "-p", "xdist")
+    plugins = ("-p", "tools.suites.plugin", "-p", "tests.kit.fixtures", "-p", "xdist")
     inherited = {name: value for name, value in os.environ.items() if not name.startswith(("PYTEST", "ETCD_LINE"))}
     return subprocess.run(
         [sys.executable, "-m", "pytest", *plugins, "--suite=scenarios,features,versions", "-v", *options],

@@ -7,7 +7,7 @@ import subprocess
 import yaml
 
 from tests.kit.checkout import ROOT
-from tests.suites import plan
+from tools.suites import plan
 
 
 def jobs_of(workflow):
@@ -43,11 +43,11 @@ def test_each_foreign_action_is_pinned_by_commit():
 
 
 def test_a_suite_without_its_tools_fails_and_names_each(tmp_path):
-    for folder in ("bin", "tests"):
+    for folder in ("bin", "tools"):
         (tmp_path / folder).mkdir()
     for program in ("bash", "cat", "dirname", "id", "sort", "tr"):
         (tmp_path / "bin" / program).symlink_to(shutil.which(program))
-    command = [shutil.copy(ROOT / "tests/tools", tmp_path / "tests"), "check", "terraform"]
+    command = [shutil.copy(ROOT / "tools/prerequisites", tmp_path / "tools"), "check", "terraform"]
     done = subprocess.run(command, env={"PATH": str(tmp_path / "bin")}, capture_output=True, text=True, check=False)
     assert done.returncode == 1
     assert "curl: apt-get install curl" in done.stderr

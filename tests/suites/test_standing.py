@@ -2,8 +2,8 @@
 
 import subprocess
 
-from tests.suites.results import Kind, Results, Row, this_commit
-from tests.suites.standing import is_outdated, report, standing_of
+from tools.suites.results import Kind, Results, Row, this_commit
+from tools.suites.standing import is_outdated, report, standing_of
 
 
 def begin(commit="a", at=0):

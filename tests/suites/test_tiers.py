@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.suites.tiers import Case, Tier, suite_of, tiers_of
+from tools.suites.tiers import Case, Tier, suite_of, tiers_of
 
 
 def placed(*cases, named=()):

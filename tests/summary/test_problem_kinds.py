@@ -13,8 +13,8 @@ from agent.summary.problem_kinds import ALERTS_WITHOUT_PROBLEM, Kind
 from agent.telemetry.json_values import plain
 from agent.telemetry.runbook import served_page
 from tests.kit.checkout import ROOT
-from tests.render_docs.alerts import alerting_rules
 from tests.summary.scene import Scene
+from tools.render_docs.alerts import alerting_rules
 
 BY_LABEL = {each.label: each for each in Kind}
 

@@ -25,7 +25,7 @@ from agent.model.known import Unknown
 from agent.model.observation import Observation
 from agent.summary.problem_kinds import Kind
 from agent.telemetry.gauges import ROUND_GAUGES, SUMMARY_GAUGES
-from tests.render_docs.metrics import PREFIX, declared_metrics
+from tools.render_docs.metrics import PREFIX, declared_metrics
 
 PINNED: dict[str, dict[str, list[str]]] = json.loads(Path(__file__).with_name("external_names.json").read_text())
 

@@ -1,6 +1,6 @@
 """Where each command runs, and what it must reach from there.
 
-This is only text for docs/reference/commands.md, which `tests/render_docs` writes. No command enforces it.
+This is only text for docs/reference/commands.md, which `tools/render_docs` writes. No command enforces it.
 Each text continues the word "Runs": the page says of `doctor`, for example, "Runs on an instance".
 """
 

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.chaos.bad_day.judge import Figures, Usage, counted, violations
-from tests.chaos.bad_day.measurements import Logs, lowest, usage
+from tools.chaos.bad_day.judge import Figures, Usage, counted, violations
+from tools.chaos.bad_day.measurements import Logs, lowest, usage
 
 IDLE = Usage(87.0, 13, 9, 4)
 QUIET = Figures("s3-down", {"i-a": 10}, {1: IDLE, 2: IDLE})

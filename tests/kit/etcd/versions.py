@@ -1,6 +1,6 @@
 """The etcd binaries of the tests: one release of each line, which `make etcd` puts into .cache/etcd/VERSION.
 
-tests/etcd_builds/LINE/go.mod pins the release. A missing binary fails its tests: nothing is skipped or downloaded here.
+tools/etcd_builds/LINE/go.mod pins the release. A missing binary fails its tests: nothing is skipped or downloaded here.
 ETCD_VERSIONS_DIR names another folder of the same layout. ETCD_LINE names the line that labs run.
 `make test` sets ONLY_ETCD to the one binary that it has, which may be the user's own.
 """
@@ -16,7 +16,7 @@ import pytest
 
 from tests.kit.checkout import ROOT
 
-BUILDS = ROOT / "tests" / "etcd_builds"
+BUILDS = ROOT / "tools" / "etcd_builds"
 
 LINES = tuple(sorted(each.parent.name for each in BUILDS.glob("*/go.mod")))
 """Oldest first, such as `3.6`."""

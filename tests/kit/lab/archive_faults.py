@@ -1,4 +1,4 @@
-"""Faults of the log archive under load, for the lab tests and for `tests.bench.losing`.
+"""Faults of the log archive under load, for the lab tests and for `tools.bench.losing`.
 
 Each scenario fails if a write is lost that should survive. It returns the seconds that it measured, and bounds none.
 """

@@ -1,0 +1,102 @@
+"""The agents' start or reboot of the members of a lost quorum."""
+
+from tools.mutants.mutant import Mutant, always, never, replaces, returns, sets
+
+VALUES = "tests/decide/lifecycle/test_revival.py"
+
+MUTANTS = (
+    Mutant(
+        "members-that-store-backups-are-rebooted",
+        "A quorum that is only cut off from this agent stops serving its clients.",
+        "test_members_that_are_only_cut_off_are_not_rebooted",
+        replaces("_may_have_a_quorum", "not backups_have_ceased(s)", "False"),
+        sets("_check_boot", "no_member_stores_backups", "True"),
+    ),
+    Mutant(
+        "members-are-booted-beside-a-reported-quorum",
+        "A member that serves is rebooted.",
+        VALUES,
+        returns("candidates._may_have_a_quorum", "False"),
+        sets("_check_boot", "no_agent_reports_a_quorum", "True"),
+    ),
+    Mutant(
+        "a-boot-ignores-the-operator",
+        "An instance is started that an operator has stopped on purpose.",
+        VALUES,
+        returns("_may_be_deliberate", "False"),
+        sets("_check_boot", "no_hold_is_set_now", "True"),
+    ),
+    Mutant(
+        "an-excluded-instance-is-started",
+        "A member serves again that an operator has given up, beside the next generation.",
+        "test_a_deliberate_stop_is_not_undone",
+        always("boots_wanted", "instance.id not in excluded"),
+        sets("_check_boot", "it_is_not_excluded", "True"),
+    ),
+    Mutant(
+        "an-instance-without-a-member-is-started",
+        "An instance of a replaced generation runs again.",
+        VALUES,
+        always("boots_wanted", "instance.id in votes"),
+        returns("revival._is_named", "True"),
+    ),
+    Mutant(
+        "any-stopped-instance-is-started",
+        "An instance is started that an operator has put in standby to examine it.",
+        VALUES,
+        always("_boot_for", "instance.lifecycle == 'Terminating:Wait'"),
+        sets("_check_boot", "it_is_stopped_in_its_hook_or_hangs", "True"),
+    ),
+    Mutant(
+        "a-booting-instance-is-rebooted",
+        "An agent interrupts the boot of an instance that an operator has just started.",
+        VALUES,
+        always("_hangs", "not is_booting"),
+    ),
+    Mutant(
+        "an-instance-is-booted-again-and-again",
+        "Each reboot interrupts the last, and an operator cannot keep an instance stopped.",
+        "test_an_instance_that_stops_again_is_not_started_again_by_restarted_agents",
+        returns("_may_be_repeated", "True"),
+        sets("check_claim_revival", "no_agent_has_booted_it_in_this_outage", "True"),
+    ),
+    Mutant(
+        "a-boot-without-a-reply-is-repeated",
+        "A second reboot interrupts the first.",
+        "test_agents_that_race_and_lose_replies_make_one_call_for_each_instance",
+        never("_own_open_claim", "call.outcome is Outcome.MAYBE"),
+        sets("check_note_revival", "no_accepted_call_can_be_repeated", "True"),
+    ),
+    Mutant(
+        "a-claimed-boot-is-made-in-every-round",
+        "Each reboot interrupts the last.",
+        VALUES,
+        never("revive", "call is not None"),
+        sets("check_boot_instance", "the_call_has_not_been_made", "True"),
+    ),
+    Mutant(
+        "a-claim-overwrites-another-agents",
+        "Two agents reboot the same instance.",
+        "test_only_one_of_two_claims_on_a_version_is_stored",
+        replaces("S3Bucket.swap_revival", "revival.version", "None"),
+    ),
+    Mutant(
+        "every-boot-gets-a-heartbeat",
+        "If the boot cures nothing, the recovery waits for the hook's whole timeout again.",
+        VALUES,
+        always("_keep_hook_waiting", "times_out_at"),
+        sets("check_heartbeat_hook_of", "its_hook_ends_during_the_boot", "True"),
+    ),
+    Mutant(
+        "the-grace-does-not-wait-for-a-reboot",
+        "The group terminates an instance that was about to come back with its disk.",
+        VALUES,
+        returns("boots_end_in", "timedelta(0)"),
+    ),
+    Mutant(
+        "the-grace-waits-for-boots-without-a-limit",
+        "An invalid object in the bucket keeps the cluster down for good.",
+        VALUES,
+        returns("LONGEST_WAIT_FOR_BOOTS", "timedelta(days=1)"),
+    ),
+)
