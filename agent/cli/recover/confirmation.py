@@ -11,8 +11,8 @@
 from __future__ import annotations
 
 from agent.cli.recover.machine import ThisMachine
-from agent.cli.recover.plan.choice import RecoveryPlan
 from agent.cli.recover.plan.records.with_quorum import Records
+from agent.cli.recover.plan.result import RecoveryPlan
 from agent.cli.recover.request import Operator
 from agent.cli.shared import console
 from agent.cli.shared.confirming import NO_TERMINAL

@@ -15,10 +15,10 @@ from functools import cached_property
 
 from agent.cli.recover.locks.databases import Databases
 from agent.cli.recover.plan.access_changes import Replaced
-from agent.cli.recover.plan.choice import unmanaged_to_check
 from agent.cli.recover.plan.report import Elsewhere, RecoveryReport
 from agent.cli.recover.plan.source import Source
 from agent.cli.recover.plan.source_checks import Access
+from agent.cli.recover.plan.unmanaged import unmanaged_to_check
 from agent.cli.recover.replaced_cluster import AccountReader, with_agents, with_reach, with_rescues
 from agent.cli.recover.sources import Sources
 from agent.cli.recover.write_stop import WriteStopper

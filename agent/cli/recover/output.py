@@ -9,9 +9,9 @@ import json
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Any
 
-from agent.cli.recover.plan.choice import RecoveryPlan
 from agent.cli.recover.plan.forecast import describe_outlook
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, without_fresh_report
+from agent.cli.recover.plan.result import RecoveryPlan
 from agent.cli.recover.request import Request
 from agent.cli.shared import console
 from agent.cli.shared.exit_codes import EXIT_FAILED

@@ -30,10 +30,11 @@ from agent.cli.recover.opened import OpenedSource
 from agent.cli.recover.output import holds_in_force, plan_lines, print_refusal, print_result, result_as_json, show
 from agent.cli.recover.plan import stop, successors
 from agent.cli.recover.plan.agents import advice_on_excluded, reachable_agents
-from agent.cli.recover.plan.choice import RecoveryPlan, Refusal, plan_recovery
+from agent.cli.recover.plan.choice import plan_recovery
 from agent.cli.recover.plan.concerns import concerns_of
 from agent.cli.recover.plan.records.without_quorum import lacks_records
 from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.result import RecoveryPlan, Refusal
 from agent.cli.recover.plan.source import Source
 from agent.cli.recover.plan.source_checks import Access
 from agent.cli.recover.records import recover_records

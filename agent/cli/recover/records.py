@@ -21,12 +21,13 @@ from typing import TYPE_CHECKING
 from agent.bucket.client import record_key
 from agent.cli.recover.confirmation import Declined, confirm
 from agent.cli.recover.machine import ThisMachine
-from agent.cli.recover.plan.choice import Refusal, why_agents_cannot_go_on
+from agent.cli.recover.plan.choice import why_agents_cannot_go_on
 from agent.cli.recover.plan.records import without_quorum
 from agent.cli.recover.plan.records.invalid_records import claims_to_spend, plan_superseding
 from agent.cli.recover.plan.records.outsiders import outside_members
 from agent.cli.recover.plan.records.with_quorum import Records, Remains, plan_records, serving_generation
 from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.result import Refusal
 from agent.cli.recover.reading import read_recovery_report
 from agent.cli.recover.replaced_cluster import with_reach
 from agent.cli.recover.request import Request

@@ -14,8 +14,8 @@ from dataclasses import dataclass
 
 from agent.cli.recover.machine import ThisMachine
 from agent.cli.recover.opened import OpenedSource
-from agent.cli.recover.plan.choice import RecoveryPlan
 from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.result import RecoveryPlan
 from agent.cli.recover.plan.source import Source
 from agent.cli.recover.reading import read_recovery_report
 from agent.cli.recover.request import Request

@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, Any
 
 from agent.bucket.client import S3Bucket, exclusion_key
 from agent.cli.recover.locks.steps import Locks
-from agent.cli.recover.plan.choice import RecoveryPlan
 from agent.cli.recover.plan.points import DELETES_GO_ON
 from agent.cli.recover.plan.report import RecoveryReport, liveness_of
+from agent.cli.recover.plan.result import RecoveryPlan
 from agent.cli.recover.plan.source import Source
 from agent.cli.recover.plan.undo import by_archive
 from agent.cli.recover.request import Request

@@ -9,8 +9,9 @@ from typing import Any
 
 import pytest
 
-from agent.cli.recover.plan.choice import Refusal, plan_recovery, why_agents_cannot_go_on
+from agent.cli.recover.plan.choice import plan_recovery, why_agents_cannot_go_on
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of
+from agent.cli.recover.plan.result import Refusal
 from agent.cli.recover.plan.source import EMPTY
 from agent.cli.recover.reading import read_recovery_report
 from agent.decide.recovery.loss import NotProven

@@ -10,8 +10,9 @@ import pytest
 
 from agent.cli.recover.plan.access_changes import Replaced
 from agent.cli.recover.plan.agents import advice_on_excluded
-from agent.cli.recover.plan.choice import Refusal, plan_recovery
+from agent.cli.recover.plan.choice import plan_recovery
 from agent.cli.recover.plan.report import AgentCondition, RecoveryReport
+from agent.cli.recover.plan.result import Refusal
 from agent.cli.recover.plan.source import Source
 from agent.cli.recover.replaced_cluster import CHEAP_BYTES, AccountReader, condition_of, with_agents, with_rescues
 from agent.etcd.files.empty_database import empty_snapshot

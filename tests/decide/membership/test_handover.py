@@ -7,8 +7,9 @@ from datetime import timedelta
 
 import pytest
 
-from agent.cli.recover.plan.choice import RecoveryPlan, Refusal, plan_recovery
+from agent.cli.recover.plan.choice import plan_recovery
 from agent.cli.recover.plan.report import Liveness, liveness_of
+from agent.cli.recover.plan.result import RecoveryPlan, Refusal
 from agent.cli.recover.plan.source import EMPTY
 from agent.decide.shared.voters import is_standby
 from agent.decide.upkeep.backup_turns import snapshot_turn

@@ -8,8 +8,9 @@ from typing import Any
 
 import pytest
 
-from agent.cli.recover.plan.choice import RecoveryPlan, plan_recovery
+from agent.cli.recover.plan.choice import plan_recovery
 from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.result import RecoveryPlan
 from agent.cli.recover.plan.source import Source
 from agent.cli.recover.plan.suggestions import lost_by
 from agent.loop.facts import Reads, facts_to_read

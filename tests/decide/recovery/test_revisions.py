@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 
 from agent.cli.recover.plan import choice
 from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.result import RecoveryPlan
 from agent.cli.recover.plan.source import EMPTY, Source
 from agent.model.bucket.generation import ADOPTED, Cause, GenerationRecord, SourceSnapshot
 from agent.model.bucket.provenance import Provenance
@@ -55,9 +56,9 @@ def lost(records: list[GenerationRecord], names: list[SnapshotName], source: Sna
     return example.seeing(manifest=found, disk=Disk(None, Data.ABSENT, frozenset({found.sha256})))
 
 
-def planned(report: RecoveryReport, source: Source) -> choice.RecoveryPlan:
+def planned(report: RecoveryReport, source: Source) -> RecoveryPlan:
     plan = choice.plan_recovery(report, source, (), tool_bumps=True)
-    assert isinstance(plan, choice.RecoveryPlan), plan
+    assert isinstance(plan, RecoveryPlan), plan
     return plan
 
 

@@ -7,7 +7,8 @@ from datetime import timedelta
 
 import pytest
 
-from agent.cli.recover.plan.choice import RecoveryPlan, plan_recovery
+from agent.cli.recover.plan.choice import plan_recovery
+from agent.cli.recover.plan.result import RecoveryPlan
 from agent.cli.recover.plan.source import Source
 from agent.decide.recovery.loss import excluded_ids, known_log_end
 from agent.loop.facts import Reads, facts_to_read

@@ -7,8 +7,8 @@ from itertools import product
 
 import pytest
 
-from agent.cli.recover.plan.choice import Refusal
 from agent.cli.recover.plan.report import AgentCondition
+from agent.cli.recover.plan.result import Refusal
 from agent.cli.recover.plan.source import Source
 from agent.cli.recover.replaced_cluster import PREVENT_FENCING, PREVENT_STARTING
 from agent.model.bucket.snapshot import UNKNOWN_VERSION, BackupInspection

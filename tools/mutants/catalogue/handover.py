@@ -20,7 +20,7 @@ AGENTS = (
         "a-saved-member-need-not-stop",
         "`recover` starts a second cluster beside the member that it took the data from.",
         "tests/cli/recover/plan/test_imports.py",
-        replaces("_answering_unmanaged", "source.still_running", "()"),
+        replaces("answering_unmanaged", "source.still_running", "()"),
     ),
     Mutant(
         "a-data-directory-names-no-members",
@@ -32,7 +32,7 @@ AGENTS = (
         "a-member-that-waits-for-its-quorum-counts-as-stopped",
         "The old members regain their quorum beside the next generation.",
         "tests/cli/recover/plan/test_imports.py",
-        replaces("_answering_unmanaged", "facts.unmanaged_up", "()"),
+        replaces("answering_unmanaged", "facts.unmanaged_up", "()"),
     ),
     Mutant(
         "the-adopt-tag-holds-nothing",

@@ -33,10 +33,10 @@ from typing import TYPE_CHECKING
 
 from agent.cli.recover.locks import wording
 from agent.cli.recover.plan import present_state
-from agent.cli.recover.plan.choice import RecoveryPlan
 from agent.cli.recover.plan.locks import Comparison, Keep
 from agent.cli.recover.plan.points import deletes_go_on, living_cluster, why_not_from_here, why_the_end_is_not_kept
 from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.result import RecoveryPlan
 from agent.cli.recover.plan.source import Source
 from agent.cli.recover.write_stop import Applied, End
 from agent.model.bucket.generation import GenerationRecord

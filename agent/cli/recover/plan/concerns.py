@@ -13,8 +13,8 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from agent.cli.recover.plan.better_data import Place, given_up
-from agent.cli.recover.plan.choice import RecoveryPlan
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of
+from agent.cli.recover.plan.result import RecoveryPlan
 from agent.cli.recover.plan.source import Source
 
 

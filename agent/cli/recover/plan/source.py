@@ -1,6 +1,6 @@
 """What a plan knows of the data that the next generation begins with. Pure.
 
-There is one planner, `plan.choice`, for all kinds of source: a snapshot, an import, a point in time, nothing at all,
+One planner, `plan.replacement`, serves all kinds of source: a snapshot, an import, a point in time, nothing at all,
 the bucket as it was, and a bucket copy. `Source` describes the data, and `Terms` has all that differs in their plans.
 
 The planner gets the `Terms` from `terms_of`. It does so twice: for the plan that the operator confirms, and again on

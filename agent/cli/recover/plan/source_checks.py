@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from agent.cli.recover.plan.access_changes import Replaced, access_changes, some_of
-from agent.cli.recover.plan.choice import RecoveryPlan
+from agent.cli.recover.plan.result import RecoveryPlan
 from agent.model.bucket.snapshot import BackupInspection
 from agent.model.etcd.accounts import Accounts
 from agent.model.etcd.credentials import ROOT, Credentials

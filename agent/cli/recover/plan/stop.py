@@ -18,9 +18,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.cli.recover.plan.choice import RecoveryPlan
 from agent.cli.recover.plan.points import deletes_go_on, living_cluster, why_the_end_is_not_kept
 from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.result import RecoveryPlan
 from agent.model.etcd.cluster import Membership
 
 

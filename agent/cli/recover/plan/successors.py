@@ -22,9 +22,9 @@ from dataclasses import replace
 from datetime import timedelta
 
 from agent.cli.recover.plan import agents, source_checks
-from agent.cli.recover.plan.choice import RecoveryPlan, Refusal
 from agent.cli.recover.plan.conversion import how_to_convert
 from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.result import RecoveryPlan, Refusal
 from agent.cli.recover.plan.source import Source
 from agent.cli.recover.plan.source_checks import Access
 from agent.decide.recovery.backup_versions import version_of

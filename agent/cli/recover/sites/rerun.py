@@ -20,9 +20,9 @@ from functools import partial
 from agent.cli.recover.confirmation import Declined, confirm
 from agent.cli.recover.machine import ThisMachine
 from agent.cli.recover.output import plan_lines, print_result, show
-from agent.cli.recover.plan.choice import RecoveryPlan
 from agent.cli.recover.plan.repeats import Repeat, this_site
 from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.result import RecoveryPlan
 from agent.cli.recover.plan.undo import FENCED
 from agent.cli.recover.reading import read_recovery_report
 from agent.cli.recover.request import Request

@@ -24,9 +24,9 @@ from agent.bucket.read_only import ReadOnlyObjects
 from agent.cli.recover.backup_states import BackupStates
 from agent.cli.recover.opened import OpenedSource
 from agent.cli.recover.plan import copies
-from agent.cli.recover.plan.choice import RecoveryPlan
 from agent.cli.recover.plan.copies import ClientTls, Copy, LastData, OldSiteIs
 from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.result import RecoveryPlan
 from agent.cli.recover.plan.source import Source
 from agent.cli.recover.site import Create, Site, Written
 from agent.cli.recover.sites.old_bucket import OldBucket, marks_of, serving_record

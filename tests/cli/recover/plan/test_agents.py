@@ -7,8 +7,9 @@ from dataclasses import replace
 import pytest
 
 from agent.cli.recover.plan.agents import advice_on_excluded, reachable_agents
-from agent.cli.recover.plan.choice import Refusal, plan_recovery
+from agent.cli.recover.plan.choice import plan_recovery
 from agent.cli.recover.plan.report import AgentCondition, Obstacle, RecoveryReport
+from agent.cli.recover.plan.result import Refusal
 from agent.cli.recover.plan.source import EMPTY, Source
 from agent.model.hold import Hold
 from agent.model.host.disk import Data, Disk, EtcdStopped, Stage

@@ -7,7 +7,7 @@ from datetime import timedelta
 
 import pytest
 
-from agent.cli.recover.plan.choice import Refusal, plan_recovery
+from agent.cli.recover.plan.choice import plan_recovery
 from agent.cli.recover.plan.copies import (
     ClientTls,
     Copy,
@@ -20,6 +20,7 @@ from agent.cli.recover.plan.copies import (
 )
 from agent.cli.recover.plan.moves import why_not_movable
 from agent.cli.recover.plan.other_backups import MOST_SKIPPED
+from agent.cli.recover.plan.result import Refusal
 from agent.cli.recover.plan.source import Source
 from agent.model.aws.fleet import InstanceState
 from agent.model.bucket.generation import REWRITTEN, Cause

@@ -6,9 +6,10 @@ from dataclasses import replace
 
 import pytest
 
-from agent.cli.recover.plan.choice import RecoveryPlan, Refusal, plan_recovery
+from agent.cli.recover.plan.choice import plan_recovery
 from agent.cli.recover.plan.imports import generation_of
 from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.result import RecoveryPlan, Refusal
 from agent.cli.recover.plan.source import Source
 from agent.model.aws.fleet import InstanceState
 from agent.model.bucket.snapshot import ImportKind, Manifest

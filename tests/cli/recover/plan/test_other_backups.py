@@ -6,9 +6,10 @@ from dataclasses import replace
 
 import pytest
 
-from agent.cli.recover.plan.choice import Refusal, plan_recovery
+from agent.cli.recover.plan.choice import plan_recovery
 from agent.cli.recover.plan.concerns import concerns_of
 from agent.cli.recover.plan.other_backups import MOST_SKIPPED, LiveBucket
+from agent.cli.recover.plan.result import Refusal
 from agent.cli.recover.plan.source import Source
 from agent.model.bucket.generation import MOVED, Cause, Exclusion
 from agent.model.bucket.handover import UNMANAGED, Direction, Handover, Phase

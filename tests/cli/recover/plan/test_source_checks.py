@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from agent.cli.recover.plan.access_changes import Replaced
-from agent.cli.recover.plan.choice import RecoveryPlan, Refusal
+from agent.cli.recover.plan.result import RecoveryPlan, Refusal
 from agent.cli.recover.plan.source_checks import Access
 from agent.cli.recover.plan.successors import check_successors
 from agent.model.bucket.generation import FIRST_GENERATION

@@ -7,9 +7,9 @@ from datetime import timedelta
 
 import pytest
 
-from agent.cli.recover.plan.choice import Refusal
 from agent.cli.recover.plan.copies import OldSiteIs
 from agent.cli.recover.plan.report import AgentCondition, Obstacle
+from agent.cli.recover.plan.result import Refusal
 from agent.cli.recover.plan.source import EMPTY, Source
 from agent.cli.recover.plan.source_checks import Access
 from agent.cli.recover.plan.successors import stops_a_cluster

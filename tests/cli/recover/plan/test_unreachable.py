@@ -7,9 +7,10 @@ from datetime import timedelta
 
 import pytest
 
-from agent.cli.recover.plan.choice import unmanaged_to_check, why_a_source_is_needed
+from agent.cli.recover.plan.choice import why_a_source_is_needed
 from agent.cli.recover.plan.report import Elsewhere, Liveness, liveness_of
 from agent.cli.recover.plan.source import EMPTY, Source
+from agent.cli.recover.plan.unmanaged import unmanaged_to_check
 from agent.model.bucket.generation import LeaderView
 from agent.model.bucket.handover import UNMANAGED
 from tests.cli.recover.plan.outcomes import LATEST, planned, refused, text_of

@@ -21,10 +21,10 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from agent.cli.recover.plan.choice import Refusal
 from agent.cli.recover.plan.records.outsiders import any_is_unmanaged, outside_members
 from agent.cli.recover.plan.records.with_quorum import WAS_RETIRED, Records, Remains, new_record, rewritten_cause
 from agent.cli.recover.plan.report import RecoveryReport, without_fresh_report
+from agent.cli.recover.plan.result import Refusal
 from agent.decide.recovery.source import best_survivor, has_every_write
 from agent.model.aws.ebs import EbsVolume, VolumeState
 from agent.model.bucket.generation import REWRITTEN, Cause, Claim, Exclusion, Formed, Report

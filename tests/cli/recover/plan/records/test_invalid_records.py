@@ -8,11 +8,12 @@ from typing import Any
 
 import pytest
 
-from agent.cli.recover.plan.choice import Refusal, plan_recovery
+from agent.cli.recover.plan.choice import plan_recovery
 from agent.cli.recover.plan.records.invalid_records import plan_superseding, presumed_record
 from agent.cli.recover.plan.records.with_quorum import Records, Remains
 from agent.cli.recover.plan.records.without_quorum import lacks_records
 from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.result import Refusal
 from agent.cli.recover.plan.source import EMPTY
 from agent.model.aws.location import Location
 from agent.model.bucket.generation import Formed, GenerationRecord

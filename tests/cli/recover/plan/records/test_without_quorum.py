@@ -11,7 +11,9 @@ from agent.cli.recover.plan import choice
 from agent.cli.recover.plan.forecast import describe_outlook
 from agent.cli.recover.plan.records import without_quorum
 from agent.cli.recover.plan.records.with_quorum import Records, Remains
+from agent.cli.recover.plan.replacement import next_generation_number
 from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.result import Refusal
 from agent.cli.recover.plan.source import EMPTY, Source
 from agent.model.aws.ebs import RETIRED_TAG, Attachment, EbsVolume, VolumeSize, VolumeState
 from agent.model.aws.fleet import InstanceState
@@ -53,7 +55,7 @@ def emptied(
     return seeing(*reports, within=within, **{"head": None, "listed": (), **changes})
 
 
-def planned(facts: RecoveryReport | None = None, *exclude: str, **left: Any) -> Records | choice.Refusal:
+def planned(facts: RecoveryReport | None = None, *exclude: str, **left: Any) -> Records | Refusal:
     facts = facts or emptied()
     remains = replace(Remains({}, None, (), None, tuple(map(volume, (A, B, C)))), **left)
     return without_quorum.plan_from_disks(
@@ -80,7 +82,7 @@ def test_only_a_generation_that_the_bucket_lacks_needs_records() -> None:
 
 
 def test_a_source_that_the_operator_names_begins_above_every_disk_too() -> None:
-    assert choice.next_generation_number(emptied(head=cluster.record(A))) == 4
+    assert next_generation_number(emptied(head=cluster.record(A))) == 4
 
 
 def test_it_begins_above_a_volume_that_only_the_ledger_names_and_warns_of_it() -> None:
@@ -128,7 +130,7 @@ REFUSED = {
 
 @pytest.mark.parametrize("why", REFUSED)
 def test_nothing_is_written_in_doubt(why: str) -> None:
-    assert isinstance(REFUSED[why], choice.Refusal)
+    assert isinstance(REFUSED[why], Refusal)
     assert why in REFUSED[why].why
 
 
@@ -224,7 +226,7 @@ def test_a_plan_from_a_snapshot_names_other_data_and_doubts_unknown_members() ->
     newest = cluster.manifest(cluster.snapshot_name(generation=3))
     facts = emptied(disk(A, generation=None, member_id=None), unknown=(B, C), listed=(cluster.a_snapshot(newest.name),))
 
-    def plan(*exclude: str, answers: bool = False) -> Records | choice.Refusal:
+    def plan(*exclude: str, answers: bool = False) -> Records | Refusal:
         left = Remains({MEMBERS[C]: cluster.client(C)} if answers else {}, None, (), None, ())
         return without_quorum.plan_from_snapshot(facts, newest, left, exclude, {"by": "ops", "why": "a test"})
 
@@ -233,7 +235,7 @@ def test_a_plan_from_a_snapshot_names_other_data_and_doubts_unknown_members() ->
     assert f"{A} has data of another cluster" in plan(C).warnings[-1]
 
 
-def without_disks(newest: Any, *also: Any, **left: Any) -> Records | choice.Refusal:
+def without_disks(newest: Any, *also: Any, **left: Any) -> Records | Refusal:
     facts = emptied(cluster.empty_report(D), also=also, listed=(cluster.a_snapshot(newest.name),))
     assert facts.unrecorded_snapshot == newest.name
     assert any("--records" in each for each in choice.plan_recovery(facts, EMPTY, (), None).warnings)
