@@ -35,9 +35,8 @@ class Ec2Cloud:
         self._discovery = Discovery(aws, me, tags, hooks)
         self._hooks = LifecycleHooks(aws, me, hooks, self._discovery.current_group)
 
-    def fleet(self, also: frozenset[InstanceId], desired_capacity_too: bool) -> Fleet:
-        # The desired capacity is part of a group's description, so a fresh one takes a read of the groups.
-        return self._discovery.fleet(also, read_groups_again=desired_capacity_too)
+    def fleet(self, also: frozenset[InstanceId] = frozenset(), *, read_groups_again: bool = False) -> Fleet:
+        return self._discovery.fleet(also, read_groups_again=read_groups_again)
 
     def has_hook(self, transition: Transition) -> bool:
         return self._hooks.has_one(transition)

@@ -42,10 +42,10 @@ class AddressedCloud(Ec2Cloud):
         self.others: Mapping[str, str] = {}
         """Each instance's second address, keyed by the address at which it is reached. `fleet` updates it."""
 
-    def fleet(self, also: frozenset[InstanceId], desired_capacity_too: bool) -> Fleet:
+    def fleet(self, also: frozenset[InstanceId] = frozenset(), *, read_groups_again: bool = False) -> Fleet:
         """Return `Ec2Cloud`'s listing with each instance's address in `private_ip`, and update `others`."""
         try:
-            listing = super().fleet(also, desired_capacity_too)
+            listing = super().fleet(also, read_groups_again=read_groups_again)
         except NoListing as error:
             # While a zone is impaired, EC2 gives no listing, and the error carries the few instances that it has
             # `described`. Their addresses are adapted too. `others` keeps its entries for all the remaining instances.

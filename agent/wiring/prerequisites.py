@@ -45,7 +45,7 @@ def read_prerequisites(clients: Wiring, groups: Collection[str]) -> Prerequisite
 def record_fault(bucket: Bucket) -> str:
     """Return why the newest record is refused or invalid, or "". A running agent has it in memory, and reads on."""
     try:
-        bucket.head(None)  # None: start from no known record, as a new agent does
+        bucket.head()
     except (Refused, Unavailable) as error:
         # A new agent would meet two faults too: a garbled record, and one of the object or the settings (OURS), such as
         # a disabled KMS key. Any other error only makes the answer unknown.

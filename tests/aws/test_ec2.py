@@ -71,12 +71,12 @@ def cloud(moto: MotoFleet) -> Cloud:
 def test_an_instance_has_its_address_zone_and_launch_time(moto: MotoFleet) -> None:
     (me,) = moto.group(1)
     cloud = moto.cloud(me)
-    (found,) = cloud.fleet(NO_IDS, True).instances
+    (found,) = cloud.fleet(read_groups_again=True).instances
     assert (str(found.private_ip)[:4], found.ipv6, found.zone) == ("172.", None, f"{REGION}a")
     assert found.launched_at.tzinfo is UTC
     assert datetime.now(UTC) - found.launched_at < timedelta(minutes=5)
     moto.gateway.spoil(f"{INSTANCES}&Version=2016-11-15&", 200, described([me], more=IPV6))  # older ones lack IPv6
-    assert cloud.fleet(NO_IDS, True).instances[0].ipv6 == "2001:db8::5"
+    assert cloud.fleet(read_groups_again=True).instances[0].ipv6 == "2001:db8::5"
 
 
 def test_a_partial_answer_has_addresses_of_the_family_in_use(moto: MotoFleet) -> None:
@@ -85,7 +85,7 @@ def test_a_partial_answer_has_addresses_of_the_family_in_use(moto: MotoFleet) ->
     moto.gateway.spoil(LISTING, 503, ec2_error("Unavailable"), times=1000)
     moto.gateway.spoil(INSTANCES, 200, described([me, other], more=IPV6), times=1000)
     with pytest.raises(NoListing) as caught:
-        cloud.fleet(NO_IDS, True)
+        cloud.fleet(read_groups_again=True)
     found = caught.value.unknown.described
     assert {each.id: each.private_ip for each in found.instances} == dict.fromkeys((me, other), "2001:db8::5")
     assert cloud.others == {"2001:db8::5": "10.0.0.1"}
@@ -95,10 +95,10 @@ def test_a_partial_answer_has_addresses_of_the_family_in_use(moto: MotoFleet) ->
 @pytest.mark.parametrize("value", ["on", "off", ""])
 def test_a_tag_of_the_group_asks_for_the_alarms_metric(moto: MotoFleet, value: str) -> None:
     (me,) = moto.group(1)
-    assert [each.has_alarm for each in moto.cloud(me).fleet(NO_IDS, True).groups] == [False]
+    assert [each.has_alarm for each in moto.cloud(me).fleet(read_groups_again=True).groups] == [False]
     tag = {"ResourceId": moto.names[0], "ResourceType": "auto-scaling-group", "PropagateAtLaunch": False}
     moto.asg.create_or_update_tags(Tags=[{**tag, "Key": "etcd-asg-agent:alarm", "Value": value}])
-    assert [each.has_alarm for each in moto.cloud(me).fleet(NO_IDS, True).groups] == [value == "on"]
+    assert [each.has_alarm for each in moto.cloud(me).fleet(read_groups_again=True).groups] == [value == "on"]
 
 
 def test_a_tag_puts_a_group_or_an_instance_on_hold(moto: MotoFleet) -> None:
@@ -111,12 +111,12 @@ def test_a_tag_puts_a_group_or_an_instance_on_hold(moto: MotoFleet) -> None:
     }
     moto.asg.create_or_update_tags(Tags=[{**tag, "Value": "we move the volumes"}])
     moto.ec2.create_tags(Resources=[other], Tags=[{"Key": HOLD_TAG, "Value": "its disk is odd"}])
-    fleet = moto.cloud(me).fleet(NO_IDS, True)
+    fleet = moto.cloud(me).fleet(read_groups_again=True)
     assert [each.hold and each.hold.why for each in fleet.groups] == ["we move the volumes"]
     assert [each.hold and each.hold.why for each in fleet.instances] == [None, "its disk is odd"]
     moto.asg.delete_tags(Tags=[tag])
     moto.ec2.create_tags(Resources=[other], Tags=[{"Key": HOLD_TAG, "Value": "off"}])
-    fleet = moto.cloud(me).fleet(NO_IDS, True)
+    fleet = moto.cloud(me).fleet(read_groups_again=True)
     assert (fleet.groups[0].hold, [each.hold for each in fleet.instances]) == (None, [None, None])
 
 
@@ -130,17 +130,17 @@ def test_tags_beyond_the_tenth_are_compared_locally(moto: MotoFleet) -> None:
     for name in moto.names:
         group = {"ResourceId": name, "ResourceType": "auto-scaling-group", "PropagateAtLaunch": False}
         moto.asg.create_or_update_tags(Tags=[{**each, **group} for each in shared])
-    fleet = Ec2Cloud(moto.aws, found[0], tags).fleet(NO_IDS, True)
+    fleet = Ec2Cloud(moto.aws, found[0], tags).fleet(read_groups_again=True)
     assert (ids(fleet), fleet.groups) == (found, (Group(moto.names[0], 2),))
     assert [request.count("tag%3A") for request in moto.gateway.requests("Filter")] == [10, 10]
 
 
 def test_without_tags_the_fleet_is_this_instances_group(moto: MotoFleet) -> None:
     mine, _ = moto.group(2, tags=False), moto.group(2, tags=False)
-    fleet = moto.cloud(mine[0], tags=False).fleet(NO_IDS, True)
+    fleet = moto.cloud(mine[0], tags=False).fleet(read_groups_again=True)
     assert (ids(fleet), fleet.groups) == (mine, (Group(moto.names[0], 2),))
     with pytest.raises(Refused, match=r"set discovery\.tags"):
-        moto.cloud(moto.instance_without_a_group(), tags=False).fleet(NO_IDS, True)
+        moto.cloud(moto.instance_without_a_group(), tags=False).fleet(read_groups_again=True)
 
 
 ONE, TWO = {"WeightedCapacity": "1"}, {"WeightedCapacity": "2"}
@@ -170,7 +170,7 @@ def test_a_group_says_whether_it_retains_instances(moto: MotoFleet, trigger: str
     group += f"<InstanceLifecyclePolicy>{triggers}</InstanceLifecyclePolicy>"
     cloud = moto.cloud(me)
     moto.answer(GROUPS, f"<AutoScalingGroups><member>{group}</member></AutoScalingGroups>")
-    assert [each.retains for each in cloud.fleet(NO_IDS, True).groups] == [trigger == "retain"]
+    assert [each.retains for each in cloud.fleet(read_groups_again=True).groups] == [trigger == "retain"]
 
 
 def test_a_stopped_instance_gets_the_time_at_which_its_hook_times_out(moto: MotoFleet) -> None:
@@ -188,12 +188,12 @@ def test_a_stopped_instance_gets_the_time_at_which_its_hook_times_out(moto: Moto
     group += f"<Instances><member>{member}</member></Instances>"
     moto.answer(GROUPS, f"<AutoScalingGroups><member>{group}</member></AutoScalingGroups>", times=9)
     moto.gateway.spoil(ACTIVITIES, 403, asg_error("AccessDenied"))
-    assert cloud.fleet(NO_IDS, True).find(other).hook is None
+    assert cloud.fleet(read_groups_again=True).find(other).hook is None
 
     began = f"<Description>Terminating EC2 instance: {other}</Description><StartTime>2026-01-01T12:00:00Z</StartTime>"
     moto.answer(ACTIVITIES, f"<Activities><member>{began}</member></Activities>")
     for _ in range(2):  # the answer is given only once
-        found = cloud.fleet(NO_IDS, True).find(other).hook
+        found = cloud.fleet(read_groups_again=True).find(other).hook
         assert found == TerminatingHook("leave", 90, datetime(2026, 1, 1, 12, 1, 30, tzinfo=UTC))
 
 
@@ -201,29 +201,29 @@ def test_an_untagged_group_is_found_by_its_instances_even_terminated_ones(moto: 
     """Without the second group, the fleet would seem to shrink."""
     me, other = moto.group(1, tags=False) + moto.group(1, tags=False)
     moto.ec2.create_tags(Resources=[me, other], Tags=moto.tags)
-    fleet = moto.cloud(me).fleet(NO_IDS, True)
+    fleet = moto.cloud(me).fleet(read_groups_again=True)
     assert {each.id: each.lifecycle for each in fleet.instances} == {me: "InService", other: "InService"}
     assert fleet.groups == tuple(Group(name, 1) for name in moto.names)
     moto.terminate(other)
-    assert [group.name for group in moto.cloud(me).fleet(NO_IDS, True).groups] == moto.names
+    assert [group.name for group in moto.cloud(me).fleet(read_groups_again=True).groups] == moto.names
 
 
 def test_a_tagged_group_counts_with_untagged_instances_or_none(moto: MotoFleet) -> None:
     found = moto.fleet_of(2, 0)
     moto.ec2.delete_tags(Resources=[found[1]], Tags=[{"Key": "etcd-cluster"}])
-    fleet = moto.cloud(found[0]).fleet(NO_IDS, True)
+    fleet = moto.cloud(found[0]).fleet(read_groups_again=True)
     assert (ids(fleet), fleet.groups) == (found, (Group(moto.names[0], 2), Group(moto.names[1], 0)))
 
 
 def test_a_member_from_another_group_is_found_but_its_group_never_counts(moto: MotoFleet) -> None:
     (me, _), elsewhere = moto.group(2), frozenset(moto.group(1, tags=False))
     cloud, groups = moto.cloud(me), (Group(moto.names[0], 2),)
-    fleet = cloud.fleet(elsewhere, True)
+    fleet = cloud.fleet(elsewhere, read_groups_again=True)
     assert (fleet.groups, fleet.unheard_of, elsewhere - set(ids(fleet))) == (groups, NO_IDS, NO_IDS)
     moto.impair_the_zone_of(UNKNOWN_ID)
     for _round in range(2):
         with pytest.raises(NoListing) as caught:
-            cloud.fleet(elsewhere, True)
+            cloud.fleet(elsewhere, read_groups_again=True)
         assert caught.value.unknown.described.groups == groups
 
 
@@ -232,7 +232,7 @@ def test_an_agent_that_starts_in_an_impaired_zone_finds_its_group_without_tags(m
     cloud = moto.cloud(me, tags=False)
     moto.impair_the_zone_of(me)
     with pytest.raises(NoListing) as caught:
-        cloud.fleet(elsewhere, True)
+        cloud.fleet(elsewhere, read_groups_again=True)
     assert caught.value.unknown.described.groups == (Group(moto.names[0], 1),)
     cloud.complete_hook(TERMINATING)
     assert moto.gateway.requests(f"{HOOKS}.*{moto.names[0]}") == moto.gateway.heard[-1:]
@@ -248,9 +248,9 @@ def test_an_outsider_has_neither_the_tags_nor_the_group(moto: MotoFleet, tags: b
     moto.ec2.create_tags(Resources=[tagged], Tags=moto.tags)
     moto.ec2.delete_tags(Resources=[tagged], Tags=[{"Key": GROUP_TAG}])
     cloud = moto.cloud(me, tags)
-    cloud.fleet(NO_IDS, False)
+    cloud.fleet()
     moto.list_once([me])
-    found = cloud.fleet(frozenset({grouped, tagged, other}), False).instances
+    found = cloud.fleet(frozenset({grouped, tagged, other})).instances
     assert {each.id: each.outsider for each in found} == {me: False, grouped: False, tagged: not tags, other: True}
 
 
@@ -261,7 +261,7 @@ def test_an_instance_in_the_warm_pool_is_not_up(moto: MotoFleet, cloud: Cloud) -
     moto.ec2.create_tags(Resources=[warm], Tags=moto.tags)
     member = f"<member><InstanceId>{warm}</InstanceId><LifecycleState>Warmed:Running</LifecycleState></member>"
     moto.answer("DescribeWarmPool", f"<Instances>{member}</Instances>")
-    fleet = cloud.fleet(NO_IDS, True)
+    fleet = cloud.fleet(read_groups_again=True)
     assert [each.id for each in fleet.instances if each.in_warm_pool] == [warm]
     assert warm not in [each.id for each in fleet.up]
     assert [each.takes_back for each in fleet.groups] == [True]
@@ -273,10 +273,10 @@ def test_every_page_is_read(moto: MotoFleet) -> None:
     moto.list_once(found[:1], token="next")
     moto.gateway.spoil("NextToken=next", 500, ec2_error("InternalError"))
     with pytest.raises(Unavailable):
-        cloud.fleet(NO_IDS, False)
+        cloud.fleet()
     moto.list_once(found[:1], token="next")
     moto.gateway.spoil("NextToken=next", 200, described(found[1:], "stopped"))
-    assert [each.state.value for each in cloud.fleet(NO_IDS, False).instances] == ["running", "stopped", "stopped"]
+    assert [each.state.value for each in cloud.fleet().instances] == ["running", "stopped", "stopped"]
 
 
 # ---- costs
@@ -286,14 +286,14 @@ def test_every_page_is_read(moto: MotoFleet) -> None:
 def test_groups_are_read_only_on_request_or_after_a_change(moto: MotoFleet, tags: bool) -> None:
     found = frozenset(moto.group(2, tags=tags))
     cloud = moto.cloud(min(found), tags=tags)
-    assert cloud.fleet(found, False).desired_capacity == 2
+    assert cloud.fleet(found).desired_capacity == 2
     calls.clear()
-    cloud.fleet(found, False)
+    cloud.fleet(found)
     assert calls.take() == [INSTANCES]
-    cloud.fleet(found, True)
+    cloud.fleet(found, read_groups_again=True)
     assert calls.take() == [INSTANCES, GROUPS]
     moto.asg.set_desired_capacity(AutoScalingGroupName=moto.names[0], DesiredCapacity=3)
-    fleet = cloud.fleet(NO_IDS, False)
+    fleet = cloud.fleet()
     assert calls.take() == [INSTANCES, GROUPS]
     assert (fleet.desired_capacity, {each.lifecycle for each in fleet.instances}) == (3, {"InService"})
 
@@ -301,12 +301,12 @@ def test_groups_are_read_only_on_request_or_after_a_change(moto: MotoFleet, tags
 def test_a_failed_read_of_the_groups_is_repeated(moto: MotoFleet, cloud: Cloud) -> None:
     moto.gateway.spoil(GROUPS, 400, asg_error("Throttling"))
     with pytest.raises(Unavailable):
-        cloud.fleet(NO_IDS, False)
-    assert cloud.fleet(NO_IDS, False).desired_capacity == 1
+        cloud.fleet()
+    assert cloud.fleet().desired_capacity == 1
 
 
 def test_no_call_is_made_in_vain(cloud: Cloud) -> None:
-    found = cloud.fleet(frozenset(map(InstanceId, ["etcd1", "", "i-", "i-xyz", f"{UNKNOWN_ID},i-1"])), False)
+    found = cloud.fleet(frozenset(map(InstanceId, ["etcd1", "", "i-", "i-xyz", f"{UNKNOWN_ID},i-1"])))
     assert calls.take() == [INSTANCES, GROUPS]
     cloud.set_unhealthy(found.instances[0].id)
     assert calls.take() == ["SetInstanceHealth"]
@@ -333,14 +333,14 @@ def test_only_a_successful_termination_is_proof(
 ) -> None:
     moto.activity(description, status)
     for first in (True, False):
-        fleet = cloud.fleet(UNKNOWN_IDS, False)
+        fleet = cloud.fleet(UNKNOWN_IDS)
         assert (fleet.unheard_of, fleet.ended_by_group) == (UNKNOWN_IDS, UNKNOWN_IDS if proves else NO_IDS)
         assert (ACTIVITIES in calls.take()) == (first or not proves), "a proof is not read again"
 
 
 def test_unreadable_activities_prove_nothing(moto: MotoFleet, cloud: Cloud) -> None:
     moto.gateway.spoil(ACTIVITIES, 500)
-    fleet = cloud.fleet(UNKNOWN_IDS, False)
+    fleet = cloud.fleet(UNKNOWN_IDS)
     assert (fleet.unheard_of, fleet.ended_by_group) == (UNKNOWN_IDS, NO_IDS)
 
 
@@ -351,7 +351,7 @@ def test_unreadable_activities_prove_nothing(moto: MotoFleet, cloud: Cloud) -> N
 def test_garbage_is_not_an_empty_fleet(moto: MotoFleet, cloud: Cloud, body: bytes) -> None:
     moto.gateway.spoil(INSTANCES, 200, body)
     with unavailable(UnknownReason.MALFORMED):
-        cloud.fleet(NO_IDS, False)
+        cloud.fleet()
 
 
 def test_an_implausible_listing_is_malformed(moto: MotoFleet, cloud: Cloud) -> None:
@@ -361,17 +361,17 @@ def test_an_implausible_listing_is_malformed(moto: MotoFleet, cloud: Cloud) -> N
     ):
         moto.list_once(listed, state)
         with unavailable(UnknownReason.MALFORMED, complaint):
-            cloud.fleet(NO_IDS, False)
+            cloud.fleet()
 
 
 def test_an_answer_without_this_instances_group_is_malformed(moto: MotoFleet, cloud: Cloud) -> None:
     """Read as "no groups", it would keep a learner from ever being promoted."""
     moto.answer(GROUPS, "<AutoScalingGroups/>", times=2)
     with unavailable(UnknownReason.MALFORMED, "lacks this instance's group"):
-        cloud.fleet(NO_IDS, True)
+        cloud.fleet(read_groups_again=True)
     moto.gateway.spoil(GROUPS, 200, b"<html>welcome</html>")
     with unavailable(UnknownReason.MALFORMED):
-        cloud.fleet(NO_IDS, True)
+        cloud.fleet(read_groups_again=True)
 
 
 FAULTS: dict[str, tuple[int | str, str, UnknownReason]] = {
@@ -396,7 +396,7 @@ def test_a_failed_call_is_unavailable_with_its_reason(moto: MotoFleet, operation
     error = asg_error if operation == GROUPS else ec2_error
     moto.gateway.spoil(operation, status, error(code) if code else b"<!doctype html><p>oops", times=3)
     with unavailable(why):
-        cloud.fleet(NO_IDS, True)
+        cloud.fleet(read_groups_again=True)
 
 
 @pytest.mark.parametrize(
@@ -414,7 +414,7 @@ def test_a_denied_read_names_the_statement(
     moto.gateway.spoil(operation, 403, error)
     statement = rf'\{{"Sid":"{sid}","Effect":"Allow","Action":"{service}:{operation}","Resource":"\*"\}}'
     with pytest.raises(Refused, match=f"^.*was denied.*add {statement} to the instance role.*$"):
-        cloud.fleet(UNKNOWN_IDS, True)
+        cloud.fleet(UNKNOWN_IDS, read_groups_again=True)
 
 
 def test_a_denied_change_names_the_statement(moto: MotoFleet, cloud: Cloud) -> None:
@@ -479,11 +479,11 @@ def test_a_closed_port_and_missing_credentials_are_told_apart(
     with closed_port() as address:
         monkeypatch.setenv("AWS_ENDPOINT_URL", f"http://{address}")
         with unavailable(UnknownReason.UNREACHABLE):
-            Ec2Cloud(Aws(REGION), UNKNOWN_ID, (("k", "v"),)).fleet(NO_IDS, False)
+            Ec2Cloud(Aws(REGION), UNKNOWN_ID, (("k", "v"),)).fleet()
         monkeypatch.delenv("AWS_ACCESS_KEY_ID")
         monkeypatch.delenv("AWS_SECRET_ACCESS_KEY")
         with unavailable(UnknownReason.OURS):
-            Ec2Cloud(Aws(REGION), UNKNOWN_ID, (("k", "v"),)).fleet(NO_IDS, False)
+            Ec2Cloud(Aws(REGION), UNKNOWN_ID, (("k", "v"),)).fleet()
 
 
 # ---- lifecycle hooks and scale-in protection
@@ -516,7 +516,7 @@ def test_further_heartbeats_are_one_call_each_until_one_fails(moto: MotoFleet, c
 def test_a_hook_that_is_not_configured_is_left_alone(moto: MotoFleet, cloud: Cloud) -> None:
     """For example a log shipper's, which is still at work after the member has left."""
     moto.add_hook("logs")
-    cloud = moto.cloud(ids(cloud.fleet(NO_IDS, False))[0], hooks=("launching", "terminating"))
+    cloud = moto.cloud(ids(cloud.fleet())[0], hooks=("launching", "terminating"))
     for operation in (COMPLETE, HEARTBEAT):
         moto.answer(operation, matching="LifecycleHookName=terminating")
     cloud.complete_hook(TERMINATING)
@@ -526,7 +526,7 @@ def test_a_hook_that_is_not_configured_is_left_alone(moto: MotoFleet, cloud: Clo
 
 def test_a_misspelt_name_of_a_hook_is_refused(moto: MotoFleet, cloud: Cloud) -> None:
     """Otherwise the hook is neither extended nor completed, and each attempt counts as done."""
-    (me,) = ids(cloud.fleet(NO_IDS, False))
+    (me,) = ids(cloud.fleet())
     for names, transition in (
         (("terminatign",), TERMINATING),
         (("launching", "terminatign"), TERMINATING),

@@ -106,7 +106,7 @@ def states(fleet: FleetDescription) -> dict[InstanceId, InstanceState]:
 @pytest.mark.parametrize("sizes", [(3,), (1, 1, 1)], ids=["one group", "three groups"])
 def test_every_instance_is_listed_with_address_zone_and_group(backend: Backend, sizes: tuple[int, ...]) -> None:
     cloud, instances = start(backend, *sizes)
-    fleet = cloud.fleet(NO_IDS, True)
+    fleet = cloud.fleet(read_groups_again=True)
     assert (ids(fleet), fleet.unheard_of, fleet.ended_by_group) == (sorted(instances), NO_IDS, NO_IDS)
     assert (tuple(each.desired_capacity for each in fleet.groups), fleet.desired_capacity) == (sizes, 3)
     assert {each.group for each in fleet.instances} == {each.name for each in fleet.groups}
@@ -120,7 +120,7 @@ def test_instances_without_a_group_are_found_by_tag_and_cannot_be_protected(back
     backend.leave_the_group(instances)
     with pytest.raises(Refused):
         cloud.protect(True)
-    fleet = cloud.fleet(NO_IDS, True)
+    fleet = cloud.fleet(read_groups_again=True)
     assert (ids(fleet), fleet.groups) == (instances, ())
     assert {(each.group, each.lifecycle) for each in fleet.instances} == {(None, None)}
 
@@ -130,7 +130,7 @@ def test_stopped_and_terminated_instances_are_listed(backend: Backend, by_id: bo
     cloud, (me, stopped, terminated) = start(backend, 3)
     backend.stop(stopped)
     backend.terminate(terminated)
-    fleet = cloud.fleet(frozenset({stopped, terminated}) if by_id else NO_IDS, True)
+    fleet = cloud.fleet(frozenset({stopped, terminated}) if by_id else NO_IDS, read_groups_again=True)
     assert states(fleet).items() >= {me: RUNNING, stopped: STOPPED, terminated: TERMINATED}.items()
     assert {each.id for each in fleet.instances if each.live and each.private_ip} >= {me, stopped}
     assert [each.id for each in fleet.instances if not each.live] == [terminated]
@@ -144,7 +144,7 @@ def test_only_an_instance_id_that_ec2_does_not_know_is_unheard_of(backend: Backe
     """A member that an operator added under another kind of name is not gone because EC2 does not know it."""
     cloud, instances = start(backend, 2)
     names = map(InstanceId, ["etcd1", "", "i-", "i-xyz", "ip-10-0-0-1"])
-    fleet = cloud.fleet(frozenset({*instances, *names, UNKNOWN_ID}), False)
+    fleet = cloud.fleet(frozenset({*instances, *names, UNKNOWN_ID}))
     assert (ids(fleet), fleet.unheard_of, fleet.ended_by_group) == (instances, frozenset({UNKNOWN_ID}), NO_IDS)
 
 
@@ -152,21 +152,21 @@ def test_only_an_instance_id_that_ec2_does_not_know_is_unheard_of(backend: Backe
 def test_a_recorded_termination_counts_only_if_ec2_has_forgotten_the_instance(backend: Backend, known: bool) -> None:
     cloud, (_, other) = start(backend, 2)
     backend.record_termination(name := other if known else UNKNOWN_ID)
-    fleet = cloud.fleet(frozenset({name}), False)
+    fleet = cloud.fleet(frozenset({name}))
     assert fleet.unheard_of == fleet.ended_by_group == (NO_IDS if known else {name})
 
 
 def test_an_instance_that_the_listing_omits_is_found_by_id(backend: Backend) -> None:
     cloud, instances = start(backend, 3)
     backend.leave_out(instances[2])
-    fleet = cloud.fleet(frozenset(instances), False)
+    fleet = cloud.fleet(frozenset(instances))
     assert (ids(fleet), fleet.unheard_of) == (instances, NO_IDS)
 
 
 def test_an_instance_that_only_its_group_knows_is_neither_listed_nor_unheard_of(backend: Backend) -> None:
     cloud, (me, other, late) = start(backend, 3)
     backend.be_late_with(late)
-    fleet = cloud.fleet(frozenset({me, other, late}), False)
+    fleet = cloud.fleet(frozenset({me, other, late}))
     assert (ids(fleet), fleet.unheard_of, fleet.undescribed) == ([me, other], NO_IDS, ((late, "InService"),))
 
 
@@ -175,7 +175,7 @@ def test_an_instance_that_only_its_group_knows_is_neither_listed_nor_unheard_of(
 
 def partial_answer(cloud: Cloud, *names: InstanceId) -> FleetDescription:
     with pytest.raises(NoListing) as caught:
-        cloud.fleet(frozenset(names), False)
+        cloud.fleet(frozenset(names))
     assert isinstance(caught.value.unknown, Unlisted)
     return caught.value.unknown.described
 
@@ -184,7 +184,7 @@ def partial_answer(cloud: Cloud, *names: InstanceId) -> FleetDescription:
 def test_the_other_zones_are_described_by_id(backend: Backend, own_zone: bool) -> None:
     cloud, (me, other, dead) = start(backend, 1, 1, 1)
     impaired, running = (me, other) if own_zone else (other, me)
-    before = cloud.fleet(NO_IDS, True)
+    before = cloud.fleet(read_groups_again=True)
     backend.terminate(dead)
     backend.impair_the_zone_of(impaired)
     found = partial_answer(cloud, me, other, dead, UNKNOWN_ID)
@@ -209,11 +209,11 @@ def test_garbage_and_a_listing_without_this_instance_are_malformed(backend: Back
     cloud, (me, other) = start(backend, 2)
     backend.leave_out(me)
     with unavailable(UnknownReason.MALFORMED):
-        cloud.fleet(frozenset({UNKNOWN_ID}), True)
+        cloud.fleet(frozenset({UNKNOWN_ID}), read_groups_again=True)
     cloud = backend.cloud(other)
     backend.garble()
     with unavailable(UnknownReason.MALFORMED):
-        cloud.fleet(frozenset({UNKNOWN_ID}), True)
+        cloud.fleet(frozenset({UNKNOWN_ID}), read_groups_again=True)
 
 
 @pytest.mark.parametrize("denied", [True, False])
@@ -221,7 +221,7 @@ def test_a_denial_is_refused_and_an_outage_is_unknown(backend: Backend, denied: 
     cloud, (me, _) = start(backend, 2)
     (backend.deny if denied else backend.go_down)()
     requests: tuple[Callable[[], object], ...] = (
-        lambda: cloud.fleet(frozenset({UNKNOWN_ID}), True),
+        lambda: cloud.fleet(frozenset({UNKNOWN_ID}), read_groups_again=True),
         lambda: cloud.complete_hook(Transition.TERMINATING),
         lambda: cloud.heartbeat_hook(Transition.TERMINATING),
         lambda: cloud.protect(True),
@@ -253,7 +253,7 @@ def test_the_hook_of_an_instance_in_another_group_is_completed(backend: Backend)
     other, me = backend.fleet_of(1, 1)
     cloud = backend.cloud(me)
     backend.wait_in_a_hook(other)
-    cloud.complete_hook_of(other, cloud.fleet(NO_IDS, True).find(other).group)
+    cloud.complete_hook_of(other, cloud.fleet(read_groups_again=True).find(other).group)
     assert backend.hook_was_completed(other)
 
 
@@ -262,21 +262,21 @@ def test_completing_a_hook_that_does_not_wait_changes_nothing(backend: Backend) 
     for transition in Transition:
         cloud.complete_hook(transition)
     assert not backend.hook_was_completed(me)
-    assert {each.lifecycle for each in cloud.fleet(NO_IDS, True).instances} == {"InService"}
+    assert {each.lifecycle for each in cloud.fleet(read_groups_again=True).instances} == {"InService"}
 
 
 def test_protection_and_health_apply_to_this_instance_alone(backend: Backend) -> None:
     cloud, (me, other) = start(backend, 2)
-    assert not any(each.protected for each in cloud.fleet(NO_IDS, True).instances)
+    assert not any(each.protected for each in cloud.fleet(read_groups_again=True).instances)
     for protected in (True, False):
         cloud.protect(protected)
-        assert {each.id: each.protected for each in cloud.fleet(NO_IDS, False).instances} == {
+        assert {each.id: each.protected for each in cloud.fleet().instances} == {
             me: protected,
             other: False,
         }
     cloud.set_unhealthy(other)
     assert backend.unhealthy() == {other}
-    assert {each.id: each.healthy for each in cloud.fleet(NO_IDS, True).instances}.items() >= {
+    assert {each.id: each.healthy for each in cloud.fleet(read_groups_again=True).instances}.items() >= {
         (me, True),
         (other, False),
     }

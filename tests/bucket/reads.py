@@ -8,7 +8,7 @@ from agent.interfaces import Bucket
 from tests.kit.aws.bucket_contents import NAME, ONE, A, record
 
 READS: dict[str, Callable[[Bucket], object]] = {
-    "head": lambda bucket: bucket.head(None),
+    "head": lambda bucket: bucket.head(),
     "successor": lambda bucket: bucket.head(record()),
     "formed": lambda bucket: bucket.formed(ONE),
     "location": lambda bucket: bucket.location(ONE),

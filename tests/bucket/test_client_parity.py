@@ -127,7 +127,7 @@ def bucket(backend: Backend) -> Bucket:
 
 
 def test_an_empty_bucket_has_nothing_and_is_sound(bucket: Bucket) -> None:
-    assert [bucket.head(None), bucket.formed(ONE), bucket.claim(ONE, A), bucket.location(ONE)] == [None] * 4
+    assert [bucket.head(), bucket.formed(ONE), bucket.claim(ONE, A), bucket.location(ONE)] == [None] * 4
     assert [bucket.manifest(NAME), bucket.last_restore_test(), bucket.hold()] == [None] * 3
     assert (bucket.reports(ONE), bucket.exclusions(ONE), bucket.snapshots()) == ((), (), ())
     assert bucket.verdict() == bucket.verdict() == BucketSound()
@@ -138,7 +138,7 @@ def test_documents_have_their_documented_keys_and_all_agents_read_them(backend: 
         assert WRITES[write](bucket, True)
     bucket.file_report(ONE, report())
     for reader in (bucket, backend.another):
-        assert (reader.head(None), reader.formed(ONE)) == (record(), FORMED)
+        assert (reader.head(), reader.formed(ONE)) == (record(), FORMED)
         assert (reader.claim(ONE, A), reader.claim(ONE, B)) == (CLAIM, None)
         assert (reader.exclusions(ONE), reader.exclusions(TWO)) == ((EXCLUSION,), ())
         assert [each.report for each in reader.reports(ONE)] == [report()]
@@ -154,9 +154,9 @@ def test_documents_have_their_documented_keys_and_all_agents_read_them(backend: 
 def test_the_head_is_the_highest_record_or_the_last_successor(backend: Backend, bucket: Bucket) -> None:
     for number in (1, 2, 3):
         bucket.create_generation(record(number))
-        assert bucket.head(record(1)) == bucket.head(record(number)) == bucket.head(None) == record(number)
+        assert bucket.head(record(1)) == bucket.head(record(number)) == bucket.head() == record(number)
     backend.place("generations/000005.json", record(5).to_json())
-    assert (bucket.head(None), bucket.head(record(1))) == (record(5), record(3))
+    assert (bucket.head(), bucket.head(record(1))) == (record(5), record(3))
 
 
 def test_earlier_records_are_read_without_the_missing_and_the_invalid(backend: Backend, bucket: Bucket) -> None:
@@ -177,7 +177,7 @@ def test_a_later_record_supersedes_invalid_ones(backend: Backend, bucket: Bucket
         bucket.head(record(1))
     standing_in = replace(record(2), filed_as=4, founders={})
     assert bucket.create_generation(standing_in)
-    assert bucket.head(record(1)) == bucket.head(None) == bucket.head(standing_in) == standing_in
+    assert bucket.head(record(1)) == bucket.head() == bucket.head(standing_in) == standing_in
     assert bucket.newest_records() == (standing_in, {})
     bucket.create_generation(record(5))
     assert bucket.head(standing_in) == record(5)
@@ -213,7 +213,7 @@ def test_the_words_of_the_winner_stay(backend: Backend, bucket: Bucket) -> None:
     assert not bucket.write_formed(ONE, replace(FORMED, cluster_id=ClusterId(1)))
     assert bucket.write_claim(ONE, Claim(B, Nonce("another")))
     assert bucket.create_generation(replace(record(), agent="another")), "only the nonce identifies a record"
-    assert (bucket.head(None), bucket.claim(ONE, A), bucket.formed(ONE)) == (record(), CLAIM, FORMED)
+    assert (bucket.head(), bucket.claim(ONE, A), bucket.formed(ONE)) == (record(), CLAIM, FORMED)
 
 
 def test_the_first_location_stays(bucket: Bucket) -> None:
@@ -299,7 +299,7 @@ def test_keys_that_no_agent_writes_are_ignored(backend: Backend, bucket: Bucket)
         *(f"snapshots/000001/{each}" for each in ("README.md", "x.db.zst")),
     ):
         backend.place(key)
-    assert (bucket.head(None), bucket.reports(ONE), bucket.snapshots()) == (None, (), ())
+    assert (bucket.head(), bucket.reports(ONE), bucket.snapshots()) == (None, (), ())
 
 
 # ---- snapshots and holds

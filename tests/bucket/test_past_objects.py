@@ -121,7 +121,7 @@ def test_the_clients_read_first_versions_and_write_nothing(gateway, live):
     bucket, store, chunks = S3Bucket(view), SnapshotStore(view), S3ChunkStore(view)
     gateway.clear()
 
-    assert (bucket.head(None), bucket.manifest(NAME)) == (record(), manifest)
+    assert (bucket.head(), bucket.manifest(NAME)) == (record(), manifest)
     store.verify(manifest)
     assert (chunks.generations(), [each.number for each in chunks.listed(ONE, 8)]) == ([ONE], [2, 1])
     assert chunks.header(ONE, 5) is None

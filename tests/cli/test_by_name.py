@@ -125,7 +125,7 @@ def test_recover_without_a_route_takes_silence_for_a_living_cluster(named: Named
     assert named.run("recover", "--from", "latest", "--keep-locks", "--yes", "--replace-living-cluster") == 1
     assert "unless it is stopped first" in capsys.readouterr().err
     assert named.run("recover", "--from", "latest", "--no-keep-locks", "--yes", "--replace-living-cluster") == 0
-    assert named.desk.side.bucket.head(None).seed.bump_revision == 77
+    assert named.desk.side.bucket.head().seed.bump_revision == 77
 
 
 @pytest.mark.tier("night")

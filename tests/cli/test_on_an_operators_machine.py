@@ -79,7 +79,7 @@ def test_the_next_generation_from_the_newest_snapshot(desk: Desk, capsys: pytest
     found = printed(capsys)
     assert found["life"] == "untold"
     assert found["wrote"] == ["generations/000002.json"]
-    head = desk.side.bucket.head(None)
+    head = desk.side.bucket.head()
     assert head is not None
     assert (head.generation, head.created_by, set(head.founders)) == (2, "operator", set(instances))
     assert head.provenance.by == client("sts").get_caller_identity()["Arn"]
@@ -168,7 +168,7 @@ def test_a_snapshot_of_plain_etcd_starts_a_generation(
     instances = desk.instances(3)
     url = f"s3://{REAL}/elsewhere/{desk.cluster}.db"
     assert desk.run("recover", "--from", url, "--yes") == 0
-    head = desk.side.bucket.head(None)
+    head = desk.side.bucket.head()
     assert head is not None
     assert head.seed is not None
     assert (head.generation, head.seed.revision, set(head.founders)) == (1, revision, set(instances))

@@ -47,7 +47,7 @@ def test_the_leaders_agent_publishes_what_has_changed(desk) -> None:
     assert (desk.side.publications.newest(), entries(desk)) == (FIRST, 1)
     after(publisher_of(desk, lambda: OTHER), LEADING)
     assert (desk.side.publications.newest(), entries(desk)) == (OTHER, 2)
-    assert desk.side.bucket.head(None) is None, "an entry is no generation"
+    assert desk.side.bucket.head() is None, "an entry is no generation"
 
 
 def test_a_leader_looks_again_at_once_only_in_a_new_term_or_with_other_authorities(desk) -> None:

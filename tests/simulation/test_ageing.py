@@ -17,7 +17,7 @@ from tests.simulation.simulator.sim import Sim
 
 
 def _asked_for_all(sim: Sim) -> Fleet:
-    return sim.agents[sim.live()[0]].cloud.fleet(frozenset(sim.machines), desired_capacity_too=True)
+    return sim.agents[sim.live()[0]].cloud.fleet(frozenset(sim.machines), read_groups_again=True)
 
 
 @pytest.mark.parametrize(

@@ -128,7 +128,7 @@ def test_a_wrong_answer_of_ec2_changes_nothing(
     if older_than_an_hour:
         sim.skip(4000)
     before = state_of(sim)
-    true = sim.leader_agent().cloud.fleet(frozenset(), True)
+    true = sim.leader_agent().cloud.fleet(read_groups_again=True)
     for agent in sim.agents.values():
         agent.cloud.frozen = answer(true)
     sim.run(300)

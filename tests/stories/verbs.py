@@ -321,7 +321,7 @@ def lists_the_past(stage: Stage) -> None:
 
 def _lists(stage: Stage, answer: Callable[[Fleet, Agent], Fleet]) -> None:
     for agent in stage.agents():
-        agent.cloud.frozen = answer(agent.cloud.fleet(frozenset(), True), agent)
+        agent.cloud.frozen = answer(agent.cloud.fleet(read_groups_again=True), agent)
 
 
 @HAPPENS.means("EC2 leaves {who} out of its lists")

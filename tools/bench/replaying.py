@@ -118,7 +118,7 @@ def _settled(lab: Lab, bucket: S3Bucket) -> Instance:
     """Return the leader, once the agents have taken the generation's first snapshot and all members serve."""
 
     def has_snapshot(_: Lab) -> bool:
-        head = bucket.head(None)
+        head = bucket.head()
         return head is not None and any(
             each.sound and each.name.generation == head.generation for each in bucket.snapshots()
         )

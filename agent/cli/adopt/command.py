@@ -92,7 +92,7 @@ def _adopt(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
         return handover_status.show(read_facts(clients), Direction.ADOPT, tls, args.via, as_json=args.json)
 
     endpoints = [ClientUrl(target) for target in args.targets]
-    record = clients.bucket.head(None)  # the newest record; None if the bucket has none
+    record = clients.bucket.head()
     if record is not None and endpoints:
         _refuse_another_cluster(clients, record, endpoints)
 

@@ -117,7 +117,7 @@ def require_route(clients: Wiring, what: str) -> None:
     Without a record there is no cluster to reach.
     """
     if not may_be_an_instance(clients.settings):
-        record = clients.bucket.head(None)
+        record = clients.bucket.head()
         if record is not None:
             require_members(clients, what, unmanaged_urls(record, applying_to(record, clients.bucket.handover())))
 

@@ -60,7 +60,7 @@ def examine_old_cluster(
     assert endpoints, "without an endpoint there is nothing to examine"
     facts = _read(settings, clients, endpoints, tls)
     me = clients.me
-    fleet = known(lambda: clients.cloud.fleet(frozenset(), desired_capacity_too=True))  # Unknown if the read fails
+    fleet = known(lambda: clients.cloud.fleet(read_groups_again=True))  # Unknown if the read fails
     # `misplaced` is a failure, or None if this machine is an instance of the fleet. Off an instance `me` is OPERATOR.
     misplaced = group.misplaced(None if me is OPERATOR else me.instance, fleet)
     membership = None if isinstance(facts.membership, Unknown) else facts.membership

@@ -56,7 +56,7 @@ def read_facts(
     # 1. The bucket and the fleet. The entry must be read before the member list. Otherwise it could name a member that
     # was added between the two reads, and the steps would record that member as removed.
     bucket = clients.bucket
-    record = bucket.head(None)
+    record = bucket.head()
     if record is None:
         raise Refused(NO_RECORD, UnknownReason.OURS)
 
@@ -64,7 +64,7 @@ def read_facts(
     last = bucket.handover()
     entry = applying_to(record, last)
     snapshot_age = last_snapshot_age(record, bucket.snapshots())
-    fleet = try_read(lambda: clients.cloud.fleet(frozenset(), desired_capacity_too=True))
+    fleet = try_read(lambda: clients.cloud.fleet(read_groups_again=True))
     hold = next(iter(cluster_holds(fleet, bucket.hold(), has_generation=True)), None)
 
     # 2. Ask each URL at which a member may run, and read the member list through one that is of this cluster.

@@ -126,7 +126,7 @@ def _new_switch(settings: Settings) -> AuthSwitch:
     """Build the switch for the running instances that have an agent, as EC2 lists them."""
     clients = Wiring(settings).require_discovery()
     require_members(clients, "`auth`")
-    fleet = clients.cloud.fleet(frozenset(), desired_capacity_too=False)  # no instance is asked for by ID
+    fleet = clients.cloud.fleet()
     addresses = {str(instance.id): instance.private_ip for instance in fleet.up_with_agent if instance.private_ip}
 
     def ask(instance: str) -> AgentAuth:

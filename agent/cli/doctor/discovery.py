@@ -86,8 +86,7 @@ def read(machine: Machine, clients: Wiring) -> DiscoveryFacts:
     if tags or not isinstance(me, Unknown):
         # `OPERATOR` is the identity of a machine outside the fleet, which need not appear in the listing.
         cloud = clients.new_cloud(OPERATOR if isinstance(me, Unknown) else me)
-        # The empty set asks for no instance beyond the fleet. The flag makes the client read the groups afresh.
-        fleet = known(lambda: cloud.fleet(frozenset(), desired_capacity_too=True))
+        fleet = known(lambda: cloud.fleet(read_groups_again=True))
     else:
         fleet = Unknown(UnknownReason.OURS, "no instance ID and no tags")
 

@@ -71,7 +71,7 @@ def find_target(etcd: KeyClient, named: Sequence[ClientUrl], prefix: bytes, clie
     only a member of the newest generation is accepted.
     """
     # The newest generation's cluster ID is in `formed`. It is None if there is no generation, or it has not formed.
-    head = clients.bucket.head(None)
+    head = clients.bucket.head()
     formed = None if head is None else clients.bucket.formed(head.generation)
     listing = partial(_endpoints, etcd, named, clients)  # `Members` calls it again when it looks for another member
     listed = listing()
@@ -105,7 +105,7 @@ def _endpoints(etcd: KeyClient, named: Sequence[ClientUrl], clients: Wiring) -> 
     """Return the named endpoints, or else the client URLs of the fleet's instances, first those that answer."""
     if named:
         return named
-    fleet = clients.cloud.fleet(frozenset(), desired_capacity_too=False)
+    fleet = clients.cloud.fleet()
     urls = urls_of(clients.policy, fleet)
     answers = etcd.statuses(urls)
     return sorted(urls, key=lambda url: isinstance(answers[url], Unknown))

@@ -56,7 +56,7 @@ class Snapshots:
     def __init__(self, clients: Wiring) -> None:
         self.bucket = clients.bucket
         self._store = clients.store
-        self.head = self.bucket.head(None)  # the newest record, or None; the argument says that no record is known yet
+        self.head = self.bucket.head()
         self.listed = self.bucket.snapshots()
 
     def resolve(self, source: Source) -> SnapshotName:

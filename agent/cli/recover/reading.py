@@ -79,7 +79,7 @@ def read_recovery_report(clients: Wiring, *, with_reports: bool = True) -> Recov
     # 3. The fleet. Its listing may lack instances, so EC2 is also asked by ID for each instance that a document names,
     # or that a recent report waits for.
     known_instances = named_instances(head, known_or(formed, None), filed, manifest, served, unrecorded_manifest)
-    fleet = clients.cloud.fleet(known_instances | awaited_in(filed), desired_capacity_too=True)
+    fleet = clients.cloud.fleet(known_instances | awaited_in(filed), read_groups_again=True)
     handover = applying_to(head, bucket.handover()) if head else None
     if handover is not None:
         # A member that reports has an agent, even if the handover's entry in the bucket calls it unmanaged. `adopt`
@@ -167,7 +167,7 @@ def _newest_generation(clients: Wiring) -> tuple[GenerationRecord | None, Mappin
     invalid record and has formed. If there is no such generation, it is the newest valid record, or None.
     """
     bucket = clients.bucket
-    head = unless_invalid(partial(bucket.head, None))
+    head = unless_invalid(bucket.head)
     if not isinstance(head, Unknown):
         return head, {}
 

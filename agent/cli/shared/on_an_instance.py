@@ -38,7 +38,7 @@ def session_line(settings: Settings, instance: str = "") -> str:
     with suppress(CallError):  # if AWS does not answer, the line has a placeholder
         region = region or wiring.aws.region
         if not instance:
-            up = wiring.cloud.fleet(also=frozenset(), desired_capacity_too=False).up_with_agent
+            up = wiring.cloud.fleet().up_with_agent
             # An instance that is terminating, or in the warm pool, is the last choice.
             oldest = min(up, key=lambda listed: (listed.terminating_or_in_warm_pool, listed.launched_at), default=None)
             instance = "" if oldest is None else oldest.id

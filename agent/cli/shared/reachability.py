@@ -37,13 +37,13 @@ def require_members(clients: Wiring, what: str, also: Collection[ClientUrl] = ()
     With `logs_in=False`, only the route is checked, and no credentials.
     """
     if not may_be_an_instance(clients.settings):
-        fleet = clients.cloud.fleet(also=frozenset(), desired_capacity_too=False)
+        fleet = clients.cloud.fleet()
         _refuse_if(why_unreachable(clients, fleet, also, logs_in=logs_in), clients, what)
 
 
 def reached_urls(clients: Wiring, what: str) -> list[ClientUrl]:
     """Return where etcd may answer on the fleet, after the check of `require_members`. Not every URL need answer."""
-    fleet = clients.cloud.fleet(frozenset(), desired_capacity_too=False)
+    fleet = clients.cloud.fleet()
     if not may_be_an_instance(clients.settings):
         _refuse_if(why_unreachable(clients, fleet), clients, what)
     return urls_of(clients.policy, fleet)

@@ -50,7 +50,7 @@ def local_voter(wiring: InstanceWiring) -> tuple[GenerationNumber, MemberStatus]
         raise Refused("this instance has no member: take the snapshot on another instance")
 
     generation = disk.identity.generation
-    head = clients.bucket.head(None)  # None: no earlier record is known to search from
+    head = clients.bucket.head()
     if head is None or head.generation != generation:
         newest = "none" if head is None else head.generation
         raise Refused(f"this disk has generation {generation}, but the newest is {newest}: see `plan`")
@@ -95,7 +95,7 @@ def remote_voter(clients: Wiring) -> RemoteVoter:
         raise Unavailable(trouble.unknown.why, f"{trouble}: {RESCUE_HINT}") from trouble
 
     # Unlike `local_voter`, this has no identity file to read. Only the cluster ID can show the generation.
-    head = clients.bucket.head(None)
+    head = clients.bucket.head()
     formed = None if head is None else clients.bucket.formed(head.generation)
     if head is None or formed is None or formed.cluster_id != membership.cluster_id:
         why = f"the bucket does not show that cluster {membership.cluster_id} is the newest generation"

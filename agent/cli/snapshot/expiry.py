@@ -44,7 +44,7 @@ def prune(bucket: S3Bucket, policy: Policy, *, chunks: ChunkStore | None = None,
 
     Without `chunks`, the log archive is left alone. Return the exit code.
     """
-    head = bucket.head(None)
+    head = bucket.head()
     listed = bucket.snapshots()
     if head is None:
         raise Refused("there is no generation in the bucket, so any snapshot may be needed: nothing was deleted")

@@ -44,7 +44,7 @@ def show_list(
     `installed` is the local etcd's version, or "" if that is unknown. Without `chunks`, no periods are shown.
     `of` describes the backups that `bucket` reads if they are not the live bucket's, as with `--as-of`.
     """
-    head = bucket.head(None)
+    head = bucket.head()
     listed = bucket.snapshots()
     best = latest(head, listed)  # the snapshot that a recovery would choose; None: there is none, or it is unclear
     manifests = _readable_manifests(bucket, listed)

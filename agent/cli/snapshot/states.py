@@ -167,7 +167,7 @@ def _since_rollback(
 
 def _own_snapshots(clients: Wiring) -> list[ListedSnapshot]:
     """Return the snapshots, except those of generations after the newest record, which may be another cluster's."""
-    head = clients.bucket.head(None)
+    head = clients.bucket.head()
     return [
         snapshot
         for snapshot in clients.bucket.snapshots()

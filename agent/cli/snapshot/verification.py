@@ -35,7 +35,7 @@ def verify(bucket: S3Bucket, store: SnapshotStore, which: str | None, *, mark: b
 
     With `mark`, a corrupt snapshot is marked as bad in the bucket, and no agent uses it again.
     """
-    head = bucket.head(None)
+    head = bucket.head()
     listed = bucket.snapshots()
     with_manifest = [snapshot.name for snapshot in listed if snapshot.committed]
     names = sorted(with_manifest, reverse=True) if which is None else [resolve_name(which, head, listed)]
@@ -89,7 +89,7 @@ def _result_line(result: dict[str, Any]) -> str:
 
 def restore_test(bucket: S3Bucket, tasks: Tasks, which: str, me: InstanceId, *, as_json: bool) -> int:
     """Run a restore test and print the result that it recorded in the bucket."""
-    name = resolve_name(which, bucket.head(None), bucket.snapshots())
+    name = resolve_name(which, bucket.head(), bucket.snapshots())
     manifest = bucket.manifest(name)
     with progress("fetching the snapshot", 0 if manifest is None else manifest.size_bytes) as on_bytes:
         tasks.restore_test(name, on_bytes)
@@ -131,7 +131,7 @@ def restore_test_here(clients: Wiring, which: str, *, is_copy: bool, as_json: bo
 
     settings = clients.settings
     bucket = clients.bucket
-    name = resolve_name(which, bucket.head(None), bucket.snapshots())
+    name = resolve_name(which, bucket.head(), bucket.snapshots())
     manifest = bucket.manifest(name)
     if manifest is None:
         raise Refused(f"{name} has no manifest, so it is not a snapshot: see `etcd-asg-agent snapshot list`")

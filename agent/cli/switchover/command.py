@@ -109,8 +109,7 @@ def switchover_with(
 
 def _read_fleet(clients: Wiring) -> FleetDescription | None:
     """Return the instances that EC2 describes, or None if it does not answer. Warn unless the listing is complete."""
-    # The empty set asks for no instances beyond the fleet. `desired_capacity_too` makes it read the groups afresh.
-    listing = try_read(lambda: clients.cloud.fleet(frozenset(), desired_capacity_too=True))
+    listing = try_read(lambda: clients.cloud.fleet(read_groups_again=True))
     if isinstance(listing, Unknown):
         _warn(f"EC2 did not list the instances, so a terminating one may be chosen: {listing.detail}")
     return described(listing)

@@ -655,7 +655,7 @@ def _reach(clients: Wiring) -> tuple[Membership | None, Sequence[plan.Unchecked]
     """
     if may_be_an_instance(clients.settings):
         return _membership(clients), (), ""
-    fleet = clients.cloud.fleet(frozenset(), desired_capacity_too=False)
+    fleet = clients.cloud.fleet()
     if not (why := why_unreachable(clients, fleet)):
         return require_one_quorum(clients.etcd, urls_of(clients.policy, fleet)), (), ""
     unchecked = [plan.Unchecked(instance.id, "not reached from here") for instance in fleet.up_with_agent]
@@ -686,7 +686,7 @@ def _in_use(clients: Wiring, membership: Membership | None) -> frozenset[Feature
     if membership is None:
         raise Unavailable(UnknownReason.UNREACHABLE, "no member was reached from here")
     settings = clients.require_discovery().settings
-    record = clients.bucket.head(None)  # the newest generation; None says that no earlier one is known
+    record = clients.bucket.head()
 
     # With authentication on and no `auth.user`, the agents log in by certificate. `those` returns the features whose
     # value is true. `of_handover` adds the features of a handover that is under way.

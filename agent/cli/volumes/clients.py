@@ -60,8 +60,8 @@ class VolumeClients:
         While another zone is impaired, EC2 gives no listing. The result then has only the instances that EC2 still
         describes by ID. This method returns a failure as an Unknown, instead of raising it.
         """
-        # `desired_capacity_too` also reads the Auto Scaling groups again, and only they know the lifecycle states.
-        answer = try_read(lambda: self.cloud.fleet(also, desired_capacity_too=True))
+        # Only the Auto Scaling groups know the lifecycle states.
+        answer = try_read(lambda: self.cloud.fleet(also, read_groups_again=True))
         return described(answer) or answer  # `described` gives None only for an Unknown without any instances
 
 
@@ -70,5 +70,5 @@ def read_records(bucket: Bucket) -> Records:
     # The ledger is read first, so that none of its entries is of a later generation than `newest`. The plan relies on
     # that: it takes an entry of any other generation for an older one.
     ledger = bucket.volumes()
-    newest = bucket.head(None)  # None: no earlier record is known to search from
+    newest = bucket.head()
     return Records(ledger, None if newest is None else newest.generation)

@@ -123,7 +123,7 @@ def _wanted_from_aws(clients: SummaryClients, known: Known, now: datetime, *, wa
         with_volume = [used.instance for used in facts.volumes.used] if facts.volumes else []
         # EC2 is asked by ID for the instances of members and of kept volumes, if the listing omits them.
         by_id = frozenset(map(InstanceId, (*members, *with_volume)))
-        listing = clients.cloud.fleet(by_id, True)  # True: read the groups too
+        listing = clients.cloud.fleet(by_id, read_groups_again=True)
         groups = rounds.groups_fact(listing, memory.cluster.membership, now)
         return Facts(machines=rounds.machines_fact(listing, members, now), groups=groups)
 
@@ -190,9 +190,9 @@ def _later_generation(
 
     # `bucket.head(loops_head)` asks only for a successor, which takes one request. Without a successor it returns
     # `loops_head`, even if that record has been deleted. So that answer must not renew the fact.
-    # `facts` loses its generation if the clock is set back. Then `bucket.head(None)` finds the newest record anew.
+    # `facts` loses its generation if the clock is set back. Then `bucket.head()` finds the newest record anew.
     has_generation = facts.generation is not None
-    head = clients.bucket.head(loops_head if has_generation else None)
+    head = clients.bucket.head(after=loops_head if has_generation else None)
     if head is None or (head == loops_head and has_generation):
         return Facts()
     return Facts(generation=rounds.generation_fact(head, clients.bucket.formed(head.generation), now))

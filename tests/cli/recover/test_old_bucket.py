@@ -65,7 +65,7 @@ class Restored:
 
     @property
     def fence(self):
-        head = self.old.head(None)
+        head = self.old.head()
         return head.number if head is not None and head.move is not None else None
 
 
@@ -87,10 +87,10 @@ def test_it_fences_once_after_the_old_sites_own_recovery_and_restores_nothing(re
 
     code, said = restored.again(f"{SURE} --json")
     assert (code, json.JSONDecoder().raw_decode(said)[0]["wrote"][1]) == (0, "generations/000002/old-site.json")
-    head = restored.old.head(None)
+    head = restored.old.head()
     assert (head.number, head.move, head.location) == (3, sites.Move(restored.here, 0, 2), sites.nowhere(HERE))
     code, said = restored.again()
-    assert (code, "Nothing to do" in said, restored.fence, restored.new.head(None).number) == (0, True, 3, 2)
+    assert (code, "Nothing to do" in said, restored.fence, restored.new.head().number) == (0, True, 3, 2)
     assert restored.again(f"{SURE} --at 5")[0] == 1
 
 
@@ -200,7 +200,7 @@ def test_a_repeated_exclusion_fails_once_the_copy_has_later_writes(restored):
     assert [restored.again(f"{SURE} --exclude old-site")[0] for _ in range(2)] == [0, 0]
     store_snapshot(restored.in_copy, LATER)
     code, said = restored.again(f"{SURE} --exclude old-site")
-    assert (code, "the copy reaches revision 900" in said, restored.new.head(None).number) == (1, True, 2)
+    assert (code, "the copy reaches revision 900" in said, restored.new.head().number) == (1, True, 2)
 
 
 def test_a_failed_fence_is_finished_and_the_later_writes_are_named(restored):

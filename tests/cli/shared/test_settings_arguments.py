@@ -129,7 +129,7 @@ def test_a_url_without_groups_lists_no_other_clusters_instances(desk: Desk) -> N
     desk.instances(0)
     desk.publish()
     url = f"s3://{REAL}/etcd/{desk.cluster}"
-    assert Wiring(loaded("--cluster", url)).cloud.fleet(frozenset(), True).groups
+    assert Wiring(loaded("--cluster", url)).cloud.fleet(read_groups_again=True).groups
     with pytest.raises(Refused, match=f"runs in account 123456789012, {REGION}, and this is .*us-west-2"):
         Wiring(loaded("--cluster", url, "--region", "us-west-2")).require_discovery()
     desk.tag(f"{REAL}/elsewhere")
@@ -143,7 +143,7 @@ def test_without_discovery_tags_the_fleet_is_the_tagged_group(desk: Desk, size: 
     instances = desk.instances(size)
     desk.tag()
     desk.publish({"discovery.tags": {}})
-    fleet = Wiring(loaded("--cluster", desk.cluster)).cloud.fleet(frozenset(), True)
+    fleet = Wiring(loaded("--cluster", desk.cluster)).cloud.fleet(read_groups_again=True)
     assert tuple(each.id for each in fleet.instances) == instances
     assert [(each.name, each.desired_capacity) for each in fleet.groups] == [(desk.cluster, size)]
 

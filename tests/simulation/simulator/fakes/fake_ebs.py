@@ -314,11 +314,11 @@ class Machine:
         with self.call("volumes"):
             return tuple(self.zone.ledger.values())
 
-    def head(self, after: GenerationRecord | None) -> GenerationRecord | None:
+    def head(self, after: GenerationRecord | None = None) -> GenerationRecord | None:
         with self.call("head"):
             return None if self.zone.generation is None else record(A, generation=self.zone.generation)
 
-    def fleet(self, also: frozenset[InstanceId], desired_capacity_too: bool) -> Fleet:
+    def fleet(self, also: frozenset[InstanceId] = frozenset(), *, read_groups_again: bool = False) -> Fleet:
         with self.call("fleet"):
             return Fleet(tuple(self.zone.instances.values()), (Group("etcd", 3),))
 

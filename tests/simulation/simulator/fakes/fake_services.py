@@ -248,7 +248,7 @@ class SimCloud(Fake):
         self._last: Fleet | None = None
         self._read_at = self.sim.now
 
-    def fleet(self, also: frozenset[InstanceId], desired_capacity_too: bool) -> Fleet:
+    def fleet(self, also: frozenset[InstanceId] = frozenset(), *, read_groups_again: bool = False) -> Fleet:
         self.read()
         if self.agent.faults.impaired:
             raise self._without_a_listing(also)

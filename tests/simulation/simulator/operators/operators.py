@@ -87,7 +87,7 @@ class Operator(Agent):
     def _start(self, command: str) -> Iterator[tuple[Next, Facts]]:
         (direction, goal), c = GOALS[command], self.clients
         clients = HandoverClients(_Clock(self), c.bucket, c.cloud, c.etcd, self.policy, _Snapshots(self).store)
-        if command == "adopt" and c.bucket.head(None) is None:
+        if command == "adopt" and c.bucket.head() is None:
             self._write_record(clients)
             self.effects = 0
         named = self._newcomers() if command == "release" else ()
