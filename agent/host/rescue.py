@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import IO, Final
 
 from agent.etcd.files import bolt
-from agent.etcd.files.empty_database import empty_snapshot
+from agent.etcd.files.empty_database import empty_database
 from agent.etcd.files.records import entry_header, without_login
 from agent.etcd.files.refused_transactions import without_reads
 from agent.etcd.files.rescuable import Database, Rescuable
@@ -60,7 +60,7 @@ def rescued_database(files: Rescuable, folder: Path, etcd: ReplayEtcd) -> Scratc
             _copy(files.database, path)
         else:
             # The member has no database, or one that has applied nothing. Its whole raft log is replayed then.
-            path.write_bytes(empty_snapshot()[0])
+            path.write_bytes(empty_database())
 
     # The copy is private, so etcd may change it in place, which saves the space for a second copy.
     copy = ScratchDatabase.open(replace(etcd, in_place=True), path)

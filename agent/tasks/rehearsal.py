@@ -13,7 +13,7 @@ from pathlib import Path
 from agent.etcd.files.btree import Tree
 from agent.etcd.files.btree_writer import replace_buckets
 from agent.etcd.files.data_directory import database_in
-from agent.etcd.files.empty_database import empty_snapshot
+from agent.etcd.files.empty_database import empty_database
 from agent.host.etcd_restore import NewMember, can_bump_revisions, restore_source, restore_tool
 from agent.host.scratch import translate_copy_errors
 from agent.host.scratch_database import ReplayEtcd, ScratchDatabase
@@ -58,7 +58,7 @@ def fault_of_instance(
     try:
         with translate_copy_errors("the restored data"):
             folder.mkdir()
-            database.write_bytes(empty_snapshot()[0])
+            database.write_bytes(empty_database())
             if replays is not None:
                 database = ScratchDatabase.open(replace(replays, in_place=True), database).with_entries(()).path
             restore_and_start(context, database, taken_at)

@@ -21,7 +21,7 @@ from agent.archive.replay import Replay, Replayer
 from agent.archive.search import valid_manifests
 from agent.bucket.snapshot_store import SnapshotStore
 from agent.etcd.files import bolt, space_alarms
-from agent.etcd.files.empty_database import empty_snapshot
+from agent.etcd.files.empty_database import empty_database
 from agent.host.defragmentation import defragment_copy
 from agent.host.disk import DataRoot
 from agent.host.scratch import translate_copy_errors, working_folder
@@ -84,7 +84,7 @@ class ArchiveTasks:
                 # A generation's start is made as its initial members made it.
                 if base.start.source is None:
                     with translate_copy_errors("the database to replay on"):
-                        path.write_bytes(empty_snapshot()[0])
+                        path.write_bytes(empty_database())
                     return ScratchDatabase.open(self.etcd, path, base.etcd_version)
 
                 fetch(self._source(base.start.source, base.sha256))

@@ -9,7 +9,7 @@ import pytest
 
 from agent.etcd.files import bolt
 from agent.etcd.files.btree_writer import first_pages
-from agent.etcd.files.empty_database import PAGE_SIZE, ROOT, empty_snapshot
+from agent.etcd.files.empty_database import PAGE_SIZE, ROOT, empty_database
 from agent.etcd.files.rescuable import Database
 from agent.host.rescue import _copy
 from agent.model.faults import Refused, Unavailable
@@ -17,7 +17,7 @@ from agent.model.faults import Refused, Unavailable
 
 @pytest.fixture
 def database(tmp_path) -> Database:
-    (tmp_path / "db").write_bytes(empty_snapshot()[0])
+    (tmp_path / "db").write_bytes(empty_database())
     return Database(tmp_path / "db", bolt.NOTHING)
 
 

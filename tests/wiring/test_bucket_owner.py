@@ -64,8 +64,8 @@ def on_an_instance(monkeypatch):
 @pytest.mark.usefixtures("on_an_instance")
 def test_by_default_an_agent_expects_its_instances_account_and_needs_no_sts(desk, gateway):
     agent = InstanceWiring(loading.load(desk.config))
-    assert expected_by(gateway, lambda: agent.background_clients().bucket.head()) == {OF_THE_INSTANCE}
-    assert expected_by(gateway, lambda: agent.bucket.head()) == {OF_THE_INSTANCE}
+    assert expected_by(gateway, lambda: agent.background_clients().bucket.head()) == {OF_THE_INSTANCE}  # noqa: PLW0108
+    assert expected_by(gateway, lambda: agent.bucket.head()) == {OF_THE_INSTANCE}  # noqa: PLW0108
     assert not gateway.requests("GetCallerIdentity")
 
 
@@ -76,7 +76,7 @@ def test_by_default_a_command_expects_the_account_of_its_credentials(desk, gatew
 
 @pytest.mark.usefixtures("on_an_instance")
 def test_an_operator_on_an_instance_needs_no_route_to_sts(desk, gateway):
-    assert expected_by(gateway, lambda: desk.side.bucket.head()) == {OURS}
+    assert expected_by(gateway, lambda: desk.side.bucket.head()) == {OURS}  # noqa: PLW0108
 
     def without_sts():
         gateway.spoil("GetCallerIdentity", 500, times=99)
@@ -117,7 +117,7 @@ def test_by_default_a_printed_policy_allows_only_a_bucket_of_the_holders_account
 
 
 def test_with_an_empty_setting_and_in_another_bucket_no_owner_is_named(desk, gateway):
-    assert expected_by(gateway, lambda: clients(desk, "").bucket.head()) == {""}
+    assert expected_by(gateway, lambda: clients(desk, "").bucket.head()) == {""}  # noqa: PLW0108
     client("s3").create_bucket(Bucket="imports", CreateBucketConfiguration={"LocationConstraint": REGION})
     client("s3").put_object(Bucket="imports", Key="old.db", Body=b"data")
     gateway.clear()

@@ -167,7 +167,7 @@ def _aws(machine: Machine, clients: Wiring, status: Mapping[str, Any]) -> Iterat
         yield from hazards.examine(machine, aws, discovered.groups)
 
         # A single group is this agent's own. Only the record can show that a further one runs no agent.
-        head = known(lambda: clients.bucket.head()) if len(discovered.groups) > 1 else None
+        head = known(lambda: clients.bucket.head()) if len(discovered.groups) > 1 else None  # noqa: PLW0108 - `bucket` is lazy
         own_groups = group_setup.with_an_agent(discovered.groups, head, discovered.own_group)
         yield from healing.check(read_prerequisites(clients, [group.name for group in own_groups]), status)
         yield from group_setup.examine(settings, aws, own_groups)

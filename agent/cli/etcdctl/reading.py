@@ -47,7 +47,7 @@ def read_sight(clients: Wiring) -> Sight:
 
 def _read_addresses(clients: Wiring) -> dict[str, str]:
     """Return the address of each instance that is up, by instance ID. The result may be incomplete if EC2 fails."""
-    listing = try_read(lambda: clients.cloud.fleet())
+    listing = try_read(lambda: clients.cloud.fleet())  # noqa: PLW0108 - `cloud` is lazy
     fleet = described(listing)  # also the part that EC2 describes while a zone is impaired; None without any answer
     me = clients.me
     addresses = {

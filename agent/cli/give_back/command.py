@@ -35,7 +35,7 @@ from agent.cli.give_back.search import Found, Search
 from agent.cli.give_back.source import Past
 from agent.cli.give_back.target import find_target
 from agent.cli.give_back.writer import Outcome, Writer
-from agent.cli.keys.download import Source, add_base64_argument, key_bytes
+from agent.cli.keys.download import NamedSnapshot, add_base64_argument, key_bytes
 from agent.cli.keys.index import Entry, KeyIndex
 from agent.cli.shared import console
 from agent.cli.shared.etcd_arguments import add_tls_arguments, check_tls_arguments, is_client_url, tls_files
@@ -199,7 +199,7 @@ def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int
     if not args.endpoint:
         require_members(clients, "`give-back`", logs_in=False)
 
-    # `past` opens earlier states from the bucket. `source` is a snapshot (`Source`), a point to which the log archive
+    # `past` opens earlier states from the bucket. `source` is a snapshot, a point to which the log archive
     # is replayed (`Point`), or None if the state of a namespace is to be searched for.
     past = Past(clients)
     source = args.at if args.source is None else states.choose(clients, args.source)
@@ -220,7 +220,7 @@ def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int
         if found.is_as_named:
             newer = Newer(members.get, overwrite=args.overwrite, with_leases=with_leases)
             command = partial(_command, args)
-            is_latest = args.source == Source("latest")
+            is_latest = args.source == NamedSnapshot("latest")
             with closing(newer):
                 notes += NewerCheck(past, found.copy, index, selection, command, args.elapsed, is_latest).run(newer)
 
@@ -264,7 +264,7 @@ def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int
 
 @contextmanager
 def _source(
-    past: Past, selection: Selection, source: Source | Point | None, members: Members, args: argparse.Namespace
+    past: Past, selection: Selection, source: NamedSnapshot | Point | None, members: Members, args: argparse.Namespace
 ) -> Iterator[Found]:
     """Provide the state to give back: the named one or, for a namespace, the one that the search finds."""
     if selection.namespace is None:

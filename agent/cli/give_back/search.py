@@ -27,7 +27,7 @@ from agent.cli.give_back.kubernetes import Namespace
 from agent.cli.give_back.moment import Moment, Unreadable, moment_in
 from agent.cli.give_back.source import Past, Place
 from agent.cli.give_back.stretches import Stretch
-from agent.cli.keys.download import Source
+from agent.cli.keys.download import NamedSnapshot
 from agent.cli.shared import console
 from agent.cli.snapshot.states import Copy
 from agent.etcd.files.key_requests import is_compaction, key_requests
@@ -137,7 +137,7 @@ class Search:
     _ends: dict[int, int] = field(default_factory=dict)  # by generation, the last revision that no `recover` undid
 
     @contextmanager
-    def find(self, source: Source | Point | None, created_revision: int | None) -> Iterator[Found]:
+    def find(self, source: NamedSnapshot | Point | None, created_revision: int | None) -> Iterator[Found]:
         """Provide the state to give back. Raise Refused if there is none.
 
         `source` is the state that the operator has named with `--from` or `--at`. If the Namespace is active in that
@@ -158,7 +158,7 @@ class Search:
                 raise Refused(f"nothing was changed: {self._why_not(source is not None, created_revision is not None)}")
             yield found
 
-    def _in_named(self, source: Source | Point, stack: ExitStack) -> Found | None:
+    def _in_named(self, source: NamedSnapshot | Point, stack: ExitStack) -> Found | None:
         """Return the state to give back if the database of the named source has it. `stack` then keeps that open.
 
         Otherwise return None. In both cases, limit any further search to the past of the named source.

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from agent.wiring.clients import Wiring
 
 
-class Source(NamedTuple):
+class NamedSnapshot(NamedTuple):
     """A snapshot as the operator names it: NAME or NAME@REVISION. The name may be `latest`, and is not checked yet."""
 
     name: str
@@ -59,12 +59,12 @@ class Snapshots:
         self.head = self.bucket.head()
         self.listed = self.bucket.snapshots()
 
-    def resolve(self, source: Source) -> SnapshotName:
+    def resolve(self, source: NamedSnapshot) -> SnapshotName:
         """Return the snapshot that the name stands for. Raise Refused if there is none."""
         return resolve_name(source.name, self.head, self.listed)
 
     @contextmanager
-    def open(self, source: Source, wanted: Callable[[bytes], bool]) -> Iterator[KeyIndex]:
+    def open(self, source: NamedSnapshot, wanted: Callable[[bytes], bool]) -> Iterator[KeyIndex]:
         """Provide an index of the wanted keys in this snapshot. Its downloaded file is removed on exit."""
         with (
             self.download(self.resolve(source)) as (manifest, file),

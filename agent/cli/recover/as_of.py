@@ -67,7 +67,7 @@ class AsOf(Site):
         handover = try_read(bucket.handover)
         hold = try_read(bucket.hold)
         snapshots = tuple(snapshot.name for snapshot in bucket.snapshots())
-        head = try_read(lambda: bucket.newest_records()[0])  # the newest valid record; [1] has the invalid later ones
+        head = try_read(lambda: bucket.newest_records().valid)
 
         live = LiveBucket(
             backups=self.backups.name,

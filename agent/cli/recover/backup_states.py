@@ -5,7 +5,7 @@ made into a database on this machine. `OpenedSource.store` later uploads it to t
 
     the operator names     the `Selector` is    the database is
     nothing                None                 the newest snapshot, with the log archive replayed to its end
-    a snapshot             `download.Source`    exactly that snapshot
+    a snapshot             `NamedSnapshot`      exactly that snapshot
     a time or a revision   `Point`              a snapshot, with the log archive replayed to that point
 """
 
@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 
 from agent.archive.replay import Replay
 from agent.archive.search import valid_manifests
-from agent.cli.keys import download
+from agent.cli.keys.download import NamedSnapshot
 from agent.cli.recover.opened import OpenedSource, import_manifest, store_import
 from agent.cli.recover.plan.source import Source
 from agent.cli.shared import console
@@ -78,7 +78,7 @@ class BackupStates:
         """Return this snapshot or point, or else the newest state."""
         if wanted is None:
             return self._newest_state()
-        if isinstance(wanted, download.Source):
+        if isinstance(wanted, NamedSnapshot):
             return self._of_snapshot(self.resolve(wanted.name))
         return self._at_point(wanted)
 

@@ -56,7 +56,7 @@ def plan_lines(plan: RecoveryPlan) -> Iterator[str]:
 def print_refusal(clients: Wiring, report: RecoveryReport, request: Request, refused: Refused) -> None:
     """Print what goes with a refusal: what the agents would do alone, and the JSON. `main` prints the error."""
     names_no_source = request.source is None and request.at is None
-    liveness = liveness_of(report)[0]  # [1] is the reason
+    liveness = liveness_of(report).state
 
     # An operator who names no source leaves the recovery to the agents. If the loss is proven, say what they will do.
     # If there is no leader, whether or not the loss is proven yet, also name the holds that keep them waiting.

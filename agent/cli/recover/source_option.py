@@ -16,7 +16,7 @@ from dataclasses import dataclass, replace
 from functools import cache, partial
 from typing import TYPE_CHECKING
 
-from agent.cli.keys import download
+from agent.cli.keys.download import NamedSnapshot
 from agent.cli.recover.opened import OpenedSource, commit_import, import_manifest, store_import
 from agent.cli.recover.plan import better_data, choice, suggestions
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of
@@ -72,7 +72,7 @@ def source_or_point(clients: Wiring, text: str) -> tuple[str | None, Point | Non
     # `choose` returns a snapshot if one has the wanted state, and otherwise the point to replay the log archive to.
     # A restore takes a database at its newest revision, so an older revision in a snapshot's history does not count.
     chosen = choose(clients, point_argument(text), in_history=False)
-    return (chosen.name, None) if isinstance(chosen, download.Source) else (None, chosen)
+    return (chosen.name, None) if isinstance(chosen, NamedSnapshot) else (None, chosen)
 
 
 def open_source(here: ThisMachine, request: Request, report: RecoveryReport) -> OpenedSource | None:
@@ -88,8 +88,7 @@ def open_source(here: ThisMachine, request: Request, report: RecoveryReport) -> 
 
     # Three cases go on without a source even if no instance reports data. With `--exclude`, the plan writes the
     # exclusions. With an invalid document or a cluster that serves, the plan refuses, and gives the better reason.
-    # `liveness_of` returns the cluster's state, and the reason for it.
-    if report.with_data or report.invalid_documents or request.exclude or liveness_of(report)[0] is Liveness.SERVES:
+    if report.with_data or report.invalid_documents or request.exclude or liveness_of(report).state is Liveness.SERVES:
         return None
     raise Refused(choice.why_a_source_is_needed(report))
 
@@ -187,7 +186,7 @@ def _open_empty(_: str, here: ThisMachine, report: RecoveryReport) -> OpenedSour
         try:
             return store_import(here.clients.store, manifest, empty_snapshot())
         except Refused as refused:
-            if liveness_of(report)[0] in (Liveness.SERVES, Liveness.UNKNOWN):
+            if liveness_of(report).state in (Liveness.SERVES, Liveness.UNKNOWN):
                 raise
             console.note(f"  ! {NOT_RAISED}. That needs an empty snapshot, and {refused}")
             return None

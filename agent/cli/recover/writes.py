@@ -138,7 +138,7 @@ def next_record(report: RecoveryReport, plan: RecoveryPlan, source: Source, requ
 
 def _evidence(report: RecoveryReport, request: Request) -> dict[str, Any]:
     """Return the facts that the operator saw, for the generation record."""
-    life, why = liveness_of(report)  # whether the old cluster is alive, and what shows that
+    life, why = liveness_of(report)
     judged = report.verdict  # `Lost` if the proof of loss holds, and else what blocks that proof
     details = {
         "life": life.value,

@@ -163,7 +163,7 @@ def _deleted_earlier(view: PastObjects, past: Wiring) -> Iterator[str]:
 
     # A later generation without a snapshot has all its writes in its own chunks. An unreadable record gives no warning
     # here, because a command that restores the newest state must read that record too.
-    head = try_read(lambda: past.bucket.newest_records()[0])
+    head = try_read(lambda: past.bucket.newest_records().valid)
     if isinstance(head, GenerationRecord) and head.generation > newest.generation:
         deletions.append(view.first_deletion(chunk_folder(head.generation), datetime.min.replace(tzinfo=UTC)))
 

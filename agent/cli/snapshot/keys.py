@@ -3,7 +3,7 @@
 The commands read the bucket, and do not touch the cluster. A point that needs a replay of the log archive also needs
 etcd's programs on this machine.
 
-Each verb takes the same steps. `_find` turns the operator's selector into a *state*: a stored snapshot (`Source`), or a
+Each verb takes the same steps. `_find` turns the operator's selector into a *state*: a `NamedSnapshot`, or a
 point to replay to (`Point`). `States.keys` downloads or replays that state, and provides a `KeyIndex` of its keys. In a
 message, the index prints as a description of the state.
 """
@@ -16,7 +16,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 
 from agent.cli.keys.diff import Difference, Kind, differences
-from agent.cli.keys.download import Snapshots, Source, add_base64_argument, key_bytes, starting_with
+from agent.cli.keys.download import NamedSnapshot, Snapshots, add_base64_argument, key_bytes, starting_with
 from agent.cli.keys.index import Entry, KeyIndex
 from agent.cli.keys.json_lines import difference_line, pair_line
 from agent.cli.shared import console
@@ -81,7 +81,7 @@ def add_verbs(verbs: argparse._SubParsersAction[argparse.ArgumentParser]) -> Non
         verb.set_defaults(command=command)
 
 
-def _find(args: argparse.Namespace, *selectors: Selector) -> tuple[States, list[Source | Point]]:
+def _find(args: argparse.Namespace, *selectors: Selector) -> tuple[States, list[NamedSnapshot | Point]]:
     """Return the `States` that can open a state, and the state that each selector stands for. Nothing is opened yet."""
     from agent.wiring.clients import Wiring
 
@@ -91,7 +91,7 @@ def _find(args: argparse.Namespace, *selectors: Selector) -> tuple[States, list[
 
     # `resolve` raises for a wrong name. Do that now, so that a mistake in the second name costs no download.
     for state in chosen:
-        if isinstance(state, Source):
+        if isinstance(state, NamedSnapshot):
             states.snapshots.resolve(state)
     return states, chosen
 

@@ -13,7 +13,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING
 
 from agent.archive.search import archive_end
-from agent.cli.keys.download import Source
+from agent.cli.keys.download import NamedSnapshot
 from agent.cli.shared.snapshot_names import latest
 from agent.cli.snapshot.states import Copy, States
 from agent.model.bucket.catalogue import newest_first, newest_unrecorded, reach_beyond
@@ -77,7 +77,7 @@ def newest_state(states: States) -> Iterator[tuple[Copy, Lack | None]]:
             # A young generation may have all its data in the log archive.
             if lack is not None and not newest_first(states.snapshots.listed):
                 raise Refused(f"{lack.why}; and there is no valid snapshot to save instead", UnknownReason.OURS)
-            copy, _ = stack.enter_context(states.named(Source("latest")))
+            copy, _ = stack.enter_context(states.named(NamedSnapshot("latest")))
         yield copy, lack
 
 

@@ -10,7 +10,7 @@ import argparse
 import re
 from datetime import datetime, timedelta, tzinfo
 
-from agent.cli.keys.download import Source
+from agent.cli.keys.download import NamedSnapshot
 from agent.cli.shared import console
 from agent.cli.shared.snapshot_names import parse_name
 from agent.cli.shared.times import EXAMPLES, NotATime, describe_time, read_time
@@ -19,8 +19,8 @@ from agent.model.faults import Refused
 from agent.model.units import timestamp
 from agent.system.clock import SystemClock
 
-Selector = Source | Point
-"""A snapshot's name (`Source`), or a point. `states.choose` and `states.stored` find its state in the bucket."""
+Selector = NamedSnapshot | Point
+"""A `NamedSnapshot`, or a point. `states.choose` and `states.stored` find its state in the bucket."""
 
 # For the commands' options: `METAVAR` and `HELP` go with `point_argument`, and the others with `selector_argument`.
 METAVAR = "TIME|REVISION"
@@ -51,7 +51,7 @@ def selector_argument(text: str) -> Selector:
     name, at, revision = text.partition("@")
     if at and not re.fullmatch(r"[1-9][0-9]{0,17}", revision):  # a positive number that fits etcd's 64 bits
         raise argparse.ArgumentTypeError(f"expected a revision after the @, as in latest@812, got {text!r}")
-    return Source(name, int(revision) if at else None)
+    return NamedSnapshot(name, int(revision) if at else None)
 
 
 def is_point(text: str) -> bool:

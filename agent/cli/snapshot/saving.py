@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 from typing import IO, TYPE_CHECKING
 
-from agent.cli.keys.download import Source
+from agent.cli.keys.download import NamedSnapshot
 from agent.cli.shared import console
 from agent.cli.shared.backups import add_as_of_argument, backups_as_of
 from agent.cli.shared.progress import progress
@@ -185,7 +185,7 @@ def _wanted(
     # The file gets a whole database, which cannot be cut back to an earlier revision of its history. So `choose` must
     # not use a later snapshot's history, and NAME@REVISION is refused.
     chosen = args.at or choose(clients, args.source, in_history=False)
-    if isinstance(chosen, Source) and chosen.revision is not None:
+    if isinstance(chosen, NamedSnapshot) and chosen.revision is not None:
         raise Refused(
             f"a file has a snapshot's whole history: for revision {chosen.revision}, write --at {chosen.revision}"
         )

@@ -1,6 +1,6 @@
 """Finds and opens the state that a selector names: a snapshot, or a replay of the log archive on one.
 
-A selector is a snapshot's name (`Source`), or a `Point`: a time or a revision. There are two ways to find its state:
+A selector is a `NamedSnapshot`, or a `Point`: a time or a revision. There are two ways to find its state:
 
 - Commands that read keys use `choose`, and open the result with `States`. There a time means the last state that the
   bucket has up to then, and a revision means exactly that revision.
@@ -19,7 +19,7 @@ from datetime import datetime
 from typing import IO, TYPE_CHECKING
 
 from agent.archive.search import abandoned_revision, last_rollback, valid_manifests
-from agent.cli.keys.download import Snapshots, Source, indexed
+from agent.cli.keys.download import NamedSnapshot, Snapshots, indexed
 from agent.cli.keys.index import KeyIndex, describe_state, generation_of
 from agent.cli.shared import console, scratch
 from agent.cli.shared.local_programs import room_for_etcd
@@ -50,9 +50,9 @@ if TYPE_CHECKING:
 # ---- finding ---------------------------------------------------------------------------------------------------------
 
 
-def stored(clients: Wiring, selector: Selector) -> Source:
+def stored(clients: Wiring, selector: Selector) -> NamedSnapshot:
     """Return the snapshot that is named, or else the newest up to the point. Raise Refused if there is none."""
-    if isinstance(selector, Source):
+    if isinstance(selector, NamedSnapshot):
         return selector
 
     doubts = clocks.check_present(selector, clients.clock, clients.chunks)
@@ -66,22 +66,22 @@ def stored(clients: Wiring, selector: Selector) -> Source:
 
     # After a rollback, a revision means the present history's.
     if isinstance(selector, AtRevision):
-        found = Source(str(name))
+        found = NamedSnapshot(str(name))
         if (present := _since_rollback(clients, selector, listed, found, name)) is not None:
             name = newest_before(selector, present)
             if name is None:
                 raise abandoned_revision(selector.revision, f"name {found}")
 
     console.note(f"the newest snapshot up to {describe_point(selector)} is {name}")
-    return Source(str(name))
+    return NamedSnapshot(str(name))
 
 
-def choose(clients: Wiring, selector: Selector, *, in_history: bool = True) -> Source | Point:
-    """Return a Source if a snapshot is to be read, or the point itself if the log archive is to be replayed to it.
+def choose(clients: Wiring, selector: Selector, *, in_history: bool = True) -> NamedSnapshot | Point:
+    """Return the snapshot that is to be read, or the point itself if the log archive is to be replayed to it.
 
     With `in_history`, a revision is read from a snapshot's history if one has it, which needs no etcd on this machine.
     """
-    if isinstance(selector, Source):
+    if isinstance(selector, NamedSnapshot):
         return selector
     if isinstance(selector, AtRevision):
         return _choose_revision(clients, selector, in_history=in_history)
@@ -104,10 +104,10 @@ def choose(clients: Wiring, selector: Selector, *, in_history: bool = True) -> S
     lacks = f"the log archive has no writes between {timestamp(before.taken_at)} and {describe_point(selector)}"
     doubts += clocks.of_backups(selector, clients.chunks, listed, before.generation)
     _warn(f"{lacks}, so this is the newest snapshot up to then: {before}", *doubts)
-    return Source(str(before))
+    return NamedSnapshot(str(before))
 
 
-def _choose_revision(clients: Wiring, point: AtRevision, *, in_history: bool) -> Source | Point:
+def _choose_revision(clients: Wiring, point: AtRevision, *, in_history: bool) -> NamedSnapshot | Point:
     """Do what `choose` does, for a revision."""
     listed = _own_snapshots(clients)
     name = _snapshot_with(clients, point, listed, in_history=in_history)
@@ -115,7 +115,7 @@ def _choose_revision(clients: Wiring, point: AtRevision, *, in_history: bool) ->
     # After a rollback the cluster uses the abandoned revisions again, and an operator means the present ones. So only
     # a later snapshot counts, or a replay on one.
     if name is not None:
-        found = Source(str(name), point.revision if in_history else None)
+        found = NamedSnapshot(str(name), point.revision if in_history else None)
         if (present := _since_rollback(clients, point, listed, found, name)) is not None:
             name = _snapshot_with(clients, point, present, in_history=in_history)
             if name is None and newest_before(point, present, None) is None:
@@ -124,9 +124,9 @@ def _choose_revision(clients: Wiring, point: AtRevision, *, in_history: bool) ->
     if name is None:
         return point
     if in_history:
-        return Source(str(name), point.revision)
+        return NamedSnapshot(str(name), point.revision)
     console.note(f"revision {point.revision} is {name}")
-    return Source(str(name))
+    return NamedSnapshot(str(name))
 
 
 def _snapshot_with(
@@ -146,7 +146,7 @@ def _snapshot_with(
 
 
 def _since_rollback(
-    clients: Wiring, point: AtRevision, listed: list[ListedSnapshot], found: Source, name: SnapshotName
+    clients: Wiring, point: AtRevision, listed: list[ListedSnapshot], found: NamedSnapshot, name: SnapshotName
 ) -> list[ListedSnapshot] | None:
     """Return the snapshots since the last rollback if `name` is from before it, or None if it is not.
 
@@ -249,19 +249,19 @@ class States:
         self.chunks = clients.chunks  # the log archive
 
     @contextmanager
-    def keys(self, chosen: Source | Point, wanted: Callable[[bytes], bool]) -> Iterator[KeyIndex]:
+    def keys(self, chosen: NamedSnapshot | Point, wanted: Callable[[bytes], bool]) -> Iterator[KeyIndex]:
         """Provide an index of the wanted keys in what `choose` has returned."""
         with self.named(chosen) as (copy, revision), copy.index(revision, wanted) as index:
             yield index
 
     @contextmanager
-    def named(self, chosen: Source | Point) -> Iterator[tuple[Copy, int | None]]:
+    def named(self, chosen: NamedSnapshot | Point) -> Iterator[tuple[Copy, int | None]]:
         """Open what `choose` has returned: download the snapshot, or replay to the point.
 
         Provide the copy, and the revision to read in it. That is the REVISION of NAME@REVISION, or None for the copy's
         newest revision.
         """
-        if isinstance(chosen, Source):
+        if isinstance(chosen, NamedSnapshot):
             with self.snapshots.download(self.snapshots.resolve(chosen)) as (manifest, file):
                 yield Copy(manifest, file, manifest.end.index), chosen.revision
             return

@@ -21,7 +21,7 @@ from dataclasses import asdict
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
-from agent.cli.keys.download import Snapshots, Source, add_base64_argument, key_bytes, starting_with
+from agent.cli.keys.download import NamedSnapshot, Snapshots, add_base64_argument, key_bytes, starting_with
 from agent.cli.shared import console
 from agent.cli.shared.operator_input import number_up_to
 from agent.cli.shared.quota import QUOTA, quota_in_force
@@ -115,14 +115,16 @@ def _space(args: argparse.Namespace) -> int:
     if args.since is None:
         since = pace.earlier_than(name, snapshots.listed)
     else:
-        since = None if args.since == Source(NONE) else _name(clients, snapshots, args.since)
+        since = None if args.since == NamedSnapshot(NONE) else _name(clients, snapshots, args.since)
 
     with ExitStack() as stack:
         # The second argument of `open` selects the keys to index. The estimates for the whole database need all keys
         # of the chosen snapshot. The earlier snapshot is compared only below the prefix.
-        index = stack.enter_context(snapshots.open(Source(str(name)), lambda _: True))
+        index = stack.enter_context(snapshots.open(NamedSnapshot(str(name)), lambda _: True))
         earlier_index = (
-            None if since is None else stack.enter_context(snapshots.open(Source(str(since)), starting_with(prefix)))
+            None
+            if since is None
+            else stack.enter_context(snapshots.open(NamedSnapshot(str(since)), starting_with(prefix)))
         )
         # Growth needs the earlier snapshot to be the older one. If both have the same time, their names decide.
         if earlier_index is not None and (earlier_index.as_of, earlier_index.name) >= (index.as_of, index.name):
@@ -141,7 +143,7 @@ def _space(args: argparse.Namespace) -> int:
     if args.json:
         console.result(_document(report, present))
     else:
-        shown = lines(report, SystemClock().wall(), present, was_chosen=args.snapshot != Source("latest"))
+        shown = lines(report, SystemClock().wall(), present, was_chosen=args.snapshot != NamedSnapshot("latest"))
         console.say(*shown, *separator_hint(report.tree, shape.separator))
 
     return 0
@@ -151,7 +153,7 @@ def _name(clients: Wiring, snapshots: Snapshots, selector: Selector) -> Snapshot
     """Return the snapshot that the selector names, or else the newest up to its point."""
     # A size belongs to a whole snapshot, so NAME@REVISION must be refused. `str` keeps "@REVISION" in the name, and
     # `resolve` then finds no such snapshot.
-    return snapshots.resolve(Source(str(stored(clients, selector))))
+    return snapshots.resolve(NamedSnapshot(str(stored(clients, selector))))
 
 
 # ---- text ------------------------------------------------------------------------------------------------------------

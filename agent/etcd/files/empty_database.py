@@ -30,9 +30,13 @@ BUCKETS = (
 """The buckets of etcd 3.5, in the order of their names. Later versions read its snapshots."""
 
 
+def empty_database() -> bytes:
+    return first_pages(PAGE_SIZE, ROOT, PAGES) + _root_page().ljust(PAGE_SIZE, b"\0")
+
+
 def empty_snapshot() -> tuple[bytes, bytes]:
-    """Return the database and its trailing digest."""
-    database = first_pages(PAGE_SIZE, ROOT, PAGES) + _root_page().ljust(PAGE_SIZE, b"\0")
+    """Return the pieces of a snapshot file: the database and its trailing digest."""
+    database = empty_database()
     return database, sha256(database).digest()
 
 

@@ -16,7 +16,7 @@ from agent.cli.give_back.key_client import Event, KeyClient, Write
 from agent.cli.give_back.members import Members
 from agent.cli.give_back.target import find_target
 from agent.cli.give_back.writer import Outcome, Writer
-from agent.cli.keys.download import Snapshots, Source, starting_with
+from agent.cli.keys.download import NamedSnapshot, Snapshots, starting_with
 from agent.interfaces import Clock
 from agent.model.faults import Unavailable
 from agent.model.ids import ClientUrl
@@ -115,7 +115,7 @@ def parts_for(keys: KeysRig, servers: Sequence[Server] = ()) -> Iterator[Parts]:
     clients, urls = Wiring(loading.load(keys.config)), [each.client_url for each in servers or [keys.server]]
     with ExitStack() as stack:
         etcd = stack.enter_context(closing(Network()))
-        index = stack.enter_context(Snapshots(clients).open(Source("latest"), starting_with(b"/p/")))
+        index = stack.enter_context(Snapshots(clients).open(NamedSnapshot("latest"), starting_with(b"/p/")))
         members = find_target(etcd, urls, b"/p/", clients).members
         if not servers:
             members.clock = cast("Clock", StepClock())

@@ -16,7 +16,7 @@ import pytest
 from agent.cli.give_back.newer_state import Newer
 from agent.cli.give_back.newer_warning import MOST_SECONDS, NewerCheck, Selection
 from agent.cli.give_back.source import Past
-from agent.cli.keys.download import Source
+from agent.cli.keys.download import NamedSnapshot
 from agent.cli.main import parser_for
 from agent.model.bucket.log_archive import AtTime
 from agent.settings import loading
@@ -427,7 +427,7 @@ def test_loading_the_source_does_not_use_up_the_time_of_the_check(rig: Rig) -> N
 
     past, selection = Past(Wiring(loading.load(rig.keys.config))), Selection([b"/a/"])
     with (
-        past.named(Source(str(source))) as (copy, _),
+        past.named(NamedSnapshot(str(source))) as (copy, _),
         copy.index(None, selection.has) as index,
         closing(Newer(get, overwrite=False)) as newer,
     ):

@@ -13,7 +13,7 @@ from agent.aws.session import Aws
 from agent.bucket.client import S3Bucket
 from agent.bucket.snapshot_store import SnapshotStore
 from agent.cli.main import main
-from agent.cli.recover.sites.old_bucket import OldBucket, serving_record
+from agent.cli.recover.sites.old_bucket import OldBucket, last_generation
 from agent.model.aws.location import Location
 from agent.model.bucket import sites
 from agent.model.bucket.generation import MOVED, Cause
@@ -168,7 +168,7 @@ def test_a_planned_fence_follows_a_record_that_stands_in_for_the_generations(res
     with pytest.raises(Refused, match="no longer its newest"):
         old.planned_fence(2, "anna", last_index=7)
     restored.old.create_generation(old.planned_fence(1, "anna", last_index=7))
-    serving, move = serving_record(restored.old)
+    serving, move = last_generation(restored.old)
     assert (restored.fence, serving.generation, move) == (3, 1, sites.Move(restored.here, 7, 2))
 
 

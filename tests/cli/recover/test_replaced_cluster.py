@@ -15,7 +15,7 @@ from agent.cli.recover.plan.report import AgentCondition, RecoveryReport
 from agent.cli.recover.plan.result import Refusal
 from agent.cli.recover.plan.source import Source
 from agent.cli.recover.replaced_cluster import CHEAP_BYTES, AccountReader, condition_of, with_agents, with_rescues
-from agent.etcd.files.empty_database import empty_snapshot
+from agent.etcd.files.empty_database import empty_database, empty_snapshot
 from agent.model.bucket.snapshot import BackupInspection
 from agent.model.decision.advice import run
 from agent.model.etcd.accounts import Account, Accounts
@@ -151,7 +151,7 @@ def test_the_accounts_come_from_the_local_member_another_member_or_the_newest_sn
     assert large is not None
     assert "permission denied" in str(large.accounts)
     assert read(seeing_too(EMPTY_BUCKET, manifest=None), database, streams=False) is None
-    database.write_bytes(empty_snapshot()[0])
+    database.write_bytes(empty_database())
     assert read(living(), database, streams=False) == Replaced(Accounts())
 
 

@@ -11,7 +11,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from agent.bucket.chunk_store import chunk_key
-from agent.cli.keys.download import Source
+from agent.cli.keys.download import NamedSnapshot
 from agent.cli.main import main
 from agent.cli.recover.as_of import AsOf
 from agent.cli.recover.machine import ThisMachine
@@ -198,7 +198,7 @@ def test_each_command_reads_what_was_deleted(config, run, version, tmp_path):
     for time, wanted, revision, warning in (
         (earlier, None, ends[2].revision, "locks"),
         (whole, AtRevision(ends[1].revision), ends[1].revision, "locks"),
-        (whole, Source("latest"), base.revision, "without --from"),
+        (whole, NamedSnapshot("latest"), base.revision, "without --from"),
         (with_gap, None, ends[0].revision, "THE LOG ARCHIVE HAS LATER WRITES"),
     ):
         with ExitStack() as cleanup:

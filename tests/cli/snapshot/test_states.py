@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from agent.cli.keys.download import Source
+from agent.cli.keys.download import NamedSnapshot
 from agent.cli.main import parser_for
 from agent.cli.recover.source_option import source_or_point
 from agent.cli.snapshot.states import choose, stored
@@ -49,7 +49,7 @@ def at(minute):
 def test_each_option_takes_each_kind_and_echoes_a_point(words, option, capsys):
     parser = parser_for(words.split()[:1])
     name = "snapshots/000001/00000000000000000812-20261122T070000Z"
-    for text, meant in (("812", AtRevision(812)), ("@1767268920", at(2)), (name, Source(name))):
+    for text, meant in (("812", AtRevision(812)), ("@1767268920", at(2)), (name, NamedSnapshot(name))):
         found = getattr(parser.parse_args([*words.split(), text]), option)
         out, err = capsys.readouterr()
         assert (found, out, err.startswith(f"{text!r} is ")) == (meant, "", text != name)
@@ -57,7 +57,7 @@ def test_each_option_takes_each_kind_and_echoes_a_point(words, option, capsys):
 
 def test_without_the_archive_the_newest_snapshot_up_to_a_time_stands_in_aloud(desk, capsys):
     desk.generation(A)
-    first, second = (Source(str(desk.snapshot(revision, minute))) for revision, minute in ((10, 1), (20, 5)))
+    first, second = (NamedSnapshot(str(desk.snapshot(revision, minute))) for revision, minute in ((10, 1), (20, 5)))
     clients = desk.side
     assert [stored(clients, each) for each in (at(4), at(5), AtRevision(19), AtRevision(20))] == [first, second] * 2
     assert f"up to revision 19 is {first.name}" in capsys.readouterr().err
@@ -119,7 +119,7 @@ def test_a_snapshot_stands_in_only_if_certainly_no_chunk_lies_between(desk, minu
     store = SimpleNamespace(generations=lambda: [1], header=lambda _, number: chunks.get(number), listed=listed)
     store.now = desk.side.clock.wall
     clients = SimpleNamespace(bucket=desk.side.bucket, clock=desk.side.clock, chunks=store)
-    assert choose(clients, at(20)) == (Source(str(name)) if stands_in else at(20))
+    assert choose(clients, at(20)) == (NamedSnapshot(str(name)) if stands_in else at(20))
 
 
 def rolled_back(desk, shown_by):
@@ -161,7 +161,7 @@ def test_the_newest_snapshot_up_to_a_revision_is_of_the_present_history(desk):
     with pytest.raises(Refused, match=f"before a rollback.*name {abandoned}$"):
         stored(clients, AtRevision(60))
     present = desk.snapshot(40, minute=6)
-    assert stored(clients, AtRevision(60)) == Source(str(present))
+    assert stored(clients, AtRevision(60)) == NamedSnapshot(str(present))
 
 
 def test_an_archive_that_cannot_be_read_does_not_rule_a_rollback_out(desk):
@@ -180,7 +180,7 @@ def test_no_snapshot_of_an_older_generation_stands_in_for_a_time_after_a_recover
     before = desk.snapshot(10, minute=1)
     record = replace(next_record(), cluster=desk.cluster, created_at=at(3).time)
     assert desk.side.bucket.create_generation(record)
-    assert (stored(desk.side, at(2)), choose(desk.side, at(4))) == (Source(str(before)), at(4))
+    assert (stored(desk.side, at(2)), choose(desk.side, at(4))) == (NamedSnapshot(str(before)), at(4))
 
 
 def test_recover_takes_a_point_unless_a_file_has_that_name(desk, tmp_path, monkeypatch, capsys):

@@ -349,7 +349,7 @@ class TestRecovering:
 
     def test_recover_warns_that_the_unmanaged_members_may_serve(self) -> None:
         report = recovery_report_of(during(handover(Phase.SHARED, *OLD), a_lost_three()))
-        assert liveness_of(report)[0] is Liveness.UNKNOWN
+        assert liveness_of(report).state is Liveness.UNKNOWN
         plan = plan_recovery(report, None, (EXCLUDED,), None)
         assert isinstance(plan, RecoveryPlan)
         assert (plan.exclusions, UNMANAGED in plan.risk) == ((EXCLUDED,), True)

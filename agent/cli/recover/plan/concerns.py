@@ -71,7 +71,7 @@ def _better_data(source: Source, facts: RecoveryReport, shown: RecoveryReport) -
     For example, a stopped instance may have returned with later writes during the prompt.
     """
     # An operator who replaces a serving cluster has accepted that it goes on writing, and backing up, until then.
-    shown_liveness = liveness_of(shown)[0]
+    shown_liveness = liveness_of(shown).state
     if shown_liveness is Liveness.SERVES:
         return
 

@@ -176,7 +176,7 @@ def is_comparable(facts: RecoveryReport, imported: Imported) -> bool:
     to serve, because a serving cluster is soon ahead of every snapshot.
     """
     is_own = facts.head is not None and imported.generation == facts.head.generation
-    return is_own and liveness_of(facts)[0] is not Liveness.SERVES
+    return is_own and liveness_of(facts).state is not Liveness.SERVES
 
 
 def _best_beyond(facts: RecoveryReport, imported: Imported, revision: int) -> Holding | None:

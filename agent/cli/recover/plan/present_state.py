@@ -36,7 +36,7 @@ def why_not_compared(facts: RecoveryReport, source: Source) -> str | None:
 
 def seems_to_serve(facts: RecoveryReport) -> bool:
     """Return whether clients may be using the cluster's locks, as opposed to waiting for the end of an outage."""
-    liveness = liveness_of(facts)[0]
+    liveness = liveness_of(facts).state
     # Outside the fleet, a healthy cluster can be wholly silent: no member can be asked, and no agent has a reason to
     # write a report. On an instance, such silence is an outage.
     is_outside = bool(facts.unreachable) or facts.elsewhere is not None
@@ -114,7 +114,7 @@ def is_behind(facts: RecoveryReport, present_revision: int) -> bool:
 def doubts(facts: RecoveryReport, present_revision: int) -> Iterator[str]:
     """Warn if locks may have changed since the state that was read."""
     # The command can stop the writes only of a cluster whose quorum answers it. Any other may serve on unseen.
-    may_go_on = living_cluster(facts) is None and liveness_of(facts)[0] in (Liveness.SERVES, Liveness.UNKNOWN)
+    may_go_on = living_cluster(facts) is None and liveness_of(facts).state in (Liveness.SERVES, Liveness.UNKNOWN)
     if may_go_on or is_behind(facts, present_revision):
         later = "the cluster may still take writes" if may_go_on else "the cluster has later writes"
         yield f"locks are known only up to revision {present_revision}, and {later}: newer holders are UNKNOWN"

@@ -137,7 +137,7 @@ def _plan_saving(facts: RecoveryReport, source: Source, number: GenerationNumber
     if unread:
         again = "Run this command again once that data can be read. Only if it is gone for good"
         stop = f"stop no member yet: {'; '.join(unread)}. {again}, {stop}"
-    elif liveness_of(facts)[0] is Liveness.SERVES:
+    elif liveness_of(facts).state is Liveness.SERVES:
         stop = f"the cluster serves, and needs no recovery. Only to replace its data with this snapshot, {stop}"
 
     return RecoveryPlan(
@@ -239,7 +239,7 @@ def _replacement_warnings(
     # Agents write no reports while their cluster serves. So a missing report is suspicious only if the cluster does
     # not serve, and some other agent reports.
     unreported = sorted(set(members) - {report.instance for report in facts.fresh})
-    if unreported and facts.fresh and liveness_of(facts)[0] is not Liveness.SERVES:
+    if unreported and facts.fresh and liveness_of(facts).state is not Liveness.SERVES:
         yield f"no recent report from {', '.join(unreported)}: check that their agents are running"
 
     # What only applies to a source whose generation and revision are known.

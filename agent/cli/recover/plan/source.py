@@ -279,7 +279,7 @@ def _copy_terms(
         better_way=copies.why_refused(copy, state, facts.listed) or own_data.why_refused(facts, copy, state, exclude),
         risk=copies.risk(copy),
         revision_elsewhere=copy.highest_revision,
-        has_old_members=liveness_of(facts)[0] is not Liveness.NONE,
+        has_old_members=liveness_of(facts).state is not Liveness.NONE,
         is_new_site=is_new_site,
         fences=is_move or copy.way is OldSiteIs.FENCED,
         is_lossless=is_move,

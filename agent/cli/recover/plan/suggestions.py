@@ -114,7 +114,7 @@ def usable_survivor(facts: RecoveryReport) -> Report | None:
 
     None means that no usable log is reported by an instance that is not excluded, or that the cluster still serves.
     """
-    if liveness_of(facts)[0] is Liveness.SERVES:
+    if liveness_of(facts).state is Liveness.SERVES:
         return None
     return best_survivor(report for report in facts.with_data if report.instance not in facts.excluded_ids)
 

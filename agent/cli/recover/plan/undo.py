@@ -134,7 +134,7 @@ def of_a_replacement(facts: RecoveryReport, source: SnapshotName | None, exclude
 
 
 def _serves(facts: RecoveryReport) -> bool:
-    return liveness_of(facts)[0] is Liveness.SERVES  # the second value is the reason, in words
+    return liveness_of(facts).state is Liveness.SERVES
 
 
 def _without(facts: RecoveryReport, names: Collection[str]) -> RecoveryReport:

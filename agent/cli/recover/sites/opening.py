@@ -22,7 +22,7 @@ from agent.cli.recover.machine import ThisMachine
 from agent.cli.recover.plan.copies import OldSiteIs
 from agent.cli.recover.plan.repeats import this_site
 from agent.cli.recover.request import Request
-from agent.cli.recover.sites.old_bucket import OldBucket, origin_of, serving_record
+from agent.cli.recover.sites.old_bucket import OldBucket, last_generation, origin_of
 from agent.cli.recover.sites.planned_move import PlannedMove
 from agent.cli.recover.sites.restore import CopySite
 from agent.cli.shared import console
@@ -61,7 +61,7 @@ class TwoSites:
 
         Raise Refused for any other `--give-up`, and for a repeat after the cluster has moved away from here.
         """
-        head, move = serving_record(self.clients.bucket)  # `move` is set if this site has itself been fenced since
+        head, move = last_generation(self.clients.bucket)
         site = None if head is None else head.old_site  # each record after the restore inherits it
         if site is None or site.copy != self.args.from_copy:
             if self.args.give_up:

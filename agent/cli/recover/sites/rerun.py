@@ -26,7 +26,7 @@ from agent.cli.recover.plan.result import RecoveryPlan
 from agent.cli.recover.plan.undo import FENCED
 from agent.cli.recover.reading import read_recovery_report
 from agent.cli.recover.request import Request
-from agent.cli.recover.sites.old_bucket import OldBucket, last_data_in, serving_record
+from agent.cli.recover.sites.old_bucket import OldBucket, last_data_in, last_generation
 from agent.cli.recover.sites.opening import TwoSites
 from agent.cli.recover.sites.settling import settle
 from agent.cli.shared.confirming import Concern, confirmed
@@ -176,5 +176,5 @@ def _was_planned(sites: TwoSites) -> bool:
 def _move_here(sites: TwoSites) -> Move | None:
     """Return the move in the old site's fence if that names this site. None also if this run excludes the old site."""
     old = sites.old_bucket()
-    move = None if old is None else serving_record(old.bucket)[1]
+    move = None if old is None else last_generation(old.bucket).fenced_by
     return move if move is not None and move.to == sites.clients.objects.url else None

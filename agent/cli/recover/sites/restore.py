@@ -29,7 +29,7 @@ from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.plan.result import RecoveryPlan
 from agent.cli.recover.plan.source import Source
 from agent.cli.recover.site import Create, Site, Written
-from agent.cli.recover.sites.old_bucket import OldBucket, marks_of, serving_record
+from agent.cli.recover.sites.old_bucket import OldBucket, last_generation, marks_of
 from agent.cli.recover.sites.planned_move import PlannedMove
 from agent.cli.recover.sites.settling import settle
 from agent.cli.shared import console
@@ -105,7 +105,7 @@ class CopySite(Site):
         old_reach = on_a_thread(partial(try_read, old.last_data)) if old is not None and self.move is None else None
 
         # If the old site is fenced already, `fenced_by` says where it has moved to.
-        head, fenced_by = serving_record(clients.bucket)
+        head, fenced_by = last_generation(clients.bucket)
         if self.move is not None and (fence := self.move.decided_fence) is not None:
             fenced_by = fence.move  # the fence may be only in the old site's hold so far, but is final all the same
 
@@ -172,7 +172,7 @@ class CopySite(Site):
         """Return these steps with the old site's own bucket as their backups."""
         old = self.old
         assert old is not None
-        head, move = serving_record(old.bucket)
+        head, move = last_generation(old.bucket)
 
         # Check that this is the restored cluster's bucket, unless it has a fence that names this site already.
         # `require_marks` reads only the old generation and its marks, so `FIRST` is a placeholder.

@@ -15,7 +15,7 @@ from tests.kit.examples.recovery import excluded, recovery_report_of, seeing, tw
 
 def test_a_proven_loss_is_reported_as_lost() -> None:
     case = recovery_report_of(cluster.a_lost_three(A))
-    assert liveness_of(case)[0] is Liveness.LOST
+    assert liveness_of(case).state is Liveness.LOST
     assert isinstance(case.verdict, Lost)
     assert [each.instance for each in case.with_data] == [A]
     assert [each.instance for each in case.fresh] == [A, D, E]
@@ -49,8 +49,8 @@ def test_a_silent_running_instance_may_serve() -> None:
 
 def test_the_cluster_does_not_serve_if_every_running_instance_is_accounted_for() -> None:
     case = two_of_three_unknown()
-    assert liveness_of(case.with_exclusions((excluded(B),)))[0] is Liveness.LEADERLESS
-    assert liveness_of(replace(case, answers={B: cluster.status(B, leader=None)}))[0] is Liveness.LEADERLESS
+    assert liveness_of(case.with_exclusions((excluded(B),))).state is Liveness.LEADERLESS
+    assert liveness_of(replace(case, answers={B: cluster.status(B, leader=None)})).state is Liveness.LEADERLESS
 
 
 def test_an_etcd_that_keeps_crashing_on_its_database_is_not_silent_during_a_start() -> None:
@@ -64,14 +64,14 @@ def test_an_etcd_that_keeps_crashing_on_its_database_is_not_silent_during_a_star
 def test_stale_reports_are_ignored() -> None:
     case = seeing(cluster.data_report(A, B, C), cluster.empty_report(D), cluster.empty_report(E), age_seconds=60)
     assert case.fresh == ()
-    assert liveness_of(case)[0] is Liveness.UNKNOWN
+    assert liveness_of(case).state is Liveness.UNKNOWN
 
 
 def test_without_a_record_only_empty_disks_are_no_cluster() -> None:
     empty = seeing(cluster.empty_report(A), head=None)
-    assert liveness_of(empty)[0] is Liveness.NONE
-    assert liveness_of(seeing(cluster.data_report(A, B, C), head=None))[0] is Liveness.UNKNOWN
-    assert liveness_of(replace(empty, answers={B: cluster.status(B, leader=None)}))[0] is Liveness.UNKNOWN
+    assert liveness_of(empty).state is Liveness.NONE
+    assert liveness_of(seeing(cluster.data_report(A, B, C), head=None)).state is Liveness.UNKNOWN
+    assert liveness_of(replace(empty, answers={B: cluster.status(B, leader=None)})).state is Liveness.UNKNOWN
     life, why = liveness_of(replace(empty, listening=frozenset({B})))
     assert life is Liveness.UNKNOWN, "an etcd that refuses the certificate counts too"
     assert B in why
@@ -98,5 +98,5 @@ def test_an_unreadable_location_leaves_the_liveness_unknown() -> None:
     example = cluster.a_lost_three(D).seeing(
         fleet=listed, reports=cluster.fresh(cluster.empty_report(D), cluster.empty_report(E))
     )
-    assert liveness_of(recovery_report_of(example))[0] is Liveness.LEADERLESS
-    assert liveness_of(recovery_report_of(example.seeing(location=TIMEOUT)))[0] is Liveness.UNKNOWN
+    assert liveness_of(recovery_report_of(example)).state is Liveness.LEADERLESS
+    assert liveness_of(recovery_report_of(example.seeing(location=TIMEOUT))).state is Liveness.UNKNOWN

@@ -28,13 +28,13 @@ def test_without_a_record_an_instance_that_has_not_reported_may_serve() -> None:
     assert not planned(EMPTY_BUCKET, EMPTY).risk
     assert "an etcd may run unseen" in planned(replace(EMPTY_BUCKET, unreachable=WHY), EMPTY).risk
     reports = (empty_report(each.id) for each in EMPTY_BUCKET.fleet.live)
-    assert liveness_of(seeing(*reports, head=None, listed=(), unreachable=WHY))[0] is Liveness.NONE
+    assert liveness_of(seeing(*reports, head=None, listed=(), unreachable=WHY)).state is Liveness.NONE
 
 
 def test_the_reports_of_a_start_do_not_show_that_it_has_not_ended() -> None:
     reports = [empty_report(each.id, sight=LeaderView.LEADERLESS) for each in seeing().fleet.live]
-    assert liveness_of(seeing(*reports))[0] is Liveness.LEADERLESS
-    assert liveness_of(seeing(*reports, unreachable=WHY))[0] is Liveness.UNKNOWN
+    assert liveness_of(seeing(*reports)).state is Liveness.LEADERLESS
+    assert liveness_of(seeing(*reports, unreachable=WHY)).state is Liveness.UNKNOWN
 
 
 def test_members_without_an_agent_are_not_excluded_unseen() -> None:
