@@ -58,6 +58,21 @@ class Unusable(Refused):
         super().__init__(detail, UnknownReason.MALFORMED)
 
 
+class _BeforeAnyChange(CallError):
+    """Ends a command that has changed nothing, and says so. `unknown` has only the reason, which is true anywhere."""
+
+    def __str__(self) -> str:
+        return f"nothing was changed: {super().__str__()}"
+
+
+class NothingChanged(_BeforeAnyChange, Refused):
+    """A command refuses to make its first change."""
+
+
+class NothingChangedYet(_BeforeAnyChange, Unavailable):
+    """A command lacks an answer that it needs for its first change. A later run may get it."""
+
+
 def try_read(read: Callable[[], T]) -> T | Unknown:
     """Return the result of a read, or an Unknown with the reason why it failed."""
     try:

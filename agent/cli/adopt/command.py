@@ -31,7 +31,7 @@ from agent.cli.shared.settings_arguments import load_settings
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.handover import Direction, Phase, applying_to
 from agent.model.etcd.cluster import MOST_VOTERS, MemberStatus, voter_target
-from agent.model.faults import Refused
+from agent.model.faults import NothingChanged, Refused
 from agent.model.ids import ClientUrl
 from agent.model.units import duration, size
 from agent.settings.schema import Settings
@@ -197,7 +197,7 @@ def _refuse_failures(old: OldCluster) -> None:
     """Raise Refused, with the names of the failed checks, if there are any. Warnings pass."""
     failed = [result.check for result in old.findings if result.level is finding.Level.FAILURE]
     if failed:
-        raise Refused(f"nothing was changed: fix the failures above ({', '.join(dict.fromkeys(failed))})")
+        raise NothingChanged(f"fix the failures above ({', '.join(dict.fromkeys(failed))})")
 
 
 def _print(old: OldCluster, *, as_json: bool) -> None:

@@ -37,7 +37,7 @@ from agent.model.bucket.handover import Direction, applying_to
 from agent.model.bucket.snapshot import Origin
 from agent.model.etcd.cluster import Member, quorum_of
 from agent.model.etcd.members import UnmanagedMember
-from agent.model.faults import Refused, Unavailable
+from agent.model.faults import NothingChanged, NothingChangedYet, Refused, Unavailable
 from agent.model.ids import ClientUrl, GenerationNumber
 from agent.model.known import Unknown, UnknownReason
 from agent.model.releases import upgrade_first
@@ -151,7 +151,7 @@ def _refuse_older_agents(wiring: Wiring, fleet: Fleet) -> None:
     """Raise Refused if an agent of the fleet is too old for this command."""
     states = agent_states(wiring.settings, fleet)
     if older := [name for name, state in states.items() if state is AgentState.OLDER]:
-        raise Refused(f"nothing was changed: {upgrade_first(older)}")
+        raise NothingChanged(upgrade_first(older))
 
 
 def go_on(
@@ -209,7 +209,7 @@ def outline(facts: Facts, request: Request) -> list[str]:
     """
     first = next_step(facts, request)
     if isinstance(first, Refusal):
-        raise Refused(f"nothing was changed: {first.text}")
+        raise NothingChanged(first.text)
     if isinstance(first, Done):
         return []
     if isinstance(first, Await):
@@ -217,7 +217,7 @@ def outline(facts: Facts, request: Request) -> list[str]:
         # operator has agreed to the goal before, so the command may wait. Otherwise it must not wait and then begin
         # with steps that the operator has not seen.
         if not request.goal.has_begun(facts.phase):
-            raise Unavailable(UnknownReason.UNREACHABLE, f"nothing was changed: {first.text}")
+            raise NothingChangedYet(UnknownReason.UNREACHABLE, first.text)
         return [f"go on, once this has changed: {first.text}"]
 
     if request.goal is Goal.SHARE:

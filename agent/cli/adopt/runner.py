@@ -26,7 +26,7 @@ from agent.model.bucket.handover import Handover
 from agent.model.bucket.provenance import Provenance
 from agent.model.decision.actions import AddLearner, MoveLeader, PromoteMember, RemoveMember, WriteFormed
 from agent.model.etcd.cluster import Answers, Member, Membership
-from agent.model.faults import CallError, Refused, try_read
+from agent.model.faults import CallError, NothingChanged, try_read
 from agent.model.ids import ClientUrl, MemberId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.memory.learners import Tracks, tracks_after
@@ -49,7 +49,7 @@ def write_record(
     # The cluster runs already, so it has neither initial members nor a source snapshot.
     record = record_of(observed, clients.policy, FIRST_GENERATION, members={}, cause=cause, source=None)
     if not clients.bucket.create_generation(record):
-        raise Refused("nothing was changed: generation 1 has just been written by an agent or another command")
+        raise NothingChanged("generation 1 has just been written by an agent or another command")
 
 
 def run(

@@ -33,7 +33,7 @@ from agent.etcd.client import EtcdClient
 from agent.interfaces import Clock
 from agent.model.etcd.cluster import Member, Membership, MemberStatus
 from agent.model.etcd.credentials import ROOT, AgentAuth, Credentials
-from agent.model.faults import CallError, Refused, Unavailable, try_read
+from agent.model.faults import CallError, NothingChanged, Refused, Unavailable, try_read
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.settings.schema import Settings
@@ -109,9 +109,7 @@ def _status(args: argparse.Namespace) -> int:
 def _enable(args: argparse.Namespace) -> int:
     settings = load_settings(args, needs=("auth.user",))
     if settings.auth.user and settings.auth.password_file is None:
-        raise Refused(
-            f"nothing was changed: this needs the agents' password, to create and test their user: {HOW_TO_LOG_IN}"
-        )
+        raise NothingChanged(f"this needs the agents' password, to create and test their user: {HOW_TO_LOG_IN}")
     _new_switch(settings).enable(partial(_confirm, settings, "enable", LOCKS_OUT, yes=args.yes), args.timeout)
     return 0
 
@@ -367,7 +365,7 @@ def _checked(facts: AuthFacts) -> AuthFacts:
     """Return the facts as they are. Print the blockers and raise Refused if authentication cannot be switched on."""
     if not facts.enabled and (blockers := list(auth_blockers(facts))):
         console.say(*(f"problem: {blocker}" for blocker in blockers))
-        raise Refused("nothing was changed: fix each problem above, and repeat the command")
+        raise NothingChanged("fix each problem above, and repeat the command")
     return facts
 
 

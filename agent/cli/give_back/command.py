@@ -55,7 +55,7 @@ from agent.cli.snapshot.point_argument import (
     selector_argument,
 )
 from agent.model.bucket.log_archive import Point
-from agent.model.faults import CallError, Refused, Unavailable
+from agent.model.faults import CallError, NothingChanged, Refused, Unavailable
 from agent.model.ids import ClientUrl
 from agent.model.known import UnknownReason
 from agent.model.units import counted
@@ -280,7 +280,7 @@ def _source(
                 assert found.revision is not None  # a search names the revision that it has found
                 why = f"the cluster may have abandoned {found.copy.describe(found.revision)}: see the warning above"
                 option = found.copy.option(found.revision)
-                raise Refused(f"nothing was changed, because {why}. If you want that state, pass {option}")
+                raise NothingChanged(f"{why}. If you want that state, pass {option}")
             yield found
 
 

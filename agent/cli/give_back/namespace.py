@@ -24,7 +24,7 @@ from agent.cli.give_back.kubernetes import DEFINITIONS, SERVICES, VOLUMES, Name,
 from agent.cli.give_back.order import Item, Order
 from agent.cli.keys.index import KeyIndex
 from agent.etcd.key_value import KeyValue
-from agent.model.faults import Refused
+from agent.model.faults import NothingChanged
 from agent.model.units import counted
 from agent.system.quoting import abridged
 
@@ -42,8 +42,8 @@ def current_namespace(namespace: Namespace, get: Get) -> KeyValue | None:
     (pair,) = get([namespace.key])
     current = decode(pair.value) if pair else None
     if current and current.deleted_at is not None:
-        raise Refused(
-            f"nothing was changed: {namespace} is still Terminating, so Kubernetes would delete its objects again. "
+        raise NothingChanged(
+            f"{namespace} is still Terminating, so Kubernetes would delete its objects again. "
             f"Run this once it is gone; `kubectl describe {namespace}` shows what it waits for. "
             "If the log archive is off, run `snapshot take` now"
         )
@@ -96,7 +96,7 @@ class Plan:
         """
         current_namespace(self.namespace, self.get)
         if self._taken_addresses().keys() - self._taken.keys():
-            raise Refused("nothing was changed: another Service has just got an address of these: run this again")
+            raise NothingChanged("another Service has just got an address of these: run this again")
 
     def _note_other_owners(self, order: Order) -> None:
         """Warn of owners that are not among the objects, such as those that belong to no namespace."""

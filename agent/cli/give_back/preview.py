@@ -20,7 +20,7 @@ from agent.cli.give_back.target import Target
 from agent.cli.shared import console
 from agent.cli.shared.confirming import confirmed, name_subject, require_word
 from agent.etcd.key_value import lease_text
-from agent.model.faults import Refused
+from agent.model.faults import NothingChanged, Refused
 from agent.model.units import counted, size
 from agent.settings.schema import Settings
 from agent.system.quoting import abridged
@@ -136,5 +136,5 @@ def _ask_about_leases(args: argparse.Namespace) -> Leases | None:
     names = " or ".join(Leases)
     answer = console.ask(f"Type {names}: ") if console.can_ask() and not args.yes else ""
     if answer not in list(Leases):
-        raise Refused(f"nothing was changed: some keys had a lease, so pass --leases with {names}")
+        raise NothingChanged(f"some keys had a lease, so pass --leases with {names}")
     return Leases(answer)

@@ -32,7 +32,7 @@ from agent.cli.shared import console
 from agent.cli.snapshot.states import Copy
 from agent.etcd.files.key_requests import is_compaction, key_requests
 from agent.model.bucket.log_archive import Point
-from agent.model.faults import CallError, Refused
+from agent.model.faults import CallError, NothingChanged, Refused
 from agent.model.units import timestamp
 from agent.system.quoting import abridged
 
@@ -155,7 +155,7 @@ class Search:
 
             found = found or self._in_the_past(stack)
             if found is None:
-                raise Refused(f"nothing was changed: {self._why_not(source is not None, created_revision is not None)}")
+                raise NothingChanged(self._why_not(source is not None, created_revision is not None))
             yield found
 
     def _in_named(self, source: NamedSnapshot | Point, stack: ExitStack) -> Found | None:
@@ -246,9 +246,7 @@ class Search:
         if isinstance(moment, Unreadable):
             why = f"{self.namespace} is encrypted, so its versions do not show when the deletion began"
             written = f"It was last written at revision {', '.join(map(str, moment.written_at))}"
-            raise Refused(
-                f"nothing was changed: {why}. {written}. Name a state from before the deletion with --at or --from"
-            )
+            raise NothingChanged(f"{why}. {written}. Name a state from before the deletion with --at or --from")
 
         when = "" if moment.deleted_at is None else f", at {timestamp(moment.deleted_at)}"
         notes = [f"The deletion of {self.namespace} began with revision {moment.revision + 1}{when}."]

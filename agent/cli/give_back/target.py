@@ -16,7 +16,7 @@ from agent.cli.shared.cluster import urls_of
 from agent.cli.shared.quota import quota_in_force
 from agent.cli.shared.remote_cluster import read_any_summary
 from agent.model.etcd.cluster import AlarmKind
-from agent.model.faults import Refused, Unavailable, try_read
+from agent.model.faults import NothingChanged, NothingChangedYet, try_read
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.model.units import size
@@ -53,11 +53,11 @@ class Target:
         needed = stored_bytes * PAGE_OVERHEAD
         room = max(0, self.quota_bytes - status.db_size_bytes)
         if any(AlarmKind.NOSPACE in error for error in status.errors):
-            raise Refused("nothing was changed: etcd refuses writes, because of the alarm NOSPACE: see `status`")
+            raise NothingChanged("etcd refuses writes, because of the alarm NOSPACE: see `status`")
         if needed > room:
             why = f"they may need {size(needed)}, and its file is {size(room)} below the quota"
             hint = "compact and defragment it first, or raise etcd.quota_backend_bytes and restart the agents and etcd"
-            raise Refused(f"nothing was changed: these keys could fill the database ({why}): {hint}; see `space`")
+            raise NothingChanged(f"these keys could fill the database ({why}): {hint}; see `space`")
 
         return warnings
 
@@ -98,7 +98,7 @@ def find_target(etcd: KeyClient, named: Sequence[ClientUrl], prefix: bytes, clie
 
     why = f"no member can be used ({failures[0]})" if failures else "EC2 lists no running instance"
     hint = LOGIN if is_our_fault else "see `status`, or name a member with --endpoint"
-    raise Unavailable(UnknownReason.FAILED, f"nothing was changed: {why}; {hint}")
+    raise NothingChangedYet(UnknownReason.FAILED, f"{why}; {hint}")
 
 
 def _endpoints(etcd: KeyClient, named: Sequence[ClientUrl], clients: Wiring) -> Sequence[ClientUrl]:

@@ -22,7 +22,6 @@ from datetime import datetime, timedelta
 from agent.cli.replace import plan
 from agent.cli.replace.reading import Reader
 from agent.cli.shared import console
-from agent.cli.shared.cluster import NOTHING_CHANGED
 from agent.cli.shared.confirming import Concern, confirmed, require_word, subject
 from agent.cli.shared.operator_input import timeout_argument
 from agent.cli.shared.recording import changed
@@ -30,7 +29,7 @@ from agent.cli.shared.settings_arguments import add_settings_arguments, load_set
 from agent.cli.shared.waiting import wait_for
 from agent.interfaces import Clock
 from agent.model.aws.scaling_activity import ScalingActivity
-from agent.model.faults import Refused, Unavailable, try_read
+from agent.model.faults import NothingChanged, Refused, Unavailable, try_read
 from agent.model.ids import InstanceId, is_instance_id
 from agent.model.known import Unknown, known_or
 from agent.model.units import duration
@@ -137,7 +136,7 @@ def _read_fresh(reader: Reader, clock: Clock) -> tuple[plan.State, plan.Setup]:
 def _checked(state: plan.State, setup: plan.Setup) -> tuple[plan.State, plan.Setup]:
     """Return the facts unchanged. Raise Refused if the termination has not begun, and something forbids it."""
     if not state.has_begun and (obstacles := plan.obstacles(state, setup)):
-        raise Refused(f"{NOTHING_CHANGED}{state.instance} cannot be replaced now: {'; '.join(obstacles)}")
+        raise NothingChanged(f"{state.instance} cannot be replaced now: {'; '.join(obstacles)}")
     return state, setup
 
 
@@ -217,7 +216,7 @@ class Follower:
             since = self.clock.now()  # the next attempt waits as long again
             outcome = try_read(self._complete_hook)
             if isinstance(outcome, Unknown):
-                outcome = f"the hook was not completed: {outcome.detail.removeprefix(NOTHING_CHANGED)}"
+                outcome = f"the hook was not completed: {outcome.detail}"
             self.outcome = outcome
 
         self.abandoned_since = since

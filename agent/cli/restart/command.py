@@ -19,7 +19,7 @@ from agent.cli.shared.confirming import Concern, confirmed, require_word, subjec
 from agent.cli.shared.operator_input import timeout_argument
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings, same_cluster
 from agent.cli.shared.whoami import whoami
-from agent.model.faults import Refused
+from agent.model.faults import NothingChanged
 from agent.summary.values import Role, Summary
 from agent.telemetry.json_values import plain
 from agent.wiring.clients import Wiring
@@ -125,10 +125,10 @@ def _read_order(clients: Wiring, agents: Agents, wanted: Sequence[str]) -> _Orde
     notices = notices_of_members(agents, summary)
     targets = plan.choose(summary, answers, wanted, notices.found)
     if isinstance(targets, plan.NoRestart):
-        raise Refused(f"nothing was changed: {targets.why}")
+        raise NothingChanged(targets.why)
     # This run has written no request yet, so any request in the bucket is that of another run.
     if why := why_busy(clients.bucket.restart_request()):
-        raise Refused(f"nothing was changed: {why}")
+        raise NothingChanged(why)
 
     # Find the settings that came from `--set` or from the environment. An operator may expect those of etcd to reach
     # the members, so the plan warns that they do not.

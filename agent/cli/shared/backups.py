@@ -20,7 +20,7 @@ from agent.cli.shared.times import EXAMPLES, describe_time, read_time
 from agent.model.bucket.catalogue import newest_first
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.log_archive import AtTime
-from agent.model.faults import Refused, try_read
+from agent.model.faults import NothingChanged, Refused, try_read
 from agent.model.known import Unknown, UnknownReason
 from agent.model.units import counted, time_argument, timestamp
 from agent.system.clock import SystemClock
@@ -136,8 +136,8 @@ def require_newest_state(backups: Backups | None, time: datetime | None, wanted:
     """
     if backups is None or time is None or wanted is not None or not backups.doubts:
         return
-    raise Refused(
-        f"nothing was changed, because {backups.name} may lack writes. If a warning above names an earlier --as-of, "
+    raise NothingChanged(
+        f"{backups.name} may lack writes. If a warning above names an earlier --as-of, "
         f"try that. To restore what is left, add --from {time_argument(time)}, or a point from `snapshot list --as-of`",
         UnknownReason.OURS,
     )

@@ -13,13 +13,10 @@ from agent.interfaces import Etcd
 from agent.model.aws.fleet import Fleet
 from agent.model.etcd.cluster import Membership, MemberStatus
 from agent.model.etcd.comparison import at_a_glance, compare
-from agent.model.faults import Refused, Unavailable, try_read
+from agent.model.faults import NothingChanged, NothingChangedYet, try_read
 from agent.model.ids import ClientUrl, MemberId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.policy import Policy
-
-NOTHING_CHANGED = "nothing was changed: "
-"""Begins the message of a command that fails before its first change."""
 
 
 def client_urls(policy: Policy, addresses: Iterable[str | None]) -> list[ClientUrl]:
@@ -58,7 +55,7 @@ def require_one_quorum(etcd: Etcd, endpoints: Sequence[ClientUrl]) -> Membership
     # Members of two clusters may answer at the endpoints. The command could then change the wrong one.
     clusters = sorted({str(status.cluster_id) for status in answers.values() if status.sees_a_leader})
     if len(clusters) > 1:
-        raise Refused(f"{NOTHING_CHANGED}several clusters answer ({', '.join(clusters)}); see `status`")
+        raise NothingChanged(f"several clusters answer ({', '.join(clusters)}); see `status`")
 
     membership = read_membership(etcd, answers.items())
     if isinstance(membership, Membership):
@@ -67,7 +64,7 @@ def require_one_quorum(etcd: Etcd, endpoints: Sequence[ClientUrl]) -> Membership
     # Name one cause: the failed read of the member list, or else the first endpoint that did not answer.
     failure = next((status for status in (membership, *statuses.values()) if isinstance(status, Unknown)), None)
     detail = "" if failure is None else f" ({failure.detail})"
-    raise Unavailable(UnknownReason.UNREACHABLE, f"{NOTHING_CHANGED}no quorum answers{detail}; see `status`")
+    raise NothingChangedYet(UnknownReason.UNREACHABLE, f"no quorum answers{detail}; see `status`")
 
 
 def read_statuses(

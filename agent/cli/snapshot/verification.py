@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from agent import __version__
 from agent.cli.shared import console
-from agent.cli.shared.cluster import NOTHING_CHANGED, require_one_quorum
+from agent.cli.shared.cluster import require_one_quorum
 from agent.cli.shared.exit_codes import EXIT_FAILED
 from agent.cli.shared.progress import progress
 from agent.cli.shared.recording import changed
@@ -165,8 +165,7 @@ def _member_to_compare(clients: Wiring) -> ClientUrl:
 
     serving = try_read(lambda: require_one_quorum(clients.etcd, reached_urls(clients, "the comparison")).via)
     if isinstance(serving, Unknown):
-        # The refusal is worded for commands that change the cluster. Its `NOTHING_CHANGED` would mislead here.
-        console.note(f"No member is compared: {serving.detail.removeprefix(NOTHING_CHANGED)}")
+        console.note(f"No member is compared: {serving.detail}")
     return known_or(serving, ClientUrl(""))
 
 

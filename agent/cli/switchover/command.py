@@ -26,7 +26,7 @@ from agent.interfaces import Etcd
 from agent.model.aws.fleet import FleetDescription
 from agent.model.aws.partial_listing import described
 from agent.model.etcd.cluster import Member, Membership, MemberStatus
-from agent.model.faults import Refused, Unavailable, try_read
+from agent.model.faults import NothingChanged, Refused, Unavailable, try_read
 from agent.model.hold import Hold
 from agent.model.ids import ClientUrl, MemberId
 from agent.model.known import Unknown, UnknownReason
@@ -146,7 +146,7 @@ class Switchover:
         if isinstance(choice, Transfer) and choice.new_leader != choice.old_leader:
             choice = choose(replace(candidates, statuses=self._statuses(membership, probe=True)), wanted)
         if isinstance(choice, NoTransfer):
-            raise Refused(f"nothing was changed: {choice.why}")
+            raise NothingChanged(choice.why)
         if choice.new_leader == choice.old_leader:
             return choice
 

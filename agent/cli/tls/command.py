@@ -48,7 +48,7 @@ from agent.model.bucket.client_record import (
 )
 from agent.model.bucket.handover import applying_to
 from agent.model.etcd.cluster import Membership
-from agent.model.faults import Refused, Unavailable, try_read
+from agent.model.faults import NothingChanged, Refused, Unavailable, try_read
 from agent.model.host.certificates import Authorities, IssuedCertificates
 from agent.model.known import Unknown, UnknownReason
 from agent.model.settings.combinations import Feature, clash, of_handover, of_tls, those
@@ -450,12 +450,12 @@ def _rotate(args: argparse.Namespace) -> int:
     clients = _wiring(args)
     settings = clients.settings
     if conflict := clash({Feature.ROTATION_STEP}, of_tls(settings.tls.mode, settings.tls.also)):
-        raise Refused(f"nothing was changed: {conflict}", UnknownReason.OURS)
+        raise NothingChanged(str(conflict), UnknownReason.OURS)
 
     store = clients.authorities
     authorities, keys = _read(store)
     if expired := _why_expired(keys[authorities.issuer]):
-        raise Refused(f"nothing was changed: {expired}", UnknownReason.OURS)
+        raise NothingChanged(expired, UnknownReason.OURS)
 
     # 2. Show the next step, and what it waits for.
     members = check_members(_membership(clients), settings.etcd.peer_port, keys)
@@ -516,7 +516,7 @@ def _check_key(clients: Wiring, authorities: Authorities) -> None:
     # If the trusted CAs are encrypted with this command's key already, the agents can evidently decrypt with it.
     is_in_use = clients.authorities.encrypted_with(own_key or SSM_KEY, trusted) == trusted
     if why := plan.key_refusal(own_key, agents_key, by_name=named is not None, is_in_use=is_in_use):
-        raise Refused(f"nothing was changed: {why}", UnknownReason.OURS)
+        raise NothingChanged(why, UnknownReason.OURS)
     if not isinstance(publication, Unknown):
         _print_warnings(plan.key_warnings(own_key, agents_key, is_in_use=is_in_use))
 

@@ -155,7 +155,7 @@ def test_an_authority_that_cannot_be_read_stops_only_a_planned_move(restored, ga
     restored.url += "-other"
     gateway.spoil("/etcd-asg-agent/", 400, b'{"__type": "AccessDeniedException"}', times=9)
     code, said = restored.again(f"{SURE} --set tls.mode=ca --planned")
-    assert (code, "nothing was changed, because no member starts without" in said) == (1, True), said
+    assert (code, "nothing was changed: no member starts without" in said) == (1, True), said
     _, said = restored.again(f"{SURE} --set tls.mode=ca")
     assert "warning: no member starts without" in said
     assert "has no usable snapshot" in said

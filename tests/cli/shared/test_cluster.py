@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
+from functools import partial
 
 import pytest
 
 from agent.cli.shared.cluster import client_urls, read_membership, require_one_quorum
-from agent.model.faults import Refused, Unavailable
+from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.known import UnknownReason
 from agent.model.policy import Policy
 from tests.kit.examples.cluster import OTHER_CLUSTER, TIMEOUT, A, B, C, client, membership, status, voter
@@ -54,6 +55,15 @@ def test_neither_a_learner_nor_a_voter_without_a_leader_is_asked() -> None:
 def test_without_a_quorum_the_last_failed_read_is_named_before_a_silent_member() -> None:
     with pytest.raises(Unavailable, match=rf"no quorum answers \({client(C)} is cut off\)"):
         require_one_quorum(Members({**LED, client(A): TIMEOUT}, cut_off=(B, C)), list(LED))
+
+
+def test_only_the_error_that_ends_a_command_says_that_nothing_was_changed() -> None:
+    """`replace` also reads the members after its change, and `snapshot drill` goes on without them."""
+    read = partial(require_one_quorum, Members(LED, cut_off=(A, B, C)), list(LED))
+    with pytest.raises(Unavailable) as raised:
+        read()
+    assert str(raised.value) == f"nothing was changed: {try_read(read).detail}"
+    assert "changed" not in try_read(read).detail
 
 
 def test_another_cluster_counts_only_if_it_has_a_leader() -> None:

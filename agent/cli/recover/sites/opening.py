@@ -30,7 +30,7 @@ from agent.cli.shared.backups import Backups, backups_as_of, require_newest_stat
 from agent.cli.shared.settings_arguments import load_settings, same_cluster
 from agent.cli.snapshot.point_argument import Selector
 from agent.model.bucket.sites import OLD_SITE, OldSite
-from agent.model.faults import Refused, try_read
+from agent.model.faults import NothingChanged, Refused, try_read
 from agent.model.known import Unknown, UnknownReason
 from agent.settings.loading import DEFAULT_PATH
 from agent.settings.published import OF_THE_MACHINE
@@ -66,7 +66,7 @@ class TwoSites:
         if site is None or site.copy != self.args.from_copy:
             if self.args.give_up:
                 why = "this site was not restored from that copy: leave out --give-up"
-                raise Refused(f"nothing was changed, because {why}", UnknownReason.OURS)
+                raise NothingChanged(why, UnknownReason.OURS)
             return None
 
         if self.args.give_up == this_site(site):  # "generation-N", where N began from the copy
@@ -74,10 +74,10 @@ class TwoSites:
         if move is not None:
             why = f"this site was restored from that copy before, and the cluster has since moved to {move.to}"
             way = f"Only to restore here again, add --give-up {this_site(site)}"
-            raise Refused(f"nothing was changed, because {why}. {way}", UnknownReason.OURS)
+            raise NothingChanged(f"{why}. {way}", UnknownReason.OURS)
         if self.args.give_up not in (None, OLD_SITE, self._given_up_for(site)):
             why = f"the copy was restored as generation {site.generation}: write --give-up {this_site(site)}"
-            raise Refused(f"nothing was changed, because {why}", UnknownReason.OURS)
+            raise NothingChanged(why, UnknownReason.OURS)
 
         return site
 
@@ -130,7 +130,7 @@ class TwoSites:
             backups = self._in_the_copy(wanted)
         elif old is None:
             why = "this is the site that the copy is made of: --cluster and --region choose the site to move to"
-            raise Refused(f"nothing was changed, because {why}", UnknownReason.OURS)
+            raise NothingChanged(why, UnknownReason.OURS)
         else:
             backups = Backups("the old site's own bucket", clients.reading(ReadOnlyObjects(old.objects)))
             way = OldSiteIs.STOPPED  # and fenced, both before this site's record is written
@@ -173,12 +173,12 @@ class TwoSites:
         if authorities is None:
             init = shlex.join(["etcd-asg-agent", "tls", "init", "--number", "1", *same_cluster(self.args)])
             why = "this site has no certificate authority, so no member could start"
-            raise Refused(f"nothing was changed, because {why}. If it never had one, run `{init}`", UnknownReason.OURS)
+            raise NothingChanged(f"{why}. If it never had one, run `{init}`", UnknownReason.OURS)
         if isinstance(authorities, Unknown):
             why = f"no member starts without a certificate authority, and this site's is {authorities}"
             # A planned move can wait, because the old site serves. After a disaster, a failed read must not block.
             if self.args.planned:
-                raise Refused(f"nothing was changed, because {why}", authorities.why)
+                raise NothingChanged(why, authorities.why)
             console.note(f"warning: {why}")
 
     def _in_the_copy(self, wanted: Selector | None) -> Backups:

@@ -32,7 +32,7 @@ from agent.cli.recover.sites.settling import settle
 from agent.cli.shared.confirming import Concern, confirmed
 from agent.cli.shared.settings_arguments import same_cluster
 from agent.model.bucket.sites import OLD_SITE, Move, OldSite
-from agent.model.faults import Refused, try_read
+from agent.model.faults import NothingChanged, Refused, try_read
 from agent.model.known import UnknownReason, known_or
 
 
@@ -106,9 +106,7 @@ def _read_step(sites: TwoSites, site: OldSite) -> _Step:
     # the old site has no later write.
     if args.planned and (repeat.later or not _was_planned(sites)):
         way = f"To move the old site here, and lose all that this site has written, add --give-up {this_site(site)}"
-        raise Refused(
-            f"nothing was changed: {restored}, without the old site's later writes. {way}", UnknownReason.OURS
-        )
+        raise NothingChanged(f"{restored}, without the old site's later writes. {way}", UnknownReason.OURS)
 
     # A repeat restores nothing. So if the operator names a state to restore, "nothing to do" is a failure.
     names_a_state = args.as_of or args.at or args.source
