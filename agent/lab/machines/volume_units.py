@@ -16,14 +16,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from agent.lab.aws.ec2.volume_folders import VolumeFolders
 from agent.lab.machines import processes
+from agent.lab.spec import LabSpec
 from agent.tls.certificate_sets import current_set
-
-if TYPE_CHECKING:
-    from agent.lab.machines.machine import Machine
 
 LOG = "volumes.log"
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
@@ -53,10 +51,28 @@ class Devices:
     """Maps a volume ID to the instance that has its block device."""
 
 
+class Host(Protocol):
+    """What the units need of their machine."""
+
+    instance: str
+    spec: LabSpec
+    start_at: float
+    agent: subprocess.Popen[bytes] | None
+
+    @property
+    def config(self) -> Path: ...
+    @property
+    def disk(self) -> Path: ...
+    @property
+    def keys(self) -> Path: ...
+    def spawn(self, command: list[str], log_name: str) -> subprocess.Popen[bytes]: ...
+    def kill_agent(self, number: signal.Signals) -> bool: ...
+
+
 class VolumeUnits:
     """The units of one boot. Times are monotonic seconds."""
 
-    def __init__(self, machine: Machine, devices: Devices, id_file: Path) -> None:
+    def __init__(self, machine: Host, devices: Devices, id_file: Path) -> None:
         self._machine = machine
         self._devices = devices
         self._id_file = id_file
