@@ -320,6 +320,12 @@ def test_help_loads_no_command() -> None:
     assert not loaded & SLOW_LIBRARIES
 
 
+@pytest.mark.parametrize("command", ["recover", "snapshot", "doctor", "hold"])
+def test_the_help_of_a_command_loads_no_clients(command: str) -> None:
+    loaded, _ = loaded_by(f"main(['{command}', '--help'])")
+    assert not loaded & SLOW_LIBRARIES
+
+
 class StatusPage(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         self.send_response(200)

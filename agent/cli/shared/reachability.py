@@ -11,6 +11,7 @@ from __future__ import annotations
 import socket
 from collections.abc import Collection, Sequence
 from functools import partial
+from typing import TYPE_CHECKING
 
 from agent.cli.shared.cluster import urls_of
 from agent.cli.shared.on_an_instance import session_line
@@ -24,8 +25,10 @@ from agent.model.ids import ClientUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.model.settings.lockout import LockedOut
 from agent.settings.schema import Settings
-from agent.wiring.clients import Wiring
 from agent.wiring.place import may_be_an_instance
+
+if TYPE_CHECKING:
+    from agent.wiring.clients import Wiring
 
 ANOTHER_NETWORK = "the route leads to another network"
 
