@@ -31,7 +31,7 @@ from agent.cli.give_back.newer_state import Newer
 from agent.cli.give_back.newer_warning import NewerCheck, Selection
 from agent.cli.give_back.order import Order
 from agent.cli.give_back.preview import LEASE_CHOICES, choose
-from agent.cli.give_back.search import Found, Search
+from agent.cli.give_back.search import Found, from_named, last_deleted
 from agent.cli.give_back.source import Past
 from agent.cli.give_back.target import find_target
 from agent.cli.give_back.writer import Outcome, Writer
@@ -271,17 +271,22 @@ def _source(
         assert source is not None  # without a namespace or a source, `_give_back` only lists deletions
         with past.named(source) as (copy, revision):
             yield Found(copy, revision, is_as_named=True, notes=[])
-    else:
-        # If a Namespace of this name exists again, a search without a source begins before that one was created.
-        current = current_namespace(selection.namespace, members.get)
-        with Search(past, selection.namespace).find(source, current.create_revision if current else None) as found:
-            # The search warns of what it could not read, but with `--yes` no operator reads that before the writes.
-            if source is None and args.yes and not args.dry_run and past.may_be_abandoned(found.copy.generation):
-                assert found.revision is not None  # a search names the revision that it has found
-                why = f"the cluster may have abandoned {found.copy.describe(found.revision)}: see the warning above"
-                option = found.copy.option(found.revision)
-                raise NothingChanged(f"{why}. If you want that state, pass {option}")
+        return
+
+    current = current_namespace(selection.namespace, members.get)  # refuses while it is Terminating
+    if source is not None:
+        with from_named(past, selection.namespace, source) as found:
             yield found
+        return
+
+    with last_deleted(past, selection.namespace, current.create_revision if current else None) as found:
+        # The search warns of what it could not read, but with `--yes` no operator reads that before the writes.
+        if args.yes and not args.dry_run and past.may_be_abandoned(found.copy.generation):
+            assert found.revision is not None  # a search names the revision that it has found
+            why = f"the cluster may have abandoned {found.copy.describe(found.revision)}: see the warning above"
+            option = found.copy.option(found.revision)
+            raise NothingChanged(f"{why}. If you want that state, pass {option}")
+        yield found
 
 
 def _entries_in_order(index: KeyIndex, order: Order) -> Iterator[Entry]:

@@ -10,8 +10,6 @@ database does: its history has every deletion since its last compaction. So the 
 
 from __future__ import annotations
 
-import sys
-from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime
@@ -19,7 +17,8 @@ from functools import partial
 from typing import NamedTuple
 
 from agent.archive.search import archive_end, last_or_oldest
-from agent.cli.give_back.search import places
+from agent.cli.give_back.candidates import candidates
+from agent.cli.give_back.scope import Scope
 from agent.cli.give_back.source import Past
 from agent.cli.shared import console
 from agent.cli.snapshot.states import Copy
@@ -85,19 +84,16 @@ def list_deletions(past: Past, prefixes: Sequence[bytes], command: Callable[[str
     listed: list[dict[str, object]] = []
     console.record(deletions=listed, written=0)  # for `--json`; the list is filled below
 
-    # For each generation, the revisions up to `unread_to` are still to be searched; 0 means that none is. At first that
-    # is all of them, except those that a `recover` has undone (`past.ends`). A state shows the deletions back to its
-    # last compaction, so it lowers the limit to there. No deletion is therefore listed twice.
-    unread_to = defaultdict(lambda: sys.maxsize, past.ends())
+    # A state shows the deletions back to its last compaction. Its revisions then leave the scope, so that no deletion
+    # is listed twice.
+    unread = Scope(past.ends())
     opened = 0
     failure = None
-    # `places` yields the states to open, newest first, and reads the current limits as it goes. A place is a snapshot
-    # (`stretch.base`) and, for a replay, the last raft entry to apply to it (`entry`).
-    for place, _ in places(past, partial(_may_delete, tuple(prefixes)), unread_to.__getitem__):
+    for place, _ in candidates(past, partial(_may_delete, tuple(prefixes)), unread):
         generation = place.stretch.base.name.generation
         # After a failure no more replays are tried: this machine may have no etcd. A snapshot needs none.
         is_replay = place.entry is not None
-        if not unread_to[generation] or (failure and is_replay):
+        if not unread.has_any_of(generation) or (failure and is_replay):
             continue
         opened += 1
         if opened > MOST_STATES:
@@ -107,8 +103,8 @@ def list_deletions(past: Past, prefixes: Sequence[bytes], command: Callable[[str
         try:
             # The index has the keys below the prefixes, up to the state's newest revision (None).
             with past.open(place) as copy, copy.index(None, lambda key: key.startswith(tuple(prefixes))) as index:
-                deletions = sorted(grouped(index.deletions(unread_to[generation])), reverse=True)
-                unread_to[generation] = min(unread_to[generation], index.database.compact_revision)
+                deletions = sorted(grouped(index.deletions(unread.revisions(generation))), reverse=True)
+                unread.drop_after(generation, index.database.compact_revision)
         except CallError as trouble:
             failure = failure or trouble
             continue

@@ -14,7 +14,6 @@ This is only advice. No failure stops the command, and the search has a time lim
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field
@@ -24,6 +23,7 @@ from typing import NamedTuple
 
 from agent.cli.give_back.kubernetes import Namespace, decode
 from agent.cli.give_back.newer_state import Newer
+from agent.cli.give_back.scope import Scope
 from agent.cli.give_back.source import Past, Place
 from agent.cli.keys.diff import Kind, differences
 from agent.cli.keys.index import KeyIndex
@@ -92,7 +92,7 @@ class NewerCheck:
     is_latest: bool = False  # the operator has written `latest`, and may take that for the newest state
 
     _notes: list[str] = field(default_factory=list)
-    _ends: dict[int, int] = field(default_factory=dict)  # by generation, the last revision that no `recover` undid
+    _scope: Scope = field(default_factory=Scope)
     _gap: tuple[datetime, SnapshotName] | None = None
     """Set if the log archive has gaps after the source: (when the first gap begins, the snapshot after the last)."""
     _deadline: float = 0  # by `elapsed`
@@ -101,12 +101,13 @@ class NewerCheck:
         """Return the warnings and notes to show. An empty list means that no newer values were found."""
         try:
             self._explain_latest()
-            self._ends = self.past.ends()
 
             # Writes that a `recover` undid are not recommended. But if the source itself has such writes, the operator
             # wants them. The limit of the source's generation is then dropped, so that all of it is searched.
-            if self.index.revision > self._end_of(self.copy.generation):
-                del self._ends[self.copy.generation]
+            ends = self.past.ends()
+            if self.index.revision > Scope(ends).revisions(self.copy.generation):
+                del ends[self.copy.generation]
+            self._scope = Scope(ends)
 
             # Find the best later state from the requests, and then check what it really has.
             if (best := self._fullest(newer)) is not None:
@@ -135,10 +136,6 @@ class NewerCheck:
                 f"`latest` is the snapshot of {timestamp(as_of)}. It may lack keys that only the log archive has.",
                 "To include them, pass --from with a time before they were lost. `--from now` is the archive's end.",
             )
-
-    def _end_of(self, generation: int) -> int:
-        """Return the generation's last revision that no `recover` undid, or `sys.maxsize` if there is no limit."""
-        return self._ends.get(generation, sys.maxsize)
 
     def _fullest(self, newer: Newer) -> int | Archived | None:
         """Return the position of the best later state (see `Newer.fullest`), or None if there is none."""
@@ -173,7 +170,7 @@ class NewerCheck:
     def _requests(self) -> Generator[tuple[int | Archived, KeyRequest], None, None]:
         """Yield the requests after the source, each with its position, until the time is up."""
         # First those that the source's own database has in its history.
-        last = min(self.index.database.revision, self._end_of(self.copy.generation))
+        last = min(self.index.database.revision, self._scope.revisions(self.copy.generation))
         if self.index.revision < last:
             with ExitStack() as stack:
                 with self._untimed():
@@ -216,7 +213,7 @@ class NewerCheck:
         for stretch in stretches:
             name = stretch.base.name
             # Skip the generations before the source's, and each snapshot that has writes which a `recover` undid.
-            if name.generation < generation or name.revision > self._end_of(name.generation):
+            if name.generation < generation or not self._scope.has(name):
                 continue
 
             # No entries have led up to this snapshot, although it is later than the source. So the archive has a gap.
@@ -228,7 +225,9 @@ class NewerCheck:
             # different generations cannot be compared, so a later generation is read from each snapshot on.
             last_index = self.copy.entry if name.generation == generation else 0
             last_at = max(name.taken_at, self.index.as_of)
-            entries = stretch.entries(self.past.chunks, after=last_index, revision=self._end_of(name.generation))
+            entries = stretch.entries(
+                self.past.chunks, after=last_index, revision=self._scope.revisions(name.generation)
+            )
             for entry_index, entry, chunk in entries:
                 last_index = entry_index
                 last_at = chunk.at
@@ -250,7 +249,7 @@ class NewerCheck:
                 return
 
             later = stack.enter_context(copy.index(best if isinstance(best, int) else None, self.selection.has))
-            if later.revision > (end := self._end_of(copy.generation)):  # a chunk may reach into undone writes
+            if later.revision > (end := self._scope.revisions(copy.generation)):  # a chunk may reach into undone writes
                 later = stack.enter_context(copy.index(end, self.selection.has))
             counts, keys = newer.compare(differences(self.index, later))  # `keys`: a few of the added or changed ones
 
