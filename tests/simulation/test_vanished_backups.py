@@ -9,7 +9,7 @@ import pytest
 
 from agent.model.bucket.log_archive import CHUNKS_PER_CHECK
 from agent.model.policy import Policy
-from agent.summary.problems.vanished import DELETION_TAKES
+from agent.summary.problems.vanished.snapshots import DELETION_TAKES
 from tests.kit.selection import only
 from tests.simulation.scenes.archive_scenarios import all_are_lost, archived
 from tests.simulation.scenes.scenarios import AN_HOUR, Begin, keep_little, recovers, seeds, snapshots

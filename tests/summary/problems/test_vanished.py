@@ -12,17 +12,11 @@ from agent.model.bucket.snapshot import ListedSnapshot
 from agent.model.hold import Hold
 from agent.model.known import Unknown, UnknownReason
 from agent.summary.evidence import Target
-from agent.summary.problems.vanished import (
-    DELETION_TAKES,
-    LEAST_POSSIBLE,
-    Listing,
-    SeenChunks,
-    lost_snapshots,
-    retention_in_fleet,
-    whole_at,
-)
+from agent.summary.problems.vanished.chunks import ChunkId, must_exist, needed_chunks, time_before_failed_test
+from agent.summary.problems.vanished.retention import retention_in_fleet
+from agent.summary.problems.vanished.snapshots import DELETION_TAKES, Listing, lost_snapshots, time_before_loss
 from agent.summary.values import AgentState, Health, Vanished
-from agent.summary.views import AgentAnswer
+from agent.summary.views import LEAST_POSSIBLE, AgentAnswer
 from agent.telemetry.metrics import Metrics
 from agent.telemetry.reporter import Reporter
 from tests.kit.examples import cluster as ex
@@ -79,11 +73,12 @@ def test_listings_that_are_a_day_apart_are_not_compared() -> None:
 
 
 def test_a_chunk_counts_only_while_replays_start_from_a_snapshot_before_it() -> None:
-    seen = SeenChunks({MIDDLE.name: (1, 10), NEW.name: (1, 20)}, whole_at=NOW)
+    first_chunks = {MIDDLE.name: ChunkId(1, 10), NEW.name: ChunkId(1, 20)}
 
     def missed(keep_newest: int, *listed: ListedSnapshot) -> list[int]:
         policy = replace(POLICY, keep_newest=keep_newest, keep_hourly=0)
-        return [each for each in (9, 10, 19, 20) if seen.lost((1, each), listed, policy, NOW)]
+        needed = needed_chunks(first_chunks, listed, policy)
+        return [each for each in (9, 10, 19, 20) if must_exist(ChunkId(1, each), needed)]
 
     assert missed(2, *ALL) == [10, 19, 20]
     assert missed(1, *ALL) == missed(2, OLD, replace(MIDDLE, bad=True), NEW) == [20]
@@ -97,14 +92,13 @@ def test_the_time_precedes_a_deletion_of_the_chunks_and_follows_the_snapshot(
 ) -> None:
     before = Listing((replace(OLD, age_seconds=age_seconds),), NOW, NOW, NOW, 1)
     policy = replace(POLICY, archive_interval=timedelta(seconds=archive_seconds))
-    assert whole_at(before, OLD.name, policy) == NOW + timedelta(seconds=seconds)
+    assert time_before_loss(before, OLD.name, policy) == NOW + timedelta(seconds=seconds)
 
 
 @pytest.mark.parametrize(("shipped_seconds", "seconds"), [(200, 200), (-10, -10), (-7 * 86_400, -300)])
 def test_the_shippers_last_check_gives_the_time_unless_it_was_long_ago(shipped_seconds: int, seconds: int) -> None:
     shipped_at = NOW + timedelta(seconds=shipped_seconds)
-    seen = SeenChunks({NEW.name: (1, 20)}, whole_at=NOW, continued_at=shipped_at, doubts=1)
-    assert seen.lost((1, 20), ALL, POLICY, NOW).whole_at == NOW + timedelta(seconds=seconds)
+    assert time_before_failed_test(NOW, shipped_at) == NOW + timedelta(seconds=seconds)
 
 
 # ---- in the summary

@@ -7,18 +7,18 @@ MUTANTS = (
         "only-the-own-retention-counts",
         "A lower retention that rolls through the fleet pages the operator.",
         "test_the_least_retention_counts_until_the_bucket_was_listed_without_it",
-        returns("vanished.least", "retentions[0]"),
+        returns("retention.least", "retentions[0]"),
     ),
     Mutant(
         "an-overwritten-snapshot-is-unchanged",
         "Garbage of the same size replaces the snapshots, and no agent says so.",
         "test_a_snapshot_is_lost_however_it_is_hidden",
-        replaces("vanished._is_unchanged", "was.age_seconds + passed_seconds", "0"),
+        replaces("snapshots._is_unchanged", "was.age_seconds + passed_seconds", "0"),
     ),
     Mutant(
         "an-expired-chunk-has-vanished",
         "A chunk that expires between a listing and the check pages the operator.",
         "test_a_chunk_counts_only_while_replays_start_from_a_snapshot_before_it",
-        returns("SeenChunks.needed", "sorted(self.following.values())"),
+        returns("needed_chunks", "sorted(first_chunks.values())"),
     ),
 )

@@ -1,0 +1,45 @@
+"""Tells a chunk that has vanished from one that retention may have expired."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from datetime import datetime
+from typing import NamedTuple
+
+from agent.model.bucket.retention import certain_starts
+from agent.model.bucket.snapshot import ListedSnapshot, SnapshotName
+from agent.model.ids import GenerationNumber
+from agent.model.policy import Policy
+from agent.summary.problems.vanished.retention import counted_by_retention
+from agent.summary.problems.vanished.snapshots import DELETION_TAKES
+
+
+class ChunkId(NamedTuple):
+    generation: GenerationNumber
+    number: int
+
+
+FirstChunks = Mapping[SnapshotName, ChunkId]
+"""For each snapshot, the first chunk that an agent has seen to continue it."""
+
+
+def needed_chunks(first_chunks: FirstChunks, listed: Sequence[ListedSnapshot], policy: Policy) -> list[ChunkId]:
+    """Return those of the first chunks that no agent can have expired before this listing, oldest first."""
+    # `certain_starts` gives the snapshots for which every agent's retention keeps the later chunks too.
+    valid = {snapshot.name for snapshot in listed if snapshot.sound}
+    starts = certain_starts(counted_by_retention(listed), policy) & valid
+    return sorted(chunk for name, chunk in first_chunks.items() if name in starts)
+
+
+def must_exist(chunk: ChunkId, needed: Sequence[ChunkId]) -> bool:
+    """Return whether retention keeps this chunk: it keeps each needed one, and all later ones of that generation."""
+    return any(first.generation == chunk.generation and first.number <= chunk.number for first in needed)
+
+
+def time_before_failed_test(checked_at: datetime, tested_at: datetime) -> datetime:
+    """Return the time for `--as-of` if the shipper's test has found the newest chunks missing.
+
+    A check passed at `checked_at`, but it saw only the oldest chunk. So use `tested_at`, when that test last passed. An
+    agent that has only just taken over the shipping may have made that test days ago, so the way back is limited.
+    """
+    return max(tested_at, checked_at - DELETION_TAKES)
