@@ -72,7 +72,7 @@ def expired_chunks(
     for stored_generation in (stored for stored in store.generations() if stored <= generation):
         kept = [snapshot for snapshot in bases if snapshot.name.generation == stored_generation]
         if not kept:
-            chunks = list(store.listed(stored_generation, None))  # without a kept snapshot, all have expired
+            chunks = list(store.listed(stored_generation))  # without a kept snapshot, all have expired
         elif (oldest_needed := _oldest_needed(store, stored_generation, kept, manifest)) == 1:
             continue  # the numbers begin at 1, so every chunk stays
         else:

@@ -78,7 +78,7 @@ def show_members(args: argparse.Namespace) -> int:
     if isinstance(membership, Membership):
         urls = {member.id: url for member in membership.members if (url := wiring.policy.client_url_of(member))}
         rows = _rows(wiring, membership.members, urls, handover)
-        _print(membership.cluster_id, membership.via, rows, None, as_json=args.json)  # None: a quorum has confirmed it
+        _print(membership.cluster_id, membership.via, rows, doubt=None, as_json=args.json)
         return 0
 
     # No quorum answers, and `membership` is the Unknown that says why. Show the last list that can be found.

@@ -190,13 +190,13 @@ def kept_volumes(planned: Round, policy: Policy) -> Volumes | None:
     # Only `summarise` works out the state of each volume. So build its input, the `Evidence`, as if this instance's
     # agent were the only one that had answered, and keep only the volumes of the resulting summary.
     roster = Roster().after(planned, policy)
-    view = view_of(planned, None, policy)  # without a proof of loss
+    view = view_of(planned, proof=None, policy=policy)
     statuses = {member.client_url: observed.answers.of.get(member.id, NOT_ASKED) for member in roster.members}
     agents: dict[str, AgentAnswer] = {observed.me.instance: AgentAnswer(AgentState.RUNNING, view)}
     evidence = Evidence(
         observed.wall, policy, observed.me.instance, roster, facts_of(planned, roster, policy), statuses, agents
     )
-    return summarise(evidence, None).volumes  # there is no previous summary
+    return summarise(evidence, before=None).volumes
 
 
 def _evidence_lines(observed: Observation, name: str, value: Any, policy: Policy) -> list[str]:

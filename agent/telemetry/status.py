@@ -315,8 +315,8 @@ def _answer(sources: Sources, target: str) -> _Answer:
 
 
 def _metrics(sources: Sources) -> _Answer:
-    """Return the metrics. They are told whether the loop makes progress, without the reason."""
-    body, kind = sources.metrics(sources.alive()[0])
+    is_alive, _ = sources.alive()
+    body, kind = sources.metrics(is_alive)
     return HTTPStatus.OK, body, kind
 
 

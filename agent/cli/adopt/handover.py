@@ -129,7 +129,7 @@ def handover_clients(clients: Wiring) -> HandoverClients:
     def store_snapshot(generation: GenerationNumber, endpoint: ClientUrl) -> None:
         tasks = snapshot_tasks(clients, clients.me.instance, endpoint)
         with progress("snapshot", clients.etcd.status(endpoint).db_size_bytes) as on_bytes:
-            tasks.take(generation, Origin.DEMAND, None, on_bytes)  # `rescued` is None: the source is a running member
+            tasks.take(generation, Origin.DEMAND, rescued=None, on_bytes=on_bytes)
 
     def alert_of(instance: Instance) -> Alert | None:
         """Return the alert of the instance's agent. None if it has none, is silent, or another instance answers."""

@@ -116,7 +116,7 @@ def _wake_learner(clients: HandoverClients, facts: Facts) -> None:
     cluster never commits. For a learner of the fleet, the agents commit that raft entry.
     """
     if isinstance(facts.membership, Membership) and unmanaged_learner_may_await_an_entry(facts.members, facts.statuses):
-        try_read(partial(clients.etcd.probe, facts.membership.via, ()))  # (): no member is asked for its status
+        try_read(partial(clients.etcd.probe, facts.membership.via, endpoints=()))
 
 
 def _with_tracks(facts: Facts, before: Tracks, now: datetime) -> Facts:

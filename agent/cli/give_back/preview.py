@@ -57,7 +57,7 @@ def choose(
     console.record(notes=list(notes))  # `record` collects the output of `--json`
 
     # 1. List the keys. If some that would be written had a lease, the operator must choose what to do with those.
-    choice = Choice(args.overwrite, None)  # nothing is chosen about leases yet, so keys with a lease are selected too
+    choice = Choice(args.overwrite, leases=None)
     most = None if args.dry_run else SHOWN
     states = _list_states(comparison, choice, most)
     if count := sum(1 for _ in _leased(comparison, choice)):

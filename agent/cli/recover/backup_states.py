@@ -162,7 +162,7 @@ class BackupStates:
     def _of_snapshot(self, name: SnapshotName) -> OpenedSource:
         """Return exactly this snapshot, with a warning if the log archive has more."""
         base = self._manifest(name)
-        has_more = archive_beyond(self._with_log_after(name), self._base_for(base), ()) is not None  # (): no survivors
+        has_more = archive_beyond(self._with_log_after(name), self._base_for(base), with_data=()) is not None
         return self._fetched(base, ("without --from, the log archive adds more",) if has_more else ())
 
     def _newest_after(self, name: SnapshotName) -> OpenedSource:
@@ -179,7 +179,7 @@ class BackupStates:
             has_snapshot = base.start != Start(source=None)
             way = "try again, or do without it with --from latest" if has_snapshot else "try again"
             raise Refused(f"the log archive in {self.backups.name} is {observed.log_archive}: {way}")
-        return archive_beyond(observed, base, ())  # (): no surviving member is a source here
+        return archive_beyond(observed, base, with_data=())
 
     def _start(self) -> Manifest | None:
         """Return the newest generation's start, or None if that generation has a snapshot, or no usable start."""

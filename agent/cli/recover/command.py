@@ -230,7 +230,7 @@ def recover_with(
     from agent.cli.recover.sites.rerun import settle_again
 
     if here.args.records:
-        return recover_records(here, request, {})  # no further keys for `--json`
+        return recover_records(here, request, more_json={})
     if past is not None:
         # In the request, the name of the backups takes the place of `--from`. `chosen` says what to restore from them.
         chosen = chosen_in(past, wanted, is_exact=bool(request.at))

@@ -139,7 +139,7 @@ def take(tasks: Tasks | SnapshotTasks, generation: GenerationNumber, expected_by
     `expected_bytes` only scales the progress display.
     """
     with progress("taking a snapshot", expected_bytes) as on_bytes:
-        manifest = tasks.take(generation, Origin.DEMAND, None, on_bytes)  # None: it is no rescue
+        manifest = tasks.take(generation, Origin.DEMAND, rescued=None, on_bytes=on_bytes)
     changed(SNAPSHOT, of_snapshot(manifest.name), manifest.name.taken_at)  # for `history`
 
     if as_json:

@@ -142,7 +142,7 @@ def restore_test_here(clients: Wiring, which: str, *, is_copy: bool, as_json: bo
         context = TaskContext(settings.cluster.name, clients.me.instance, __version__, endpoint, settings.etcd.binary)
         # Without a log archive, only the snapshot itself is tested.
         archive = clients.archive_tasks(folder) if clients.policy.archive_interval else None
-        root = DataRoot(folder, clients.clock, "")  # a restore test needs no boot ID
+        root = DataRoot(folder, clients.clock, boot_id="")
         tests = RestoreTests(context, bucket, clients.store, clients.etcd, root, archive, is_copy=is_copy)
         with progress("fetching the snapshot", manifest.size_bytes) as on_bytes:
             record = tests.result_for(manifest, on_bytes)

@@ -118,9 +118,8 @@ def _space(args: argparse.Namespace) -> int:
         since = None if args.since == NamedSnapshot(NONE) else _name(clients, snapshots, args.since)
 
     with ExitStack() as stack:
-        # The second argument of `open` selects the keys to index. The estimates for the whole database need all keys
-        # of the chosen snapshot. The earlier snapshot is compared only below the prefix.
-        index = stack.enter_context(snapshots.open(NamedSnapshot(str(name)), lambda _: True))
+        # The estimates for the whole database need all keys. The earlier snapshot is compared only below the prefix.
+        index = stack.enter_context(snapshots.open(NamedSnapshot(str(name)), wanted=lambda _: True))
         earlier_index = (
             None
             if since is None

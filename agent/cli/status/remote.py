@@ -148,8 +148,7 @@ def _facts(summary: Summary, state: AwsState, document: Status, policy: Policy) 
     for label, text in wording.facts(summary):
         yield label, Text(_newest_chunk(state)) if label == "log archive" else text
 
-    # `unknown_facts` lists the reads that failed. None says that no blockers of a recovery name any of them already.
-    unseen = (ONLY_AGENTS_KNOW, *unknown_facts(document["observation"], None))
+    unseen = (ONLY_AGENTS_KNOW, *unknown_facts(document["observation"], recovery=None))
     yield from (("not seen", Text(fact, Tone.WARNING)) for fact in unseen)
 
 

@@ -85,7 +85,13 @@ class Page(NamedTuple):
 
     @property
     def is_branch(self) -> bool:
-        return bool(PAGE.unpack_from(self.content)[1] & IS_BRANCH)  # [1]: the flags
+        _, flags, _, _ = PAGE.unpack_from(self.content)
+        return bool(flags & IS_BRANCH)
+
+    @property
+    def element_count(self) -> int:
+        _, _, count, _ = PAGE.unpack_from(self.content)
+        return int(count)
 
     def children(self) -> list[tuple[bytes, int]]:
         """Return the first key and the number of each page below this branch."""
@@ -100,14 +106,14 @@ class Page(NamedTuple):
 
     def child_numbers(self) -> tuple[int, ...]:
         """Return the number of each page below this branch. It is faster than `children`."""
-        count = PAGE.unpack_from(self.content)[2]
-        return struct.unpack_from("<" + "8xQ" * count, self.content, PAGE.size)  # BRANCH, without the key's place
+        layout = "<" + "8xQ" * self.element_count  # BRANCH, without the key's place
+        return struct.unpack_from(layout, self.content, PAGE.size)
 
     def elements(self) -> Iterator[tuple[int, bytes, int, int]]:
         """Yield the flags and the key of each element of this leaf, and where its value begins and ends in the page."""
         content = self.content
-        # `at` is the offset of an element's header. The key's offset counts from there. [2]: the number of elements.
-        for at in range(PAGE.size, PAGE.size + PAGE.unpack_from(content)[2] * LEAF.size, LEAF.size):
+        # `at` is the offset of an element's header. The key's offset counts from there.
+        for at in range(PAGE.size, PAGE.size + self.element_count * LEAF.size, LEAF.size):
             flags, offset, key_length, value_length = LEAF.unpack_from(content, at)
             begin = at + offset + key_length
             end = begin + value_length
@@ -142,7 +148,7 @@ class Page(NamedTuple):
 
     def _headers(self, header: struct.Struct) -> Iterator[tuple[int, tuple[int, ...]]]:
         """Return the offset and the fields of each element's header. `header` is BRANCH or LEAF."""
-        end = PAGE.size + PAGE.unpack_from(self.content)[2] * header.size
+        end = PAGE.size + self.element_count * header.size
         return zip(range(PAGE.size, end, header.size), header.iter_unpack(self.content[PAGE.size : end]), strict=True)
 
 

@@ -22,6 +22,9 @@ from agent.model.bucket.generation import GenerationRecord
 from agent.model.documents import Document, dump, load
 from agent.model.hold import Hold, released
 
+NO_OBJECT = ""
+ANY_VERSION = None  # the ETag is unknown, so a write is unconditional
+
 STOP_REASON = "`recover --at` stops the cluster. If that command no longer runs, `hold off` brings the cluster back"
 """The beginning of the reason of every stop. A stop without a `writer` is recognised by it, so it must not change.
 
@@ -39,8 +42,7 @@ class StoredHold:
     completed: str = ""  # the nonce of the last `decided` record that was written while its hold lasted (stage 3)
     # Who released the hold, why and when. It is written if `hold` is None, and is never read back.
     released_by: Hold | None = field(default=None, compare=False)
-    # The ETag for the compare-and-swap. "": there is no object. None: the ETag is unknown, so a write is unconditional.
-    version: str | None = field(default="", compare=False)
+    version: str | None = field(default=NO_OBJECT, compare=False)  # the ETag, for the compare-and-swap
 
     @property
     def is_stop(self) -> bool:

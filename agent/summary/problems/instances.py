@@ -127,11 +127,10 @@ def _unmet_needs(summary: Summary, evidence: Evidence, *, at_quota: bool) -> Ite
     for row in summary.members:
         installation = installations.get(row.instance)
         if installation is not None and row.db_bytes is not None and not row.terminating:
-            # `needs_of` returns the need of disk space and that of memory. Each is None if the figure is unknown.
-            for need in filter(None, needs_of(installation, row.db_bytes, at_quota=at_quota, tests=tests)):
-                if not need.is_met:
-                    lacks_of_its_kind = lack_disk if need.is_disk else lack_memory
-                    lacks_of_its_kind[row.instance] = need
+            disk, memory = needs_of(installation, row.db_bytes, at_quota=at_quota, tests=tests)
+            for lacking, need in ((lack_disk, disk), (lack_memory, memory)):
+                if need is not None and not need.is_met:
+                    lacking[row.instance] = need
 
     # For each resource, describe the instance that lacks the most bytes, and only name the others.
     for lacking in filter(None, (lack_disk, lack_memory)):

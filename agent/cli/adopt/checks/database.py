@@ -36,8 +36,7 @@ def examine(settings: Settings, facts: ClusterFacts) -> Iterator[Finding]:
 
 def read(settings: Settings) -> int | Unknown:
     """Return the free bytes of the data root's filesystem, or Unknown if they cannot be read."""
-    # The second argument is the mount table. The free space does not depend on it, so it is left empty.
-    return known(lambda: filesystem(settings.etcd.data_root, "").free_bytes)
+    return known(lambda: filesystem(settings.etcd.data_root, mounts="").free_bytes)
 
 
 # ---- checking: pure --------------------------------------------------------------------------------------------------

@@ -140,7 +140,7 @@ def _archive_end_beyond(facts: RecoveryReport, source: Manifest) -> ChunkHeader 
     # replaced by the archive's own base here: what that base lacks, the older source lacks too.
     newest = facts.replay_base
     base = newest if newest is not None and source.name.generation < newest.name.generation else source
-    end = archive_beyond(facts.observed, base, ())  # (): no disk's raft log is part of this source
+    end = archive_beyond(facts.observed, base, with_data=())
     # If the end cannot be read, `unread_log_archive` has the warning.
     return end if isinstance(end, ChunkHeader) else None
 

@@ -264,15 +264,14 @@ def _copy_terms(
 
     warnings = [*moved_warning(facts.head, copy.old_site), *copies.warnings(copy, state)]
 
-    # Warn of data at this site that may be newer than the copy. The empty set stands for `--exclude`, so that the
-    # warnings also name the disks that this command gives up. If no data is newer, `survivor_warning` still names the
-    # best disk here, whose data is replaced: with None as the source, it compares nothing.
-    better = tuple(own_data.better_than_copy(facts, copy, state, frozenset()))
+    # Warn of data at this site that may be newer than the copy. That includes the disks that `--exclude` gives up.
+    # If no data is newer, `survivor_warning` still names the best disk here, whose data is replaced.
+    better = tuple(own_data.better_than_copy(facts, copy, state, exclude=frozenset()))
     return Terms(
         losses=losses,
         warnings=(
             *warnings,
-            *(better or better_data.survivor_warning(facts, None)),
+            *(better or better_data.survivor_warning(facts, source=None)),
             *suggestions.unseen_data_warnings(facts),
         ),
         compares_with_bucket=False,
