@@ -10,7 +10,7 @@ MAKEFLAGS += --no-print-directory
 VENV := .venv
 BIN := $(VENV)/bin
 # PYTHON=… overrides its choice.
-FIND_PYTHON = PYTHON='$(PYTHON)' packer/package/find-python
+FIND_PYTHON := packer/package/find-python
 
 # tools/etcd_builds pins one release of each line of etcd. Labs, the demo, chaos runs and benchmarks run ETCD_LINE.
 GET_ETCD := tools/etcd_builds/get
@@ -35,28 +35,17 @@ FIRST_TARGETS := demo lab test format ci release-check
 
 .PHONY: help
 help: ## list the targets
-	@awk -F':.*## ' '/^[a-z0-9-]+:.*## / { said[$$1] = sprintf("  make %-18s %s", $$1, $$2); all[++count] = $$1 } END { \
-		for (at = 1; at <= split("$(FIRST_TARGETS)", first, " "); at++) { print said[first[at]]; delete said[first[at]] } \
-		print "\nLess often:"; for (at = 1; at <= count; at++) if (all[at] in said) print said[all[at]] }' $(MAKEFILE_LIST)
+	@tools/list_targets $(MAKEFILE_LIST) $(FIRST_TARGETS)
 
 .PHONY: setup
 setup: $(VENV)/.ready ## create .venv with everything for tests and the lab
 
-# .venv is made anew if it no longer works, or if PYTHON names another Python. Any other VENV may be the user's own.
 VENV_FITS = packer/package/made-by $(VENV) '$(or $(PYTHON),$(VENV)/bin/python)'
-VENV_MAY_GO = [ $(VENV) = .venv ] || [ -z "$$(ls -A $(VENV) 2>/dev/null)" ] || { echo "$(VENV) is no working environment of \
-	this Python, and make deletes only .venv. Name another folder as VENV, or delete this one yourself." >&2; exit 1; }
 unfit-venv: # no such file exists, so what depends on it is out of date
 
 $(VENV)/.ready: pyproject.toml requirements-dev.lock $(shell { $(VENV_FITS); } 2>/dev/null || echo unfit-venv)
 	$(call STEP,setup: a virtual environment in $(VENV))
-	@$(VENV_FITS) || $(VENV_MAY_GO)
-	@$(VENV_FITS) || { python=$$($(FIND_PYTHON)) && rm -rf $(VENV) && \
-		{ $(PROGRESS) "creating it with $$python" "$$python" -m venv $(VENV) || { rm -rf $(VENV); exit 1; }; }; }
-	@$(PROGRESS) "installing $$(grep -c '^[a-z].*==' requirements-dev.lock) Python packages: a minute or two, once" \
-		$(BIN)/python -m pip install --quiet --disable-pip-version-check --use-pep517 --no-deps --require-hashes -r requirements-dev.lock
-	@$(PROGRESS) "installing the agent" $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps -e .
-	@$(BIN)/python -m pip check --disable-pip-version-check >/dev/null || $(BIN)/python -m pip check
+	@tools/set_up_venv $(VENV)
 	@touch $@
 
 .PHONY: tools
@@ -69,46 +58,28 @@ etcd: ## fetch or build one etcd of each line, into .cache/etcd
 	@$(NEEDS_LINUX)
 	@$(GET_ETCD)
 
-# They need nothing of their package but libc. A machine whose package lists are old or empty, as a container's
-# are, gets lists of our own from the sources that it is set up with. Needs no root.
-PROMTOOL := .cache/promtool
-OWN_LISTS = -o Dir::State::Lists=$$PWD/lists -o Dir::Cache=$$PWD/cache -o APT::Sandbox::User=root -o Acquire::Languages=none
-
 .PHONY: promtool
 promtool: ## fetch Prometheus and promtool, for the tests of alerts and dashboard, into .cache/promtool
-	@[ -x $(PROMTOOL)/usr/bin/prometheus ] || hash prometheus promtool 2>/dev/null || { \
-		rm -rf $(PROMTOOL) && mkdir -p $(PROMTOOL)/apt/lists/partial $(PROMTOOL)/apt/cache/archives/partial && \
-		if (cd $(PROMTOOL)/apt && { apt-get -q download prometheus || \
-				{ apt-get -q $(OWN_LISTS) update || true; apt-get -q $(OWN_LISTS) download prometheus; }; } && \
-				dpkg-deb --fsys-tarfile prometheus_*.deb | tar -x ./usr/bin/prometheus ./usr/bin/promtool && mv usr ..) >$(PROMTOOL)/fetch.log 2>&1; \
-		then rm -rf $(PROMTOOL)/apt; \
-		else echo "Prometheus cannot be had here (see $(PROMTOOL)/fetch.log); its tests are skipped"; fi; }
-
-DISTRIBUTION_ETCD := .cache/distribution-etcd
+	@tools/get_from_apt prometheus
 
 .PHONY: distribution-etcd
 distribution-etcd: ## fetch the distribution's etcd, which is too old to be adopted, into .cache/distribution-etcd
-	@[ -x $(DISTRIBUTION_ETCD)/usr/bin/etcdctl ] || { \
-		rm -rf $(DISTRIBUTION_ETCD) && mkdir -p $(DISTRIBUTION_ETCD)/apt/{lists,cache/archives}/partial && cd $(DISTRIBUTION_ETCD)/apt && \
-		{ apt-get -qq $(OWN_LISTS) update || true; } && apt-get -qq $(OWN_LISTS) download etcd-server etcd-client && \
-		dpkg-deb --fsys-tarfile etcd-server_*.deb | tar -x ./usr/bin/etcd && \
-		dpkg-deb --fsys-tarfile etcd-client_*.deb | tar -x ./usr/bin/etcdctl && mv usr .. && cd .. && rm -rf apt; }
+	@tools/get_from_apt etcd
 
 # The order of the tests and the examples that they draw: the same on every machine, so that what passed here passes there.
 # `make test SEED=$RANDOM` draws others, and whatever pytest runs by itself does.
 SEED := 1
 DRAWN := --randomly-seed=$(SEED) --hypothesis-seed=$(SEED)
 
-# Sets the shell's $etcd: a supported one on PATH, unless ETCD_LINE is given, and else the pinned one.
-ON_PATH := from agent.lab.binaries import supported_etcd; print(supported_etcd() or "")
-FIND_ON_PATH = python=$$($(FIND_PYTHON)); etcd=$(if $(GIVEN_LINE),,$$("$$python" -c '$(ON_PATH)'))
-CHOOSE_ETCD = $(FIND_ON_PATH); etcd=$${etcd:-$$($(GET_ETCD) --folder $(ETCD_LINE))/etcd}
+# An etcd on PATH is used unless ETCD_LINE is given. CHOOSE_ETCD sets the shell's $etcd.
+PINNED := $(if $(GIVEN_LINE),--pinned)
+CHOOSE_ETCD := etcd=$$(tools/choose_etcd path $(PINNED))
 
 # Name it before `setup`, so that nothing is installed in vain.
 .PHONY: one-etcd
 one-etcd: ## find, fetch or build the one etcd that demo, lab and test need
 	@$(NEEDS_LINUX)
-	@$(FIND_ON_PATH); if [ -n "$$etcd" ]; then echo "$$etcd, which is on PATH"; else $(GET_ETCD) $(ETCD_LINE); fi
+	@tools/choose_etcd get $(PINNED)
 
 # tests/README.md describes the tiers. Labs run with the printed IAM policy in force.
 JOBS ?= 2
@@ -125,7 +96,7 @@ test: one-etcd lint ## for every change: lint, types, the fast tests, and one cl
 ci: etcd setup promtool ## what .ci/run adds to `make test` on every push: coverage, properties, contracts, data safety
 	@$(TOOLS) check ci
 	$(call STEP,lint: shellcheck$(comma) gofmt and actionlint)
-	@shellcheck packer/install-etcd packer/image/provision packer/image/check packer/image/check-base packer/image/drop-backports packer/image/*-ssm-agent .ci/* $(GET_ETCD) $(PROGRESS) $(TOOLS) tests/arm64/unpack
+	@shellcheck packer/install-etcd packer/image/provision packer/image/check packer/image/check-base packer/image/drop-backports packer/image/*-ssm-agent .ci/* $$(find tools -type f -perm -u+x)
 	@gofmt -d tests tools | { ! grep ''; }
 	@actionlint .github/workflows/*.yml
 	@$(MAKE) coverage
@@ -184,33 +155,20 @@ lab: one-etcd setup ## a cluster of three that stays up, with its status page an
 	$(call STEP,lab: real etcd and an emulated AWS on this computer)
 	@$(CHOOSE_ETCD); exec $(BIN)/etcd-asg-agent lab up --etcd "$$etcd"
 
-FIND_LUNR := import mkdocs; print(mkdocs.__path__[0] + "/contrib/search/templates/search/lunr.js")
-PRINT_SYNONYMS := from agent.cli.runbook.synonyms import SYNONYMS; print(f"const SYNONYMS = new Map(Object.entries({SYNONYMS}));")
-
-# From a copy, because Zensical takes the .cache beside its settings for its own, and may empty it.
-# The changelog joins the copy, so the links from and to it lose one folder.
 .PHONY: docs
 docs: setup ## the manual as a site, into dist/site; a broken link is an error
-	@rm -rf .cache/site dist/site && mkdir -p .cache/site dist && cp -r docs docs/site.yml .cache/site
-	@sed -E 's|\]\(docs/|](|g; s|\[([^]]*)\]\([A-Z]+\.md\)|\1|g' CHANGELOG.md >.cache/site/docs/CHANGELOG.md
-	@find .cache/site/docs -name '*.md' -exec sed -i 's|\.\./CHANGELOG\.md|CHANGELOG.md|g' {} +
-	@$(BIN)/zensical build --strict --config-file .cache/site/site.yml
-	@worker=$$(ls .cache/site/site/assets/javascripts/workers/search.*.js); \
-	  $(BIN)/python -c '$(PRINT_SYNONYMS)' >.cache/site/synonyms.js && \
-	  cat "$$($(BIN)/python -c '$(FIND_LUNR)')" .cache/site/synonyms.js docs/search.js >"$$worker"
-	@mv .cache/site/site dist/site
-	@echo "To read and search it: python3 -m http.server --bind 127.0.0.1 --directory dist/site"
+	@tools/build_site $(BIN)
 
 .PHONY: outputs
 outputs: setup promtool ## run commands in the lab, and write what they print into the manual
 	@$(GET_ETCD) $(ETCD_LINE)
-	@$(BIN)/python -m tests.manual.outputs
+	@$(BIN)/python -m tools.record_outputs
 	@$(PYTEST) -q -s tests/end_to_end/test_tutorial.py
 
 .PHONY: pictures
 pictures: setup ## record the demo and the status page anew, for the README (needs Chromium)
 	@$(GET_ETCD) $(ETCD_LINE)
-	@$(BIN)/python -m tests.manual.recording --etcd "$$($(GET_ETCD) --folder $(ETCD_LINE))/etcd"
+	@$(BIN)/python -m tools.record_demo --etcd "$$($(GET_ETCD) --folder $(ETCD_LINE))/etcd"
 	@PICTURES=.cache/pictures $(PYTEST) --suite=features -q tests/end_to_end/test_at_a_glance.py::test_a_member_is_lost
 	@cp .cache/pictures/lost-1180-light.png docs/status-page.png
 
@@ -251,7 +209,7 @@ clients: $(PATRONI)/.ready ## real Kubernetes and Patroni through each event, wi
 arm64: setup ## the arm64 package and etcd under qemu: a mixed cluster, a refresh and two recoveries (needs root; minutes)
 	@$(TOOLS) check arm64
 	@$(GET_ETCD) $(ETCD_LINE)
-	@tests/arm64/unpack .cache/arm64 $(ETCD_LINE)
+	@tools/unpack_arm64 .cache/arm64 $(ETCD_LINE)
 	@LAB_ENFORCES_IAM=1 $(PYTEST) --suite=$@ $(CHOSEN) tests/arm64
 
 .PHONY: packages
@@ -266,7 +224,7 @@ release: ## wheel, sdist, packages, SBOMs and SHA256SUMS, into dist/release (PAC
 
 .PHONY: stored-data
 stored-data: etcd setup ## run a release in the lab, and save what it stores as the tests' fixtures (RELEASE=X.Y.Z; needs root)
-	@$(BIN)/python -m tests.stored_data --jobs $(JOBS) $(RELEASE)
+	@$(BIN)/python -m tools.stored_data --jobs $(JOBS) $(RELEASE)
 
 # Each Debian has a folder. Its tree holds what is on any instance; the tests copy it. Only they run without a network.
 DELIVERY := .cache/delivery
@@ -342,29 +300,13 @@ terraform: setup promtool checkov ## the Terraform example, the trial, the produ
 aws-check: setup ## the Terraform example on a real AWS account, and away again: asks before it spends money (CHECK=--help)
 	@$(BIN)/python -m tools.aws_check $(CHECK)
 
-AUDITOR := .cache/pip-audit
-# checkov's lock is not audited. It needs `ecdsa`, whose known vulnerability will get no fix, and it signs nothing here.
-LOCKS := requirements.lock requirements-dev.lock tests/clients/requirements.lock packer/package/tools.lock
-
 .PHONY: audit
 audit: ## look up the locked dependencies in PyPI's list of known vulnerabilities
-	@[ -x $(AUDITOR)/bin/pip-audit ] || { "$$($(FIND_PYTHON))" -m venv $(AUDITOR) && \
-		$(AUDITOR)/bin/python -m pip install --quiet --disable-pip-version-check pip-audit==2.10.1; }
-	@failed=0; for lock in $(LOCKS); do echo "== $$lock"; \
-		$(AUDITOR)/bin/pip-audit --strict --disable-pip --require-hashes --requirement $$lock || failed=1; done; exit $$failed
-
-COMPILE := uv pip compile pyproject.toml --quiet --universal --python-version 3.11 --generate-hashes --upgrade \
-	--no-emit-index-url --no-emit-find-links --no-header
+	@tools/audit_locks
 
 .PHONY: lock
 lock: ## resolve the dependencies anew (needs uv); lock files carry hashes and no addresses
-	@command -v uv >/dev/null || { echo "make lock needs uv: python3 -m pip install uv"; exit 1; }
-	@$(COMPILE) --output-file requirements.lock
-	@$(COMPILE) --extra lab --group dev --output-file requirements-dev.lock
-	@$(subst pyproject.toml,--group clients,$(COMPILE)) --output-file tests/clients/requirements.lock
-	@$(subst pyproject.toml,--group scan,$(COMPILE)) --output-file tests/delivery/checkov.lock
-	@$(subst pyproject.toml,--group packaging,$(COMPILE)) --output-file packer/package/tools.lock
-	@! grep -nE '://|--(extra-)?index-url|--find-links' $(LOCKS) tests/delivery/checkov.lock
+	@tools/update_locks
 
 .PHONY: proto
 proto: ## generate the messages of agent/etcd/wire.proto anew, in an environment of its own

@@ -1,6 +1,6 @@
 """The installed etcd: its version, and the tools beside it.
 
-Import no third-party library here: the Makefile uses this module to check an etcd before it installs any library.
+Import no third-party library here: tools/choose_etcd checks an etcd with it before any library is installed.
 """
 
 from __future__ import annotations

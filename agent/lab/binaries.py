@@ -1,6 +1,6 @@
 """Chooses the etcd binary for a lab, and fetches one if there is none.
 
-The Makefile imports this module before it has installed any library.
+tools/choose_etcd imports this module before any library is installed.
 """
 
 from __future__ import annotations

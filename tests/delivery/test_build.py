@@ -145,7 +145,7 @@ def test_an_environment_is_made_anew_for_another_python(venv: Path) -> None:
 def test_a_users_own_environment_is_never_deleted(target: str, said: str, tmp_path: Path) -> None:
     checkout, own = tmp_path / "checkout", tmp_path / "work/notes"
     checkout.mkdir()
-    for name in ("Makefile", "packer", "pyproject.toml", "requirements-dev.lock"):
+    for name in ("Makefile", "packer", "tools", "pyproject.toml", "requirements-dev.lock"):
         (checkout / name).symlink_to(ROOT / name)
     own.parent.mkdir()
     own.touch()

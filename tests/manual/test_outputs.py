@@ -6,7 +6,7 @@ import re
 import pytest
 
 from tests.kit.manual.pages import PAGES
-from tests.manual import outputs
+from tools import record_outputs as outputs
 
 PAGE = "<!-- output: {} -->\n```text\n{}```\n\n<!-- output: other -->\n```text\nstays\n```\n"
 

@@ -23,7 +23,7 @@ MANUAL = {name: path for name, path in files().items() if name.endswith(".md")}
 """The pages of docs/ by file name."""
 OUTSIDE_THE_MANUAL = (
     *("README.md", "CONTRIBUTING.md", "SECURITY.md"),
-    *("tests/README.md", "tests/methods.md", "tools/bench/README.md"),
+    *("tests/README.md", "tests/methods.md", "tools/README.md", "tools/bench/README.md"),
     *sorted(str(path.relative_to(ROOT)) for path in ROOT.glob("contributing/*.md")),
 )
 PAGES = {**{name: ROOT / name for name in OUTSIDE_THE_MANUAL}, **MANUAL}

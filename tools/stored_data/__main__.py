@@ -1,6 +1,6 @@
 """Make the fixtures of a release: run its agent and its commands in labs, and save what they store.
 
-    python -m tests.stored_data VERSION [SCENE …]      (`make stored-data RELEASE=VERSION`)
+    python -m tools.stored_data VERSION [SCENE …]      (`make stored-data RELEASE=VERSION`)
 
 It needs root and git's history. A scene that fails leaves its lab's files and its log in a temporary folder.
 """
@@ -24,14 +24,14 @@ from tests.kit.etcd import versions
 from tests.kit.lab.namespace import network_of_its_own
 from tests.kit.releases import RELEASES, Release
 from tests.stored_data.fixture_files import pack
-from tests.stored_data.scenes import SCENES, Stage, is_at_least
+from tools.stored_data.scenes import SCENES, Stage, is_at_least
 
 CLONE_NEWUTS = 0x0400_0000
 
 
 def main() -> int:
     releases = {release.name: release for release in RELEASES}
-    parser = argparse.ArgumentParser(prog="python -m tests.stored_data", description=(__doc__ or "").partition("\n")[0])
+    parser = argparse.ArgumentParser(prog="python -m tools.stored_data", description=(__doc__ or "").partition("\n")[0])
     parser.add_argument("version", choices=releases)
     parser.add_argument("scenes", nargs="*", metavar="SCENE", help="default: all that the release can play")
     parser.add_argument("--jobs", type=int, default=2, help="how many scenes run at once")

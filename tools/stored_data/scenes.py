@@ -24,7 +24,7 @@ from tests.kit.lab.stored_chunks import wait_in_archive
 from tests.kit.lab.two_sites import two_sites
 from tests.kit.releases import RELEASES, Release
 from tests.stored_data.fixture_files import Expected
-from tests.stored_data.released_site import WITHIN_S, ReleasedSite
+from tools.stored_data.released_site import WITHIN_S, ReleasedSite
 
 SETTINGS: dict[str, dict[str, Any]] = {
     "timing": recovery.TIMING_UNDER_LOAD,
