@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.decide.lifecycle.termination import FLEET_READ_TIME
+from agent.decide.lifecycle.termination.deadlines import FLEET_READ_TIME
 from agent.model.decision.actions import LetRootBeReplaced, RemoveMember, StampIdentity, Wait
 from agent.model.decision.reasons import Blocker
 from agent.model.host.disk import Data, Disk, Stage

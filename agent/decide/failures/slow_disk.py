@@ -20,7 +20,7 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from agent.decide.lifecycle.termination import best_next_leader
+from agent.decide.lifecycle.termination.successors import best_next_leader
 from agent.decide.membership.removal import learner_timeout
 from agent.decide.shared.failover import may_stand_in
 from agent.decide.shared.fitness import STOP, why_needed

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from agent.decide.lifecycle.termination import best_next_leader
+from agent.decide.lifecycle.termination.successors import best_next_leader
 from agent.decide.shared.fitness import RESTART, why_needed
 from agent.decide.situation import Situation, do
 from agent.decide.upgrade import checks

@@ -26,8 +26,8 @@ then they all know of each other. A cluster of one or two voters cannot write wh
 
 from __future__ import annotations
 
-from agent.decide.lifecycle import termination
 from agent.decide.lifecycle.state import only_reboots
+from agent.decide.lifecycle.termination import deadlines, leaving, successors, voter_counts
 from agent.decide.shared.differences import await_sound_voter
 from agent.decide.shared.fitness import REBOOT, why_needed
 from agent.decide.shared.hooks import was_just_completed
@@ -50,7 +50,7 @@ def allow_root_replacement(s: Situation) -> Decision | None:
     if s.terminating or not only_reboots(s.observed, s.memory, s.disk):
         return None
     decision = _next_step(s)
-    return None if decision is None else termination.snapshot_while_waiting(s, decision)
+    return None if decision is None else leaving.snapshot_while_waiting(s, decision)
 
 
 def _next_step(s: Situation) -> Decision | None:
@@ -76,7 +76,7 @@ def _next_step(s: Situation) -> Decision | None:
     # too, or differ. If they all differ, `await_sound_voter` returns a wait that says so.
     others = [voter for voter in membership.voters if voter != entry]
     if s.observed.local_is_leader and others:
-        best = termination.best_next_leader(s, others)
+        best = successors.best_next_leader(s, others)
         if best is None:
             why = "root volume replacement waits: the leader goes after the other voters"
             return await_sound_voter(s, others) or wait(Blocker.TERMINATING, why)
@@ -104,7 +104,7 @@ def _reason_to_wait(s: Situation, entry: Member, membership: Membership) -> str 
     # Other voters may have reached their hooks at the same time, and the listing shows that only after some seconds.
     # The memory counts a root volume replacement as a termination, so `since` is when this one was announced.
     since = s.memory.lifecycle.terminating_since
-    if isinstance(s.observed.fleet, Unknown) or since is None or s.observed.now - since < termination.FLEET_READ_TIME:
+    if isinstance(s.observed.fleet, Unknown) or since is None or s.observed.now - since < deadlines.FLEET_READ_TIME:
         return "root volume replacement waits: the other instances' lifecycle states are not known yet"
 
     # A member with an invalid certificate may still work, over connections from before. The reboot would end those
@@ -118,13 +118,13 @@ def _reason_to_wait(s: Situation, entry: Member, membership: Membership) -> str 
     # hook passes that test, or all would wait for each other. Among the waiting voters, a fixed order decides.
     if why := why_needed(s, entry, REBOOT):
         return f"root volume replacement waits: {why}"
-    if termination.count_voters_ahead(s, entry, others):
+    if voter_counts.count_voters_ahead(s, entry, others):
         return "root volume replacement waits for that of a voter with a lower member ID"
 
     # As before a removal, at most one of the wanted voters may be missing while this one is down. This wait is limited,
     # because the group may launch no replacement.
-    wanted = termination.voters_to_keep(s, membership)
-    if len(others) < wanted - 1 and termination.has_time_for_replacement(s):
+    wanted = voter_counts.voters_to_keep(s, membership)
+    if len(others) < wanted - 1 and deadlines.has_time_for_replacement(s):
         count = f"{counted(len(others), 'other votes', 'others vote')}, and {counted(wanted, 'is', 'are')} wanted"
         return f"waiting for a new voter: {count}"
 

@@ -32,7 +32,7 @@ volume. This has nothing to do with the handover of `adopt` or `release`.
 
 from __future__ import annotations
 
-from agent.decide.lifecycle import termination
+from agent.decide.lifecycle.termination import deadlines, leaving, successors, voter_counts
 from agent.decide.shared.data_origin import is_from_elsewhere
 from agent.decide.shared.fitness import MOVE, STOP, why_needed
 from agent.decide.shared.hooks import HANDOVER_TIMEOUT
@@ -64,7 +64,7 @@ def hand_over_volume(s: Situation) -> Decision | None:
     if not _keeps_its_data(s) or not (was_stopped or is_from_elsewhere(s) or _why_quorum_does_not_matter(s)):
         return None
     # IMDS also reports a termination for a mere root volume replacement. So the group's listing is awaited for a while.
-    if not s.imds_reports_termination or termination.is_unconfirmed(s):
+    if not s.imds_reports_termination or deadlines.is_unconfirmed(s):
         return wait(Blocker.UNKNOWN_FACT, f"the move of {s.disk.volume} waits: the termination is not confirmed")
 
     # Request the handover once. If that succeeded, the privileged unit has `HANDOVER_TIMEOUT` to stop this agent.
@@ -75,7 +75,7 @@ def hand_over_volume(s: Situation) -> Decision | None:
         return wait(Blocker.TERMINATING, f"etcd-volume-handover.service is about to detach {s.disk.volume}")
 
     # The request has failed, or the unit has not stopped this agent in time. The termination then detaches the volume.
-    return termination.complete_terminating_hook(s, f"{s.disk.volume} was not detached, and outlives this instance")
+    return leaving.complete_terminating_hook(s, f"{s.disk.volume} was not detached, and outlives this instance")
 
 
 def stop_for_move(s: Situation) -> Decision | None:
@@ -105,12 +105,12 @@ def stop_for_move(s: Situation) -> Decision | None:
     # The member moves. Its waits may be long, so it goes on taking snapshots meanwhile.
     others = [voter for voter in membership.voters if voter != entry]
     if s.observed.local_is_leader:
-        return termination.snapshot_while_waiting(s, termination.transfer_leadership(s, others))
+        return leaving.snapshot_while_waiting(s, successors.transfer_leadership(s, others))
 
     reason = _reason_to_wait(s, entry, others)
     if reason is not None:
         waiting = wait(Blocker.TERMINATING, f"this member moves with its volume, {reason}")
-        return termination.snapshot_while_waiting(s, waiting)
+        return leaving.snapshot_while_waiting(s, waiting)
 
     return _stop(s, "the other voters have a quorum while this member moves")
 
@@ -122,7 +122,7 @@ def _stop_at_zero(s: Situation, membership: Membership, because: str) -> Decisio
     """
     # Only the ledger shows which voters have a kept volume. If it is still unread when time is up, etcd stops.
     ledger = s.observed.volumes
-    if isinstance(ledger, Unknown) and termination.has_time_for_replacement(s):
+    if isinstance(ledger, Unknown) and deadlines.has_time_for_replacement(s):
         return wait(Blocker.UNKNOWN_FACT, f"{because}, and the ledger of kept volumes is {ledger}")
     if not isinstance(ledger, Unknown) and any(s.volume_of(voter) is None for voter in membership.voters):
         return None
@@ -138,7 +138,7 @@ def _stop_after_differing_members(s: Situation, membership: Membership, because:
     differing = [
         member for member in membership.members if member.id in s.differing and s.observed.answers.works(member.id)
     ]
-    if not differing or not termination.has_time_for_replacement(s):
+    if not differing or not deadlines.has_time_for_replacement(s):
         return _stop(s, because)
     if s.own_entry(membership) in differing:
         return None
@@ -157,7 +157,7 @@ def _keeps_its_data(s: Situation) -> bool:
 def _why_quorum_does_not_matter(s: Situation) -> str | None:
     """Return why this member may stop without regard for the quorum, or None if it may not."""
     since = s.memory.recovery.leaderless_since
-    if s.group_terminates and termination.scales_to_zero(s):
+    if s.group_terminates and voter_counts.scales_to_zero(s):
         return "the fleet scales to zero"
     if since is not None and s.observed.now - since >= s.policy.leaderless_grace:
         return "there is no leader, and a recovery needs this volume on an instance that stays"
@@ -166,12 +166,9 @@ def _why_quorum_does_not_matter(s: Situation) -> str | None:
 
 def _is_better_replaced(s: Situation, membership: Membership) -> bool:
     """Return whether this voter should be removed and replaced, instead of moving with its volume."""
-    voters = len(membership.voters)
-    wanted = termination.voters_to_keep(s, membership)  # 0: unknown
-
-    too_few_to_move = voters < SMALLEST_TO_MOVE
-    is_surplus = 0 < wanted < voters
-    has_successor = termination.standby_in_sync(s, membership) is not None and termination.can_promote(s)
+    too_few_to_move = len(membership.voters) < SMALLEST_TO_MOVE
+    is_surplus = voter_counts.has_surplus_voter(s, membership)
+    has_successor = successors.standby_in_sync(s, membership) is not None and deadlines.can_promote(s)
     has_spot_notice = s.time_left is not None
     return too_few_to_move or is_surplus or has_successor or has_spot_notice
 
@@ -182,7 +179,7 @@ def _volume_may_hang(s: Situation, entry: Member) -> bool:
     An etcd that starts on a hung volume never hears of a leader, so it is silent and does not count as stalled.
     """
     has_run_for = s.observed.now - (s.memory.etcd.running_since or s.observed.now)
-    hangs_at_its_start = termination.has_never_answered(s, entry) and has_run_for >= longest_start(s)
+    hangs_at_its_start = leaving.has_never_answered(s, entry) and has_run_for >= longest_start(s)
     return hangs_at_its_start or entry.id in s.memory.health.stalled_since(s.observed.now)
 
 
@@ -192,16 +189,16 @@ def _reason_to_wait(s: Situation, entry: Member, others: list[Member]) -> str | 
     # further conditions apply only while this instance has time to wait.
     if why := why_needed(s, entry, STOP):
         return f"once the other voters have a quorum while it is down: {why}"
-    if not termination.has_time_for_replacement(s):
+    if not deadlines.has_time_for_replacement(s):
         return None
     if why := why_needed(s, entry, MOVE):
         return f"but not while {why}"
-    if termination.count_voters_ahead(s, entry, others):
+    if voter_counts.count_voters_ahead(s, entry, others):
         return "after the other terminating voters"
 
     # The round that learns of this termination does not know of other ones yet, so the count above may be too low.
     since = s.memory.lifecycle.terminating_since or s.observed.now
-    if isinstance(s.observed.fleet, Unknown) or s.observed.now - since < termination.FLEET_READ_TIME:
+    if isinstance(s.observed.fleet, Unknown) or s.observed.now - since < deadlines.FLEET_READ_TIME:
         return "once it is known which other instances are terminating"
 
     return None
@@ -209,6 +206,6 @@ def _reason_to_wait(s: Situation, entry: Member, others: list[Member]) -> str | 
 
 def _stop(s: Situation, because: str) -> Decision:
     """Stop etcd for the move, but not on IMDS alone: the group may still report a mere root volume replacement."""
-    if termination.is_unconfirmed(s):
-        return termination.AWAIT_CONFIRMATION
+    if deadlines.is_unconfirmed(s):
+        return deadlines.AWAIT_CONFIRMATION
     return do(StopEtcd(StopReason.MOVE), f"this instance is terminating: {because}")

@@ -9,14 +9,14 @@ from typing import Any
 import pytest
 
 from agent.decide.lifecycle.drain import LEAVE_NOW_BELOW
-from agent.decide.lifecycle.termination import (
+from agent.decide.lifecycle.termination.deadlines import (
     CONFIRMATION_TIMEOUT,
     FLEET_READ_TIME,
-    LAST_SAVE,
     PROMOTION_TIME,
     PROMOTION_TIMEOUT,
     REPLACEMENT_TIMEOUT,
 )
+from agent.decide.lifecycle.termination.only_voter import LAST_SAVE
 from agent.decide.shared.hooks import COMPLETE_EVERY
 from agent.model.aws.fleet import FleetDescription, Group, InstanceState, Transition
 from agent.model.aws.partial_listing import Unlisted

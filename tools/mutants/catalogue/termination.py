@@ -14,7 +14,7 @@ MUTANTS = (
         "the-last-voter-removes-itself",
         "The only voter removes itself although the group still wants an instance.",
         "tests/decide/lifecycle/test_termination.py",
-        replaces("_next_leave_step", "_leave_as_only_voter(...)", "do(actions.RemoveMember(entry.id), 'leaving')"),
+        replaces("_next_leave_step", "leave_as_only_voter(...)", "do(actions.RemoveMember(entry.id), 'leaving')"),
         sets("check_remove_member", "a_quorum_of_the_remaining_voters_works", "True"),
     ),
     Mutant(
@@ -50,7 +50,7 @@ MUTANTS = (
         "no-standby-is-waited-for",
         "A voter leaves before the standby learner is promoted, so for a while no failure is tolerated.",
         "test_a_standby_gets_the_vote_of_one_that_only_ec2_takes",
-        replaces("can_promote", "_deadline_is_near(...)", "s.terminating"),
+        replaces("can_promote", "deadline_is_near(...)", "s.terminating"),
     ),
     Mutant(
         "leadership-goes-to-a-terminating-voter",
@@ -74,7 +74,7 @@ MUTANTS = (
         "other-terminations-are-not-checked",
         "Two voters start terminating at the same moment, and one transfers leadership to the other.",
         "tests/decide/lifecycle/test_termination.py",
-        replaces("transfer_leadership", "_deadline_is_near(...)", "s.terminating"),
+        replaces("transfer_leadership", "deadline_is_near(...)", "s.terminating"),
         times=MANY,
     ),
     Mutant(
@@ -131,19 +131,19 @@ MUTANTS = (
         "a-refused-promotion-has-time",
         "AWS reclaims the only voter while etcd refuses to promote the standby learner, and nothing is saved.",
         "test_the_only_voter_is_saved_where_no_standby_takes_its_vote",
-        never("_leave_as_only_voter", "_gives_up_on_promotion"),
+        never("leave_as_only_voter", "_gives_up_on_promotion"),
     ),
     Mutant(
         "the-only-voter-keeps-its-vote",
         "The only voter stops without promoting the standby learner, which forces a needless recovery.",
         "test_the_only_voter_gives_its_vote_to_a_standby",
-        replaces("_leave_as_only_voter", "standby_in_sync(...)", "None"),
+        replaces("leave_as_only_voter", "standby_in_sync(...)", "None"),
     ),
     Mutant(
         "the-only-voter-stops-too-soon",
         "The only voter stops while it is being replaced, so clients wait until its raft log is restored.",
         "tests/decide/lifecycle/test_termination.py",
-        replaces("_leave_as_only_voter", "not scales_to_zero(...)", "False"),
+        replaces("leave_as_only_voter", "not scales_to_zero(...)", "False"),
         sets("check_stop_last_voter", "no_other_instance_is_wanted", "True"),
     ),
     Mutant(
