@@ -18,7 +18,7 @@ from datetime import timedelta
 from enum import StrEnum
 from functools import partial
 
-from agent.decide import polling
+from agent.decide.polling import bucket, fleet, services, timing
 from agent.decide.shared.large_fleet import is_far_back_in_queue
 from agent.decide.upkeep.backup_turns import backup_turn
 from agent.interfaces import Clients
@@ -106,30 +106,30 @@ def _with_restore_test(clients: Clients, observed: Observation, _policy: Policy)
 
 POLLED: Mapping[Reads, Polled] = {
     # Read by a step of `agent.loop.observe`
-    Reads.HEAD: Polled(polling.head_every),
-    Reads.BUCKET: Polled(polling.bucket_every),
-    Reads.BUCKET_RULES: Polled(polling.bucket_rules_every),
-    Reads.FLEET: Polled(polling.fleet_every),
-    Reads.LIFECYCLE: Polled(polling.lifecycle_every),
+    Reads.HEAD: Polled(bucket.head_every),
+    Reads.BUCKET: Polled(bucket.bucket_every),
+    Reads.BUCKET_RULES: Polled(bucket.bucket_rules_every),
+    Reads.FLEET: Polled(fleet.fleet_every),
+    Reads.LIFECYCLE: Polled(services.lifecycle_every),
     Reads.REBALANCE: Polled(timedelta(seconds=30)),  # it affects no decision, and metrics are scraped about this often
-    Reads.LISTENING: Polled(polling.listening_every),
-    Reads.OTHERS: Polled(polling.others_every),
-    Reads.METRICS: Polled(polling.metrics_every),
-    Reads.REPORTS: Polled(polling.reports_every),
-    Reads.SNAPSHOTS: Polled(polling.snapshots_every),
-    Reads.HOLD: Polled(polling.hold_every),
-    Reads.RESTART: Polled(polling.restart_every),
-    Reads.AUTHORITIES: Polled(polling.authorities_every),
-    Reads.TRUSTING: Polled(polling.trusting_every),
-    Reads.VOLUMES: Polled(polling.volumes_every),
-    Reads.COPIES: Polled(polling.copies_every),
-    Reads.SPACES: Polled(polling.spaces_every),
+    Reads.LISTENING: Polled(services.listening_every),
+    Reads.OTHERS: Polled(services.others_every),
+    Reads.METRICS: Polled(services.metrics_every),
+    Reads.REPORTS: Polled(bucket.reports_every),
+    Reads.SNAPSHOTS: Polled(bucket.snapshots_every),
+    Reads.HOLD: Polled(bucket.hold_every),
+    Reads.RESTART: Polled(bucket.restart_every),
+    Reads.AUTHORITIES: Polled(services.authorities_every),
+    Reads.TRUSTING: Polled(services.trusting_every),
+    Reads.VOLUMES: Polled(bucket.volumes_every),
+    Reads.COPIES: Polled(bucket.copies_every),
+    Reads.SPACES: Polled(services.spaces_every),
     # Read by `with_polled_facts`, in this order
-    Reads.ALARMS: Polled(polling.alarms_every, _with_alarms),
-    Reads.DNS: Polled(polling.dns_every, _with_dns_records),
-    Reads.TARGETS: Polled(polling.targets_every, _with_target_groups),
-    Reads.FOREIGN: Polled(polling.foreign_every, _with_foreign_reports),
-    Reads.RESTORE_TEST: Polled(polling.restore_test_every, _with_restore_test),
+    Reads.ALARMS: Polled(services.alarms_every, _with_alarms),
+    Reads.DNS: Polled(services.dns_every, _with_dns_records),
+    Reads.TARGETS: Polled(services.targets_every, _with_target_groups),
+    Reads.FOREIGN: Polled(bucket.foreign_every, _with_foreign_reports),
+    Reads.RESTORE_TEST: Polled(bucket.restore_test_every, _with_restore_test),
 }
 
 
@@ -138,12 +138,12 @@ def facts_to_read(observed: Observation, memory: Memory, policy: Policy) -> froz
     due = {
         fact
         for fact, row in POLLED.items()
-        if polling.is_due(fact, row.interval(observed, memory, policy), observed, memory)
+        if timing.is_due(fact, row.interval(observed, memory, policy), observed, memory)
     }
 
     # A member's instance counts as gone once EC2 has not known it for five minutes. That time starts again after a long
     # gap between two listings. So list the fleet before such a gap arises, even during a backoff after throttling.
-    if polling.absence_timer_at_risk(observed, memory, policy):
+    if fleet.absence_timer_at_risk(observed, memory, policy):
         due.add(Reads.FLEET)
 
     # LISTENING costs one connection to every instance. In a large fleet, the agents without a member queue for a place

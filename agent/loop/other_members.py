@@ -15,7 +15,7 @@ from functools import partial
 from urllib.parse import urlsplit
 
 from agent.decide.membership.idle_log import probe_endpoint
-from agent.decide.polling import metrics_wanted
+from agent.decide.polling.services import metrics_wanted
 from agent.decide.shared.large_fleet import is_far_back_in_queue
 from agent.decide.shared.missing_generation import lacks_own_generation
 from agent.decide.shared.unmanaged import unmanaged_urls

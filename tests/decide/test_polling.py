@@ -9,7 +9,8 @@ from typing import cast
 
 import pytest
 
-from agent.decide.polling import may_be_last_voter, waiting_interval
+from agent.decide.polling.conditions import may_be_last_voter
+from agent.decide.polling.pauses import waiting_interval
 from agent.decide.upkeep.restore_tests import RESTORE_TEST_RETRY
 from agent.interfaces import Clients
 from agent.loop.facts import POLLED, Reads, facts_to_read, with_polled_facts

@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import pytest
 
-from agent.decide.polling import TRUST_EVERY
+from agent.decide.polling.services import TRUST_EVERY
 from agent.model.decision.actions import Wait
 from agent.model.decision.reasons import Blocker
 from agent.model.host.certificates import Authorities

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from agent.decide.failures.crash_loop import EXITS_BEFORE_ALERT, RECENT_QUARANTINE
-from agent.decide.polling import keeps_failing
+from agent.decide.polling.conditions import keeps_failing
 from agent.decide.shared.hooks import COMPLETE_EVERY
 from agent.model.aws.fleet import Transition
 from agent.model.decision.actions import (

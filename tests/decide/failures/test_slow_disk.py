@@ -7,7 +7,7 @@ from datetime import timedelta
 
 import pytest
 
-from agent.decide.polling import metrics_wanted
+from agent.decide.polling.services import metrics_wanted
 from agent.loop.facts import Reads, facts_to_read
 from agent.model.aws.fleet import InstanceState
 from agent.model.decision import actions

@@ -10,7 +10,7 @@ import pytest
 
 from agent.decide.lifecycle.heartbeat import HEARTBEAT_EVERY
 from agent.decide.lifecycle.termination.deadlines import FLEET_READ_TIME, REPLACEMENT_TIMEOUT
-from agent.decide.polling import authorities_every
+from agent.decide.polling.services import authorities_every
 from agent.decide.shared.hooks import COMPLETE_EVERY
 from agent.decide.shared.root_keys import RECENT, UNREADABLE_FOR, must_issue_before_replacement
 from agent.model.aws.fleet import FleetDescription, Transition

@@ -8,7 +8,7 @@ from datetime import timedelta
 import pytest
 
 from agent.decide.lifecycle.state import end_is_outdated, must_read_own_group, with_lifecycle_from_group
-from agent.decide.polling import fleet_every
+from agent.decide.polling.fleet import fleet_every
 from agent.model.aws.fleet import FleetDescription, Transition
 from agent.model.aws.partial_listing import Unlisted
 from agent.model.decision.actions import CompleteHook, Wait

@@ -7,7 +7,8 @@ from datetime import timedelta
 
 import pytest
 
-from agent.decide.polling import may_prove_a_loss, waiting_interval
+from agent.decide.polling.conditions import may_prove_a_loss
+from agent.decide.polling.pauses import waiting_interval
 from agent.decide.recovery.loss import BLOCKING_LEADER_VIEWS, Lost, judge_loss
 from agent.model.aws.fleet import InstanceState
 from agent.model.bucket.generation import Exclusion, LeaderView, Report

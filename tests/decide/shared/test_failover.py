@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
-from agent.decide.polling import needs_every_status
+from agent.decide.polling.services import needs_every_status
 from agent.decide.shared.failover import has_unhealthy_member, polls_other_members
 from agent.loop.facts import Reads, facts_to_read
 from agent.model.aws.fleet import InstanceState

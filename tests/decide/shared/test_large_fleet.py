@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from agent.decide.polling import waiting_interval
+from agent.decide.polling.pauses import waiting_interval
 from agent.decide.shared.large_fleet import REPORTS_SKIPPED, min_fleet_interval, queue_position
 from agent.loop.facts import Reads, facts_to_read
 from agent.model.aws.fleet import InstanceState

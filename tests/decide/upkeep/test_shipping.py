@@ -7,7 +7,7 @@ from datetime import timedelta
 
 import pytest
 
-from agent.decide.polling import IDLE_CHECK_EVERY, snapshots_every
+from agent.decide.polling.bucket import IDLE_CHECK_EVERY, snapshots_every
 from agent.decide.upkeep.shipping import assignment, with_begun_snapshot
 from agent.loop.facts import Reads, facts_to_read
 from agent.model.aws.location import Location

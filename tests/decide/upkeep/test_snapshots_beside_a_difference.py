@@ -6,7 +6,8 @@ from datetime import timedelta
 
 import pytest
 
-from agent.decide.polling import needs_every_status, restore_test_every, snapshots_every
+from agent.decide.polling.bucket import restore_test_every, snapshots_every
+from agent.decide.polling.services import needs_every_status
 from agent.decide.upkeep.backup_turns import LATER_SNAPSHOT_TURN, backup_turn
 from agent.decide.upkeep.shipping import assignment
 from agent.model.bucket.catalogue import best_snapshot

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from agent.decide.polling import copies_every
+from agent.decide.polling.bucket import copies_every
 from agent.loop.facts import Reads, facts_to_read
 from agent.model.aws.fleet import Group
 from agent.model.bucket.snapshot import Manifest

@@ -19,7 +19,7 @@ MUTANTS = (
         "a-throttle-is-ignored",
         "Agents keep calling EC2 while it throttles them.",
         "tests/decide/shared/test_large_fleet.py",
-        never("polling.is_due", "until"),
+        never("timing.is_due", "until"),
     ),
     Mutant(
         "a-large-fleet-asks-like-a-small-one",

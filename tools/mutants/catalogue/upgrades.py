@@ -117,6 +117,6 @@ MUTANTS = (
         "a-reboot-skips-the-version-check",
         "A rebooted agent does not look for the quorum, and so starts any version of etcd.",
         "test_a_reboot_into_a_bad_version_is_checked_where_no_initial_member_is_left",
-        never("polling._restarts_in_place", "changes_version"),
+        never("fleet._restarts_in_place", "changes_version"),
     ),
 )
