@@ -10,7 +10,8 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import Any
 
-from agent.decide.recovery.loss import Lost, NotProven, judge_loss, one_for_each
+from agent.decide.recovery.loss import Lost, NotProven, judge_loss
+from agent.decide.recovery.loss.verdict import one_for_each
 from agent.model.bucket.generation import FiledReport, LeaderView, Report, ReportedData, fresh_reports
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.policy import Policy

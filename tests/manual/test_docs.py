@@ -68,7 +68,7 @@ PROOFS_OF_TERMINATION = (
     "EC2 says terminated",
     "its Auto Scaling group terminated it",
 )
-"""Texts of loss.py that prove a termination, and so are not blockers."""
+"""Texts of the proof of loss that show a termination, and so are not blockers."""
 
 
 def test_every_recovery_blocker_is_explained() -> None:

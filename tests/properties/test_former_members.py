@@ -10,8 +10,9 @@ from datetime import timedelta
 
 import pytest
 
-from agent.decide.recovery import loss
 from agent.decide.recovery.loss import Lost, judge_loss
+from agent.decide.recovery.loss.facts import proof_facts
+from agent.decide.recovery.loss.members import find_former
 from agent.model.aws.fleet import InstanceState
 from agent.model.aws.location import Location
 from agent.model.bucket.generation import RecordAges
@@ -95,7 +96,7 @@ def test_only_what_has_left_is_dropped_and_what_is_lost_never_has_a_leader_again
         for view in VIEWS:
             example = view(history.example(clear=view is with_records_written_again), history)
             story = "\n".join([f"seed {seed}, {view.__name__}", *history.story])
-            former = loss._facts(*example.values).former
+            former = find_former(proof_facts(*example.values))
             assert former.instances <= terminated, story
             assert former.members <= removed or history.was_rolled_back, story
 

@@ -17,8 +17,11 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from agent.decide.recovery import loss
 from agent.decide.recovery.loss import Lost, NotProven, judge_loss
+from agent.decide.recovery.loss.conditions import _why_electable, quorum_blockers, report_blockers
+from agent.decide.recovery.loss.facts import ProofFacts, proof_facts
+from agent.decide.recovery.loss.members import find_former, member_blockers
+from agent.decide.recovery.loss.verdict import Blocked
 from agent.decide.recovery.source import best_survivor
 from agent.model.aws.fleet import InstanceState
 from agent.model.bucket.generation import InitialSlot, Report, ReportedData
@@ -276,9 +279,9 @@ def reports_with(change: Callable[[Report], Report]) -> Judge:
     return proves(changed)
 
 
-def without_clauses(*kept: Callable[[loss._Facts], Iterator[loss.Blocked]]) -> Judge:
+def without_clauses(*kept: Callable[[ProofFacts], Iterator[Blocked]]) -> Judge:
     def judge(example: Example) -> bool:
-        facts = loss._facts(*example.values)
+        facts = proof_facts(*example.values)
         return not isinstance(facts, NotProven) and not any(list(clause(facts)) for clause in kept)
 
     return judge
@@ -325,44 +328,50 @@ def without_restarts(report: Report) -> Report:
     return replace(report, restart_members=())
 
 
-def only_the_longest_list_counts(facts: loss._Facts) -> Iterator[loss.Blocked]:
+def all_must_report(facts: ProofFacts) -> Iterator[Blocked]:
+    return report_blockers(facts, find_former(facts))
+
+
+def all_members_count(facts: ProofFacts) -> Iterator[Blocked]:
+    return member_blockers(facts, find_former(facts))
+
+
+def only_the_longest_list_counts(facts: ProofFacts) -> Iterator[Blocked]:
     """Count quorums only in the newest member list."""
     held: set[MemberId | None] = {each.member_id for each in facts.with_data}
     for newest in sorted(facts.with_data, key=lambda each: -(each.position.committed_index if each.position else 0))[
         :1
     ]:
-        if loss._why_electable(newest, held):
-            yield loss.Blocked(newest.instance, "may be elected")
+        if _why_electable(newest, held):
+            yield Blocked(newest.instance, "may be elected")
 
 
-def only_members_count(facts: loss._Facts) -> Iterator[loss.Blocked]:
+def only_members_count(facts: ProofFacts) -> Iterator[Blocked]:
     """Count only the members with data that are still in the newest list."""
     held: set[MemberId | None] = {each.member_id for each in facts.with_data}
     newest = max(facts.with_data, key=lambda each: each.position.committed_index if each.position else 0, default=None)
     listed = {each.id for each in newest.members} if newest else set()
     for report in facts.with_data:
-        if report.member_id in listed and loss._why_electable(report, held & listed):
-            yield loss.Blocked(report.instance, "may be elected")
+        if report.member_id in listed and _why_electable(report, held & listed):
+            yield Blocked(report.instance, "may be elected")
 
 
-def most_of_the_fleet_will_do(facts: loss._Facts) -> Iterator[loss.Blocked]:
+def most_of_the_fleet_will_do(facts: ProofFacts) -> Iterator[Blocked]:
     """Require reports from only a majority of the live instances."""
     absent = [each for each in facts.fleet.live if each.id not in facts.fresh]
     if 2 * len(absent) >= len(facts.fleet.live):
-        yield loss.Blocked("the fleet", "most are missing")
+        yield Blocked("the fleet", "most are missing")
 
 
 MUTATIONS: dict[str, Judge] = {
-    "reports are not required": without_clauses(loss._member_blockers, loss._quorum_blockers),
-    "most of the fleet will do": without_clauses(
-        most_of_the_fleet_will_do, loss._member_blockers, loss._quorum_blockers
-    ),
-    "members are not accounted for": without_clauses(loss._report_blockers, loss._quorum_blockers),
-    "quorums are not counted": without_clauses(loss._report_blockers, loss._member_blockers),
+    "reports are not required": without_clauses(all_members_count, quorum_blockers),
+    "most of the fleet will do": without_clauses(most_of_the_fleet_will_do, all_members_count, quorum_blockers),
+    "members are not accounted for": without_clauses(all_must_report, quorum_blockers),
+    "quorums are not counted": without_clauses(all_must_report, all_members_count),
     "quorums are counted in the newest list alone": without_clauses(
-        loss._report_blockers, loss._member_blockers, only_the_longest_list_counts
+        all_must_report, all_members_count, only_the_longest_list_counts
     ),
-    "removed members are ignored": without_clauses(loss._report_blockers, loss._member_blockers, only_members_count),
+    "removed members are ignored": without_clauses(all_must_report, all_members_count, only_members_count),
     "an open slot is as good as a spent one": reports_with(
         lambda each: replace(each, seat=InitialSlot.SPENT if each.seat is InitialSlot.OPEN else each.seat)
     ),

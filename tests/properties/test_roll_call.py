@@ -14,7 +14,8 @@ from datetime import timedelta
 
 import pytest
 
-from agent.decide.recovery.loss import BLOCKING_LEADER_VIEWS, Lost, judge_loss
+from agent.decide.recovery.loss import Lost, judge_loss
+from agent.decide.recovery.loss.conditions import BLOCKING_LEADER_VIEWS
 from agent.model.aws.fleet import Fleet, Group, InstanceState
 from agent.model.bucket.generation import LeaderView
 from agent.model.ids import InstanceId

@@ -14,7 +14,8 @@ from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of,
 from agent.cli.shared.snapshot_names import latest
 from agent.cli.snapshot.points import reach_of
 from agent.decide.recovery import archived_snapshot
-from agent.decide.recovery.loss import NotProven, one_for_each
+from agent.decide.recovery.loss import NotProven
+from agent.decide.recovery.loss.verdict import one_for_each
 from agent.model.bucket.catalogue import newest_first
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.units import duration, timestamp

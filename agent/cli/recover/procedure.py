@@ -41,7 +41,7 @@ from agent.cli.recover.records import recover_records
 from agent.cli.recover.site import Site
 from agent.cli.recover.writes import next_record, write_exclusions, write_record
 from agent.cli.shared.confirming import Concern, confirmed
-from agent.decide.recovery.loss import known_log_end
+from agent.decide.recovery.exclusions import known_log_end
 from agent.model.bucket.generation import Exclusion
 from agent.model.bucket.snapshot import BackupInspection
 from agent.model.faults import Refused, Unavailable

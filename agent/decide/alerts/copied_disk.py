@@ -22,7 +22,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from agent.decide.alerts.location import ec2_knows_a_member
-from agent.decide.recovery.loss import sign_of_life
+from agent.decide.recovery.loss.terminations import why_may_still_run
 from agent.decide.shared.data_origin import is_from_elsewhere
 from agent.decide.shared.invalid_objects import alert_if_invalid
 from agent.decide.situation import Situation, do, wait
@@ -156,7 +156,7 @@ def _is_terminated(owner: InstanceId, s: Situation) -> bool:
 def _may_run_elsewhere(observed: Observation, fleet: Fleet, generation: GenerationNumber) -> bool:
     """Return whether the cluster may run in another account or region, whose instances this EC2 never knew."""
     if isinstance(observed.membership, Unknown):
-        return bool(sign_of_life(observed, fleet, generation))
+        return bool(why_may_still_run(observed, fleet, generation))
     return not ec2_knows_a_member(fleet, observed.membership)
 
 

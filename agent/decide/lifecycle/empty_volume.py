@@ -17,7 +17,7 @@ the same reason. A volume can be attached only within its zone, so there are two
 from __future__ import annotations
 
 from agent.decide.lifecycle.replacement import have_instance_replaced
-from agent.decide.recovery.loss import missing_volumes
+from agent.decide.recovery.loss.conditions import missing_volumes
 from agent.decide.situation import Situation
 from agent.model.aws.fleet import Fleet
 from agent.model.bucket.generation import fresh_reports

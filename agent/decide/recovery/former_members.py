@@ -9,7 +9,7 @@ a replay only repeats an older snapshot's list under a new date, and a rescue ha
 
 A *document* is the record, `formed.json`, a report or a manifest. It *lists* members, and *names* instances. A document
 is *in force* unless the later list supersedes it (`_supersedes`). A member or instance is *former* if it appears only
-in superseded documents. This module finds those, and `loss._former` decides which of them the proof drops:
+in superseded documents. This module finds those, and `loss.members` decides which of them the proof drops:
 
 - A former member whose instance no document names is dropped by its member ID.
 - A former member's instance is dropped only if EC2, asked by ID, does not know it, it is over an hour old, it was not

@@ -15,7 +15,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
-from agent.decide.recovery.loss import BlockKind, NotProven, excluded_ids
+from agent.decide.recovery.exclusions import excluded_ids
+from agent.decide.recovery.loss import NotProven
+from agent.decide.recovery.loss.verdict import BlockKind
 from agent.decide.recovery.source import best_survivors, has_every_write
 from agent.model.bucket.generation import LeaderView, Report, ReportedData, fresh_reports
 from agent.model.decision.advice import Advice, Step, exclusion, repair

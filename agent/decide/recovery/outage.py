@@ -9,7 +9,9 @@ reports, and the message names what blocks the proof.
 
 from __future__ import annotations
 
-from agent.decide.recovery.loss import NotProven, judge_loss, missing_volumes, one_for_each
+from agent.decide.recovery.loss import NotProven, judge_loss
+from agent.decide.recovery.loss.conditions import missing_volumes
+from agent.decide.recovery.loss.verdict import one_for_each
 from agent.decide.recovery.volume_whereabouts import awaited_volumes, is_overdue
 from agent.decide.shared.invalid_objects import alert_if_invalid
 from agent.decide.situation import Situation, do, wait

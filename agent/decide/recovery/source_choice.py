@@ -18,7 +18,7 @@ from dataclasses import dataclass
 
 from agent.decide.recovery import archived_snapshot
 from agent.decide.recovery.backup_versions import stands_in_for
-from agent.decide.recovery.loss import excluded_ids
+from agent.decide.recovery.exclusions import excluded_ids
 from agent.decide.recovery.replay import replay_needed
 from agent.decide.recovery.source import best_survivor, holds_all_of, what_to_do_about
 from agent.decide.recovery.unused_generation import never_served

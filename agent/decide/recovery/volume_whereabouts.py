@@ -32,7 +32,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 
-from agent.decide.recovery.loss import excluded_ids, missing_volumes
+from agent.decide.recovery.exclusions import excluded_ids
+from agent.decide.recovery.loss.conditions import missing_volumes
 from agent.decide.recovery.operator_steps import steps_beside_a_leader
 from agent.decide.shared.hooks import HANDOVER_TIMEOUT
 from agent.model.aws.ebs import BUCKET_TAG, CLUSTER_TAG, VolumeState

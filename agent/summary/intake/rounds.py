@@ -15,7 +15,9 @@ from datetime import datetime, timedelta
 
 from agent.decide.lifecycle.requested_restart import what_it_would_apply, why_it_would_stay_down, why_not_now
 from agent.decide.lifecycle.signs_of_life import backups_have_ceased
-from agent.decide.recovery.loss import Lost, NotProven, excluded_ids, missing_volumes
+from agent.decide.recovery.exclusions import excluded_ids
+from agent.decide.recovery.loss import Lost, NotProven
+from agent.decide.recovery.loss.conditions import missing_volumes
 from agent.decide.recovery.operator_steps import way_out
 from agent.decide.recovery.source import best_survivor
 from agent.decide.recovery.volume_whereabouts import awaited_volumes

@@ -7,7 +7,8 @@ from datetime import timedelta
 
 import pytest
 
-from agent.decide.recovery.loss import Lost, judge_loss, missing_volumes
+from agent.decide.recovery.loss import Lost, judge_loss
+from agent.decide.recovery.loss.conditions import missing_volumes
 from agent.model.bucket.generation import Exclusion
 from agent.model.decision.actions import AlertOperator, StopEtcd, StopReason, Wait
 from agent.model.decision.reasons import Blocker, Reason

@@ -9,7 +9,8 @@ import pytest
 
 from agent.decide.polling.conditions import may_prove_a_loss
 from agent.decide.polling.pauses import waiting_interval
-from agent.decide.recovery.loss import BLOCKING_LEADER_VIEWS, Lost, judge_loss
+from agent.decide.recovery.loss import Lost, judge_loss
+from agent.decide.recovery.loss.conditions import BLOCKING_LEADER_VIEWS
 from agent.model.aws.fleet import InstanceState
 from agent.model.bucket.generation import Exclusion, LeaderView, Report
 from agent.model.decision.actions import FileReport, Outcome, Result, StopEtcd, StopReason

@@ -10,7 +10,7 @@ import pytest
 from agent.cli.recover.plan.choice import plan_recovery
 from agent.cli.recover.plan.result import RecoveryPlan
 from agent.cli.recover.plan.source import Source
-from agent.decide.recovery.loss import excluded_ids, known_log_end
+from agent.decide.recovery.exclusions import excluded_ids, known_log_end
 from agent.loop.facts import Reads, facts_to_read
 from agent.model.bucket.generation import FIRST_GENERATION, FiledReport
 from agent.model.bucket.retention import expired

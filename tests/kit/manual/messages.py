@@ -12,14 +12,14 @@ from tests.kit.checkout import ROOT
 AGENT = ROOT / "agent"
 PLACEHOLDER = "…"
 FORMAT_FIELD = re.compile(r"%(?:\(\w+\))?[-.\d]*[srdfgx]")
-BLOCKER_VARIABLES = ("said", "last_report")  # locals of loss.py that hold part of a blocker's text
+BLOCKER_VARIABLES = ("said", "last_report")  # locals of the proof of loss that hold part of a blocker's text
 LEVELS = frozenset({"warning", "error", "exception", "critical"})
 
 
 def recovery_blockers() -> set[str]:
     """Return the reasons listed after `recovery waits for`."""
-    module = _Module(AGENT / "decide/recovery/loss.py")
-    return {each for each in module.blockers() if " " in each}
+    modules = map(_Module, (AGENT / "decide/recovery/loss").glob("*.py"))
+    return {each for module in modules for each in module.blockers() if " " in each}
 
 
 def log_messages() -> set[str]:

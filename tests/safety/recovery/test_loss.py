@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from agent.decide.recovery.loss import known_log_end
+from agent.decide.recovery.exclusions import known_log_end
 from agent.model.aws.fleet import InstanceState
 from agent.model.bucket.generation import Exclusion
 from agent.model.decision.actions import StopEtcd, StopReason

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from agent.bucket.client import exclusion_key
-from agent.decide.recovery.loss import known_log_end
+from agent.decide.recovery.exclusions import known_log_end
 from agent.model.aws.fleet import InstanceState
 from agent.model.bucket.generation import Cause, Exclusion
 from agent.model.host.disk import EtcdStopped, Stage

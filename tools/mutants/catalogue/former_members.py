@@ -52,13 +52,13 @@ MUTANTS = (
         "a-new-instance-is-a-former-member",
         "EC2 lags, and an instance that has joined again is dropped while it serves.",
         "test_a_new_instance_that_the_later_list_lacks_may_have_joined_again",
-        returns("_Facts.is_old_enough", "True"),
+        returns("Terminations.is_old_enough", "True"),
     ),
     Mutant(
         "a-known-instance-is-a-former-member",
         "An instance is dropped although EC2 knows it, or was not asked.",
         HISTORIES,
-        replaces("loss._former", "former.instances & unknown", "former.instances"),
+        replaces("members.find_former", "former.instances & unknown", "former.instances"),
     ),
     Mutant(
         "an-unnamed-member-loses-its-instance",
@@ -70,13 +70,13 @@ MUTANTS = (
         "the-later-list-is-not-accounted-for",
         "After a rescue, a list drops members while its own are unknown.",
         VALUES,
-        returns("loss._is_covered", "True"),
+        returns("members._is_covered", "True"),
     ),
     Mutant(
         "old-documents-prove-an-age-in-any-account",
         "An idle cluster in another account counts as terminated after five minutes.",
         VALUES,
-        returns("_Facts.is_at_home", "True"),
+        returns("Terminations.is_at_home", "True"),
     ),
     Mutant(
         "the-safety-check-asks-for-no-later-list",

@@ -118,21 +118,21 @@ AGENTS = (
         "an-open-handover-allows-a-recovery",
         "The agents begin a second cluster beside members that they cannot reach.",
         "test_new_instances_begin_no_generation_beside_a_released_cluster",
-        returns("_handover_blockers", "iter(())"),
+        returns("handover_blockers", "iter(())"),
         returns("no_unmanaged_member_may_serve", "True"),
     ),
     Mutant(
         "an-unread-handover-is-none",
         "An agent that cannot read the handover acts as if there were none.",
         RULES,
-        never("_handover_blockers", "failed_reads"),
+        never("handover_blockers", "failed_reads"),
         never("no_unmanaged_member_may_serve", "NOT_ASKED", "isinstance"),
     ),
     Mutant(
         "unmanaged-members-cannot-be-excluded",
         "The old members are gone for good, and the fleet never recovers.",
         EXCLUSION,
-        always("_handover_blockers", "UNMANAGED", "excluded_ids"),
+        always("handover_blockers", "UNMANAGED", "excluded_ids"),
     ),
     Mutant(
         "removed-members-block-a-recovery",
@@ -144,7 +144,7 @@ AGENTS = (
         "removed-members-cannot-vote",
         "A surviving member with an old member list could still be elected by members that were removed.",
         RULES,
-        skips("_quorum_blockers", "removed_unmanaged"),
+        skips("quorum_blockers", "removed_unmanaged"),
     ),
     Mutant(
         "a-handover-outlives-its-generation",

@@ -10,14 +10,14 @@ MUTANTS = (
         "a-recovery-does-not-wait-for-volumes",
         "The first volume to be attached begins the next generation, without the writes that only the others have.",
         SIMULATED,
-        returns("_volume_blockers", "iter(())"),
+        returns("volume_blockers", "iter(())"),
         sets("check_loss", "every_kept_volume_is_reported", "True"),
     ),
     Mutant(
         "parked-members-count-as-votes",
         "All volumes are back at new addresses, and the agents wait for an election that cannot happen.",
         SIMULATED,
-        never("_quorum_blockers", "parked"),
+        never("quorum_blockers", "parked"),
     ),
     Mutant(
         "a-parked-member-starts-without-a-quorum",

@@ -34,7 +34,7 @@ MUTANTS = (
         "new-snapshots-are-no-sign-of-life",
         "A copy of the settings fences a cluster whose record names no location.",
         "test_without_a_location_new_snapshots_show_that_the_cluster_lives",
-        never("_Facts.counts_as_terminated_at", "activity_elsewhere"),
+        never("Terminations.counts_as_terminated_at", "activity_elsewhere"),
     ),
     Mutant(
         "a-copy-is-a-moved-volume",

@@ -17,7 +17,7 @@ from collections.abc import Collection, Iterator
 from agent.cli.recover.plan.better_data import Holding, Place, holdings
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of
 from agent.cli.recover.plan.suggestions import usable_survivor
-from agent.decide.recovery.loss import member_lists_of
+from agent.decide.recovery.loss.facts import member_lists_of
 from agent.model.bucket.generation import Formed
 from agent.model.bucket.handover import UNMANAGED, named_members
 from agent.model.bucket.snapshot import Imported, ImportKind, Manifest, SnapshotName

@@ -14,7 +14,9 @@ from collections.abc import Iterator
 from agent.cli.recover.plan.points import living_cluster, why_the_end_is_not_kept
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, without_fresh_report
 from agent.cli.snapshot.points import at_option
-from agent.decide.recovery.loss import BlockKind, NotProven, missing_volumes
+from agent.decide.recovery.loss import NotProven
+from agent.decide.recovery.loss.conditions import missing_volumes
+from agent.decide.recovery.loss.verdict import BlockKind
 from agent.decide.recovery.source import best_survivor
 from agent.model.aws.fleet import InstanceState
 from agent.model.bucket.catalogue import Reach

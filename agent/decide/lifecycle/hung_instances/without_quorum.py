@@ -63,7 +63,8 @@ from agent.decide.lifecycle.launch import LAUNCH_TIMEOUT
 from agent.decide.lifecycle.revival.progress import boots_end_in
 from agent.decide.lifecycle.signs_of_life import backup_overdue_in, backups_due_in, silent_for
 from agent.decide.recovery.backup_versions import version_in_file
-from agent.decide.recovery.loss import Lost, judge_loss, missing_volumes
+from agent.decide.recovery.loss import Lost, judge_loss
+from agent.decide.recovery.loss.conditions import missing_volumes
 from agent.decide.recovery.next_generation import fetch_snapshot
 from agent.decide.recovery.outage import with_last_known_facts
 from agent.decide.recovery.replay import replay_needed
