@@ -5,10 +5,7 @@ from __future__ import annotations
 from math import inf
 
 from agent.model.bucket import rollback
-from agent.model.bucket.generation import (
-    Exclusion,
-    GenerationRecord,
-)
+from agent.model.bucket.generation import Exclusion, GenerationRecord
 from agent.model.bucket.snapshot import Manifest, Origin
 from agent.model.etcd.members import LogEnd
 from agent.model.ids import InstanceId

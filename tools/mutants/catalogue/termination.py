@@ -38,7 +38,12 @@ MUTANTS = (
         "the-hook-is-completed-without-a-fence",
         "The instance keeps running after its hook is completed. Its etcd restarts, and new writes are lost.",
         "test_a_member_never_serves_after_completing_its_hook",
-        replaces("fence_saved_disk", "do(StampIdentity(...), ...)", "complete_terminating_hook(s, because)"),
+        replaces(
+            "fence_saved_disk",
+            "return do(StampIdentity(...), ...)",
+            "from agent.decide.lifecycle.termination import leaving\n"
+            "return leaving.complete_terminating_hook(s, because)",
+        ),
     ),
     Mutant(
         "a-copy-proves-a-loss",

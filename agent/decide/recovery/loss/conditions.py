@@ -1,4 +1,4 @@
-"""Finds the blockers of the proof's conditions, which have the numbers of the package's docstring. `members` has (3)."""
+"""Finds the blockers of the proof's conditions, as the package's docstring numbers them. `members` has (3)."""
 
 from __future__ import annotations
 
@@ -10,13 +10,7 @@ from agent.decide.recovery.loss.facts import ProofFacts, member_lists_of
 from agent.decide.recovery.loss.members import known_members
 from agent.decide.recovery.loss.verdict import Blocked, BlockKind, describe_age
 from agent.model.aws.fleet import Instance
-from agent.model.bucket.generation import (
-    GenerationRecord,
-    LeaderView,
-    Report,
-    ReportedData,
-    fresh_reports,
-)
+from agent.model.bucket.generation import GenerationRecord, LeaderView, Report, ReportedData, fresh_reports
 from agent.model.bucket.handover import UNMANAGED, may_have_unmanaged_members
 from agent.model.bucket.kept_volumes import VolumeEntry
 from agent.model.etcd.cluster import quorum_of

@@ -12,10 +12,7 @@ from functools import cached_property
 
 from agent.decide.recovery.exclusions import excluded_ids
 from agent.decide.recovery.former_members import later_list
-from agent.decide.recovery.loss.terminations import (
-    Terminations,
-    manifest_of,
-)
+from agent.decide.recovery.loss.terminations import Terminations, manifest_of
 from agent.decide.recovery.loss.verdict import Blocked, NotProven
 from agent.decide.situation import current_handover
 from agent.model.aws.fleet import Fleet

@@ -8,10 +8,7 @@ from dataclasses import replace
 from agent.decide.recovery.former_members import Former, former_by
 from agent.decide.recovery.loss.facts import ProofFacts, member_lists_of
 from agent.decide.recovery.loss.verdict import Blocked, BlockKind
-from agent.model.bucket.generation import (
-    InitialSlot,
-    ReportedData,
-)
+from agent.model.bucket.generation import InitialSlot, ReportedData
 from agent.model.bucket.handover import UNMANAGED, is_unmanaged
 from agent.model.bucket.member_instance import instance_of
 from agent.model.bucket.snapshot import Manifest

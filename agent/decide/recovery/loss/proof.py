@@ -11,10 +11,7 @@ from agent.decide.recovery.loss.conditions import handover_blockers, quorum_bloc
 from agent.decide.recovery.loss.facts import ProofFacts, proof_facts
 from agent.decide.recovery.loss.members import find_former, is_former, known_members, member_blockers
 from agent.decide.recovery.loss.verdict import Blocked, Lost, NotProven
-from agent.model.bucket.generation import (
-    GenerationRecord,
-    Report,
-)
+from agent.model.bucket.generation import GenerationRecord, Report
 from agent.model.bucket.member_instance import instance_of
 from agent.model.bucket.provenance import Provenance, UsedReport
 from agent.model.ids import InstanceId

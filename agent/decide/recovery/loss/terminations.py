@@ -19,10 +19,7 @@ from agent.decide.recovery.former_members import Mentions, mentions_in
 from agent.decide.recovery.loss.verdict import describe_age
 from agent.model.aws.fleet import TERMINATED_LISTED_FOR, UNKNOWN_FOR, Fleet, InstanceState
 from agent.model.aws.location import Location
-from agent.model.bucket.generation import (
-    GenerationRecord,
-    ReportedData,
-)
+from agent.model.bucket.generation import GenerationRecord, ReportedData
 from agent.model.bucket.snapshot import Manifest
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import Unknown

@@ -8,9 +8,7 @@ from datetime import datetime, timedelta
 from enum import Enum, auto
 from typing import Any
 
-from agent.model.bucket.generation import (
-    Report,
-)
+from agent.model.bucket.generation import Report
 from agent.model.etcd.members import MemberEntry
 from agent.model.ids import InstanceId, is_instance_id
 from agent.model.units import duration
