@@ -57,7 +57,7 @@ def joiner(version: EtcdVersion, tmp_path: Path) -> Iterator[Server]:
 
 
 def test_it_reports_its_last_leader_indefinitely(joiner: Server) -> None:
-    """So `agent.loop.observe` must not trust its answer. The simulation behaves the same way."""
+    """So `agent.loop.reads.local` must not trust its answer. The simulation behaves the same way."""
     time.sleep(5)  # five times what an election takes
     assert leader_seen(f"http://{joiner.address}:2381", timedelta(seconds=2))
 

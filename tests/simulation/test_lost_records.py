@@ -11,7 +11,7 @@ from agent.cli.recover.plan.source import Source
 from agent.cli.recover.reading import read_recovery_report
 from agent.cli.recover.records import recover_records
 from agent.cli.recover.request import Operator, Request
-from agent.loop.observe import _unless_record_is_outdated
+from agent.loop.reads.snapshots import _unless_record_is_outdated
 from agent.model.bucket.generation import Claim, GenerationRecord
 from agent.model.decision.reasons import Reason
 from agent.model.faults import Refused

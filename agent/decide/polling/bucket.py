@@ -64,7 +64,7 @@ def bucket_rules_every(observed: Observation, memory: Memory, policy: Policy) ->
     """The bucket's lifecycle rules are read until it is known that none can expire a record.
 
     Until then, a bucket without records does not prove a first start. This schedule is only for the first generation:
-    a recovery that needs the rules reads them in `agent.loop.observe`.
+    a recovery that needs the rules reads them in `agent.loop.reads.recovery`.
     """
     rules = memory.bucket.rules
     if not may_form(observed, memory):

@@ -12,7 +12,7 @@ from agent.cli.adopt.plan.values import Goal, Refusal, Step
 from agent.cli.upgrade.plan import plan
 from agent.decide.alerts.combinations import alert_on_refused_pair
 from agent.decide.table import build_situation
-from agent.loop.other_members import with_others
+from agent.loop.reads.other_members import with_others
 from agent.model.bucket.handover import Direction, Phase
 from agent.model.decision.actions import AlertOperator, Decision
 from agent.model.decision.reasons import Reason

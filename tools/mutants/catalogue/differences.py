@@ -85,7 +85,7 @@ MUTANTS = (
         "a-restarted-member-ships-before-it-is-compared",
         "After the crash that made it differ, it ships until its agent's next look at the others.",
         "test_the_others_make_the_backups_until_it_has_joined_again",
-        never("_with_member_check", "is_new"),
+        never("with_member_check", "is_new"),
     ),
     Mutant(
         "the-lead-goes-to-a-member-that-differs",

@@ -14,7 +14,7 @@ MUTANTS = (
         "Initial members whose data was deleted wait for ever for the manifest of the newest snapshot.",
         "test_initial_members_whose_data_is_deleted_recover",
         replaces(
-            "_with_snapshots", "best_snapshot(...)", "None if isinstance(observed.claim, Claim) else best_snapshot(...)"
+            "with_snapshots", "best_snapshot(...)", "None if known_or(observed.claim, None) else best_snapshot(...)"
         ),
     ),
     Mutant(
@@ -71,8 +71,7 @@ MUTANTS = (
         replaces(
             "_why_instance_unaccounted",
             "instance = find(...)",
-            "instance = facts.fleet.find(...)\n"
-            "if instance is not None and instance.state is InstanceState.STOPPED: return None",
+            "instance = facts.fleet.find(...)\nif instance is not None and instance.state == 'stopped': return None",
         ),
         replaces("check_loss", "... is InstanceState.TERMINATED", "... is not InstanceState.RUNNING"),
     ),

@@ -66,13 +66,13 @@ MUTANTS = (
         "durations-by-the-wall-clock",
         "Setting the clock forward removes a stopped voter.",
         "test_a_step_of_the_clock_does_not_count",
-        replaces("_local_facts", "clock.now", "clients.clock.wall"),
+        replaces("local_facts", "clock.now", "clients.clock.wall"),
     ),
     Mutant(
         "a-clock-is-never-set-back",
         "After its clock is set back by an hour, an agent does not ask EC2 for that hour. Dead members stay.",
         "test_the_dead_are_removed_while_a_clock_is_set_back_an_hour",
-        replaces("_local_facts", "clock.now", "clients.clock.wall"),
+        replaces("local_facts", "clock.now", "clients.clock.wall"),
     ),
     Mutant(
         "failed-safety-checks-are-ignored",

@@ -54,7 +54,7 @@ MUTANTS = (
         "imds-alone-removes-a-member",
         "IMDS says `Terminated` for a root volume replacement, AWS does not answer, and the member is removed.",
         "tests/decide/lifecycle/test_termination.py",
-        replaces("is_unconfirmed", "CONFIRMATION_TIMEOUT", "LONGEST_NOTICE * 0"),
+        replaces("is_unconfirmed", "CONFIRMATION_TIMEOUT", "timedelta(0)"),
     ),
     Mutant(
         "any-listing-confirms-an-end",

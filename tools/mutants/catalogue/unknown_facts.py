@@ -41,7 +41,7 @@ MUTANTS = (
         "S3 fails for a moment, and the next generation starts from less than the newest snapshot.",
         "test_a_listing_that_failed_is_not_an_empty_one",
         replaces(
-            "_with_snapshots",
+            "with_snapshots",
             "observed = replace(observed, snapshots=...)",
             "listed = ...; observed = replace(observed, snapshots=() if isinstance(listed, Unknown) else listed)",
         ),
@@ -51,7 +51,7 @@ MUTANTS = (
         "EC2 fails while a voter is silent. Its instance seems not to exist, and the voter is removed.",
         WALKS,
         replaces(
-            "observe._fleet",
+            "reads.cluster._fleet",
             "return try_read(...)",
             "fleet = try_read(...); return Fleet((), ()) if isinstance(fleet, Unknown) else fleet",
         ),

@@ -1,8 +1,7 @@
 """Asks the other members for their status and metrics, and for the member list if the local etcd gave none.
 
-Each `with_…` function is a step of a round (`agent.loop.observe`, `agent.loop.rounds`), and returns the observation
-with more facts. Answers arrive by URL. They are matched to members by the cluster ID and member ID that they contain,
-because another etcd may have taken an address over.
+Answers arrive by URL. They are matched to members by the cluster ID and member ID that they contain, because another
+etcd may have taken an address over.
 
 `Statuses` are the answers by URL, from whatever etcd listens there. `Answers` are the same by member ID, and exist only
 with a member list that a quorum has confirmed. In the observation, `local` is the local etcd's status.
@@ -15,7 +14,8 @@ from functools import partial
 from urllib.parse import urlsplit
 
 from agent.decide.membership.idle_log import probe_endpoint
-from agent.decide.polling.services import metrics_wanted
+from agent.decide.polling.services import metrics_wanted, needs_every_status
+from agent.decide.shared.failover import has_unhealthy_member, polls_other_members
 from agent.decide.shared.large_fleet import is_far_back_in_queue
 from agent.decide.shared.missing_generation import lacks_own_generation
 from agent.decide.shared.unmanaged import unmanaged_urls
@@ -38,6 +38,33 @@ from agent.model.policy import Policy
 from agent.model.settings.lockout import LockedOut
 
 Statuses = Mapping[ClientUrl, MemberStatus | Unknown]
+
+
+def with_member_check(clients: Clients, before: Observation, memory: Memory, policy: Policy) -> Observation:
+    """Add the other members' status and compare their revisions, if the local etcd gave the member list.
+
+    The leader's agent does this in every round. A follower's agent usually does it every 15 s, and more often while a
+    member is in trouble (`polls_other_members`).
+    """
+    if not isinstance(before.membership, Membership):
+        return before
+
+    always = needs_every_status(before, memory, policy)
+    # Most members that differ do so after a crash. So compare when etcd begins to serve, before it makes any backup.
+    is_new = memory.etcd.serving_since is None
+    if not (always or is_new or polls_other_members(before, memory)):
+        return before
+
+    observed = with_others(clients, before, memory, policy)
+    observed = with_comparison(clients, observed, memory, policy)
+
+    # A follower's occasional check is discarded if all is well. Otherwise the series at the agent's `/metrics` that
+    # derive from the answers would appear and disappear with each check. `unrecovered` has the members that were
+    # stalled and have not been seen to work since. `comparison` is read only if the memory needs it.
+    is_in_trouble = (
+        has_unhealthy_member(observed.answers) or memory.health.unrecovered or observed.comparison != NOT_ASKED
+    )
+    return observed if always or is_in_trouble else before
 
 
 def with_others(clients: Clients, observed: Observation, memory: Memory, policy: Policy) -> Observation:

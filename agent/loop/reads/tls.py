@@ -1,4 +1,4 @@
-"""Tries new TLS connections: to the local etcd in every round, and to the other members before the local one restarts.
+"""Reads the CAs, and tries new TLS connections: to the local etcd in every round, and at times to the other members.
 
 TLS checks a certificate only in the handshake. So etcd may keep its quorum and answer its agent on old connections,
 while it accepts no new client and could not reconnect after a restart. Only a new connection shows that.
@@ -12,7 +12,10 @@ from __future__ import annotations
 from functools import partial
 from urllib.parse import urlsplit
 
+from agent.decide.alerts.settings import is_about_to_join
 from agent.interfaces import Clients, TlsProbe
+from agent.loop.facts import Reads
+from agent.loop.reads.other_members import answering_urls
 from agent.model.copying import replace
 from agent.model.etcd.cluster import Member, Membership, MemberStatus
 from agent.model.faults import try_read
@@ -22,6 +25,7 @@ from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.model.policy import Policy
+from agent.model.settings.shared_settings import is_tls
 
 
 def with_local_tls(clients: Clients, observed: Observation, policy: Policy) -> Observation:
@@ -106,3 +110,50 @@ def _peer(clients: Clients, probe: TlsProbe, member: Member, own: LocalTls) -> P
     if own.bundles_changed == NOT_ASKED or member.is_unmanaged or clients.agents is None:
         return peer
     return replace(peer, reload_due=try_read(partial(clients.agents.reload_due, urlsplit(url).hostname or "")))
+
+
+def with_authorities(clients: Clients, observed: Observation, due: frozenset[Reads], policy: Policy) -> Observation:
+    """Add the current CAs, and the CAs trusted by the local etcd and each member that answered."""
+    if clients.certificates is None:
+        return observed
+
+    if Reads.AUTHORITIES in due:
+        observed = replace(observed, authorities=try_read(clients.certificates.authorities))
+
+    if Reads.TRUSTING not in due or not isinstance(observed.membership, Membership):
+        return observed
+    urls = answering_urls(observed, policy)
+    trusted_at = try_read(partial(clients.certificates.trusted_by, tuple(urls.values())))
+    trusting = (
+        trusted_at if isinstance(trusted_at, Unknown) else {member: trusted_at[url] for member, url in urls.items()}
+    )
+    return replace(observed, trusting=trusting)
+
+
+def with_distrust(clients: Clients, observed: Observation, policy: Policy) -> Observation:
+    """Before this instance joins, add the members that reject its CA, or whose CA it rejects.
+
+    That happens if a step of a change of the TLS mode was skipped. `policy.tls_also` is the other mode during such a
+    change: "off" (plain text), "files" or "ca". Otherwise it is "".
+    """
+    if clients.handshakes is None or not is_about_to_join(observed) or not isinstance(observed.membership, Membership):
+        return observed
+
+    # A status over TLS shows that the certificates fit. While plain text is allowed too, a status shows nothing.
+    may_be_plain_text = policy.tls_also == "off"
+    members = observed.membership.members
+    doubted = (member for member in members if may_be_plain_text or not observed.answers.answered(member.id))
+    urls = {member.id: url for member in doubted if (url := policy.client_url_of(member)) and is_tls(url)}
+    if not urls or observed.issued is None:  # None: this instance has no certificate to present yet
+        return observed
+
+    # The local settings name no change of mode, but the cluster may be in the middle of one. A member that trusts both
+    # the operator's CA and the agents' CA shows that. Only during such a change does `distrust` prevent the join.
+    if not policy.tls_also:
+        answering = tuple(answering_urls(observed, policy).values())
+        observed = replace(observed, trusts_both=try_read(partial(clients.handshakes.any_trusts_both, answering)))
+
+    distrust_at = try_read(partial(clients.handshakes.distrust, tuple(urls.values())))
+    if isinstance(distrust_at, Unknown):
+        return replace(observed, distrust=distrust_at)
+    return replace(observed, distrust={member: distrust_at[url] for member, url in urls.items() if url in distrust_at})
