@@ -12,11 +12,11 @@ from hypothesis import HealthCheck, Phase, event, find, given, settings
 from hypothesis import strategies as st
 
 from agent.decide import RULES
+from agent.decide.polling.pauses import pause_after
 from agent.decide.shared.hold import HOLD
 from agent.decide.shared.unmanaged import with_unmanaged_members
 from agent.decide.table import LOCAL_STATE_UNKNOWN
 from agent.loop.facts import facts_to_read
-from agent.loop.rounds import pause_after
 from agent.model.bucket.handover import Phase as HandoverPhase
 from agent.model.decision import actions
 from agent.model.etcd.cluster import Member

@@ -8,7 +8,8 @@ import pytest
 
 from agent.bucket.client import record_key
 from agent.loop.facts import Reads
-from agent.loop.rounds import plan, with_due
+from agent.loop.planning import plan
+from agent.loop.rounds import with_due
 from agent.model.ids import InstanceId
 from agent.summary.values import Health
 from tests.simulation.scenes.scenarios import a_follower

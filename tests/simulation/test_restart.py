@@ -10,7 +10,8 @@ import pytest
 
 from agent.bucket.client import RESTART
 from agent.loop.facts import Reads
-from agent.loop.rounds import plan, with_due
+from agent.loop.planning import plan
+from agent.loop.rounds import with_due
 from agent.model.bucket.restart_request import RestartRequest
 from agent.model.decision.actions import PromoteMember
 from agent.model.host.disk import StartFailure, StartFailureKind

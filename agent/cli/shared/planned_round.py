@@ -3,7 +3,7 @@
 A running agent remembers for how long each condition has held, and many rules wait for that. A command starts with an
 empty memory, so during an outage it would only ever show a wait. `plan_round` therefore makes up an older memory.
 
-`plan` of `loop/rounds.py` is the agent's own round without its action: it observes, decides and runs the safety checks.
+`loop/planning.py` is the agent's own round without its action: it observes, decides and runs the safety checks.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from datetime import datetime, timedelta
 
 from agent.decide import decide
 from agent.loop.facts import Reads
-from agent.loop.rounds import plan
+from agent.loop.planning import plan
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.decision.actions import BeginTask
 from agent.model.decision.tasks import PrepareRescue, TaskEnded

@@ -15,7 +15,7 @@ An agent that cannot reach the bucket acts on its last answer, "held" or "not he
 while S3 or EC2 is down has no such answer, and waits as if held. Its etcd keeps running meanwhile. `may_start_unread`
 and `reason_to_pause` each have one exception to that wait.
 
-`agent.loop.rounds` reads `hold.json` again right before each action that a hold suspends. So once `hold on` has
+The loop reads `hold.json` again right before each action that a hold suspends. So once `hold on` has
 returned, no agent that reaches the bucket starts such an action.
 """
 

@@ -7,7 +7,7 @@ from datetime import timedelta
 
 import pytest
 
-from agent.loop.rounds import pause_after
+from agent.decide.polling.pauses import pause_after
 from agent.model.aws.bucket_rules import BucketRules
 from agent.model.aws.fleet import InstanceState
 from agent.model.bucket.generation import FIRST_GENERATION

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from agent.loop.rounds import pause_after
+from agent.decide.polling.pauses import pause_after
 from agent.model.decision.actions import Outcome, Result, StampIdentity, StartEtcd, UpdatePeerUrl, Wait
 from agent.model.decision.reasons import Blocker
 from agent.model.host.disk import Data, Disk, EtcdStopped, Stage

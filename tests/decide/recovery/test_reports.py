@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
+from agent.decide.polling.pauses import pause_after
 from agent.decide.recovery.reports import NO_IDENTITY
 from agent.decide.recovery.source import best_survivor
-from agent.loop.rounds import pause_after
 from agent.model.bucket.generation import InitialSlot, LeaderView, Report, ReportedData
 from agent.model.decision.actions import AlertOperator, Decision, FileReport, Outcome, Result, Wait
 from agent.model.decision.reasons import Blocker, Reason

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
+from agent.decide.polling.pauses import pause_after
 from agent.decide.shared.hold import first_allowed
 from agent.loop.facts import Reads, facts_to_read
-from agent.loop.rounds import pause_after
 from agent.model.aws.fleet import Fleet, Group, InstanceState, Transition
 from agent.model.bucket.snapshot import Rescued
 from agent.model.decision import actions

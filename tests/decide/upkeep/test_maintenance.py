@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
+from agent.decide.polling.pauses import pause_after
 from agent.decide.upkeep.maintenance import is_safe_to_defragment
 from agent.loop.facts import Reads, facts_to_read
-from agent.loop.rounds import pause_after
 from agent.model.aws.fleet import InstanceState
 from agent.model.bucket.snapshot import Origin
 from agent.model.decision.actions import AlertOperator, BeginTask, Compact, Disarm, NoAction, Outcome, Result, Wait

@@ -7,7 +7,7 @@ MUTANTS = (
         "an-old-answer-will-do",
         "The hold is not read before an action, so a member is removed minutes after the operator set it.",
         "test_nothing_is_done_while_held_and_all_of_it_when_released",
-        replaces("_with_needed_reads", "... == NOT_ASKED", "... != NOT_ASKED"),
+        replaces("_needs_hold", "... == NOT_ASKED", "... != NOT_ASKED"),
     ),
     Mutant(
         "a-hold-is-only-shown",

@@ -83,7 +83,7 @@ MUTANTS = (
             "... in SHUTTING_DOWN_OR_TERMINATED",
             "... is not InstanceState.RUNNING",
         ),
-        replaces("rounds._checked_round", "rejected(...)", "decided"),
+        replaces("planning._checked_round", "rejected(...)", "decided"),
         times=MANY,
     ),
     Mutant(
