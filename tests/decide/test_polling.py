@@ -25,7 +25,7 @@ from agent.model.memory import remember
 from agent.model.observation import BucketUnsound
 from tests.kit.examples import cluster
 from tests.kit.examples.cluster import NOW, TIMEOUT, A, B, C, D, Example
-from tests.kit.examples.memories import memory_with
+from tests.kit.examples.memories import memory_with, proven_loss
 
 
 def asked(example: Example, seconds_ago: float | None = 0.0) -> frozenset[Reads]:
@@ -342,11 +342,11 @@ class TestALostQuorum:
     def test_after_a_proof_all_its_facts_are_read_in_every_round(self) -> None:
         """However long a round takes: between two steps of a rescue the proof is wanted again."""
         proven = self.lost.remembering(
-            proven_lost=cluster.record(A).generation, proven_lost_at=NOW - timedelta(minutes=2)
+            proven_loss=replace(proven_loss(NOW - timedelta(minutes=2)), first_at=NOW - timedelta(hours=1))
         )
         assert Reads.FLEET in asked(proven, 0)
-        assert Reads.FLEET not in asked(proven.remembering(proven_lost_at=NOW - timedelta(minutes=3)), 0)
-        assert Reads.FLEET not in asked(proven.remembering(proven_lost=cluster.next_record().generation), 0)
+        assert Reads.FLEET not in asked(proven.remembering(proven_loss=proven_loss(NOW - timedelta(minutes=3))), 0)
+        assert Reads.FLEET not in asked(proven.remembering(proven_loss=proven_loss(NOW, generation=2)), 0)
         assert Reads.FLEET not in asked(proven.remembering(head=None), 0)
 
     def test_a_quorum_restores_the_normal_schedule(self) -> None:

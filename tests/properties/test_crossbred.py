@@ -50,7 +50,7 @@ from tests.kit.examples.hung_instances import (
     two_woke_in_their_hooks,
 )
 from tests.kit.examples.log_archive import SERIES, ending_with, header, within_the_grace
-from tests.kit.examples.memories import FIELDS
+from tests.kit.examples.memories import FIELDS, proven_loss
 from tests.kit.examples.publication import an_unpublished_learner
 from tests.kit.examples.quarantine import after_two_nights
 from tests.kit.examples.restart import asked_to_restart
@@ -203,8 +203,7 @@ RECALLED: dict[str, tuple[Any, ...]] = {
     "no_generation_since": (LONG_AGO,),
     "no_quorum_since": (LONG_AGO,),
     "ended_since": ({}, {B: NOW}, dict.fromkeys((A, B, C, D), LONG_AGO)),
-    "proven_lost": (FIRST_GENERATION,),
-    "proven_lost_at": (NOW,),
+    "proven_loss": (proven_loss(NOW),),
     "rescue_trouble": ("etcd panics",),
     "failures": (9,),
     "listed": (None, ()),

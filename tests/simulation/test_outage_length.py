@@ -18,7 +18,7 @@ pytestmark = pytest.mark.parametrize("seed", seeds(6))
 
 def seconds_to_the_proof(sim: Sim) -> float:
     def is_proven() -> bool:
-        return any(each.memory.recovery.proven_lost for each in sim.agents.values())
+        return any(each.memory.recovery.proven_loss for each in sim.agents.values())
 
     took = sim.run_until(is_proven, RECOVERY)
     recovers(sim)

@@ -72,7 +72,7 @@ def two_of_three_lost(sim: Sim, *, restarted: bool) -> InstanceId:
 def until_the_roll_call(sim: Sim, name: InstanceId) -> None:
     """Run until this agent has found it. Its next effect is the report that the proof still lacks."""
     sim.run_until(lambda: bool(sim.agents[name].memory.recovery.roll_call), within=WITHIN)
-    assert sim.agents[name].memory.recovery.proven_lost is None
+    assert sim.agents[name].memory.recovery.proven_loss is None
 
 
 @pytest.mark.parametrize(("effect", "moment"), only(MOMENTS, *MOMENTS[::5]))

@@ -20,6 +20,7 @@ from agent.model.decision.tasks import PrepareRescue, TaskEnded
 from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.memory import Memory, remember
 from agent.model.memory.polling import PollingMemory
+from agent.model.memory.recovery import RollCall
 from agent.model.observation import Observation
 from agent.model.policy import Policy
 from agent.model.round import Round
@@ -102,8 +103,8 @@ def with_reported_leader_loss(planned: Round, backdated: Memory, policy: Policy)
 
     reports = (filed.report for filed in known_or(observed.reports, ()))
     own_roll_call = next((report.roll_call for report in reports if report.instance == observed.me.instance), "")
-    recovery = replace(memory.recovery, roll_call=own_roll_call, roll_call_since=observed.now - A_DAY)
-    memory = replace(memory, recovery=recovery)
+    answered = RollCall(own_roll_call, since=observed.now - A_DAY) if own_roll_call else None
+    memory = replace(memory, recovery=replace(memory.recovery, roll_call=answered))
 
     # 2. Decide. The running agent prepares a rescue only once, and then waits. Show what follows that preparation.
     decided = decide(observed, memory, policy)

@@ -24,7 +24,7 @@ def may_prove_a_loss(observed: Observation, memory: Memory, policy: Policy) -> b
     """
     since = memory.recovery.leaderless_since
     grace_is_over = since is not None and observed.now - since >= policy.leaderless_grace
-    return (grace_is_over or bool(memory.recovery.roll_call)) and not isinstance(observed.membership, Membership)
+    return (grace_is_over or memory.recovery.roll_call is not None) and not isinstance(observed.membership, Membership)
 
 
 def is_cut_off(observed: Observation, memory: Memory) -> bool:

@@ -98,11 +98,9 @@ def _recovering(observed: Observation, memory: Memory) -> bool:
 
     Each step of a recovery proves the loss again, from a listing of its own round.
     """
-    proven_at = memory.recovery.proven_lost_at
     head = memory.bucket.head
-    if proven_at is None or head is None or head.generation != memory.recovery.proven_lost:
-        return False
-    return observed.now - proven_at <= STAY_DOWN
+    loss = None if head is None else memory.recovery.loss_of(head.generation)
+    return loss is not None and observed.now - loss.last_at <= STAY_DOWN
 
 
 def _awaits_no_promotion(observed: Observation, memory: Memory, policy: Policy) -> bool:

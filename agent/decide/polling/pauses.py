@@ -81,5 +81,6 @@ def waiting_interval(observed: Observation, memory: Memory, policy: Policy) -> t
     if is_far_back_in_queue(observed, memory):
         return policy.patient_interval
     # Count from the start of the roll call, if one runs. So the rounds are fast again while the agents answer it.
-    since = memory.recovery.roll_call_since or memory.etcd.unsettled_since or memory.lifecycle.terminating_since
+    roll_call = memory.recovery.roll_call
+    since = roll_call.since if roll_call else memory.etcd.unsettled_since or memory.lifecycle.terminating_since
     return growing_interval(since, observed.now, policy.busy_interval, policy.patient_interval)

@@ -139,7 +139,7 @@ def _forecast(s: Situation, *, ignore_booting: bool = True, ignore_shutting_down
 
     # Once the loss was proven, this disk's rescue may be under way. The rescue chooses its next step by how its last
     # task ended, and `observed.work` has only one task. An early task would overwrite that result.
-    if s.holds_data and s.memory.recovery.proven_lost == record.generation:
+    if s.holds_data and s.memory.recovery.loss_of(record.generation) is not None:
         return None
 
     # An instance that no record, report or member list names is taken for a replacement that boots with an empty disk.

@@ -27,9 +27,8 @@ def begun(
     The turns count from when this agent proved the loss of generation `lost`. Before that, only the first instance is
     returned, so that it can begin early. `newest` gives the database's size, and `entries` the length of a replay.
     """
-    recovery = s.memory.recovery
-    proven_since = recovery.proven_lost_since if recovery.proven_lost == lost else None
-    waited = s.observed.now - (proven_since or s.observed.now)
+    loss = s.memory.recovery.loss_of(lost)
+    waited = timedelta(0) if loss is None else s.observed.now - loss.first_at
 
     size_gb = 0 if newest is None else newest.size_bytes / 1e9
     turn = TURN + TURN_PER_GB * size_gb + TURN_PER_ENTRY * entries

@@ -7,7 +7,7 @@ quorum answers, the agent remembers every instance that it has seen, and asks EC
 The agent's own report names the expected instances that have not reported. So an agent that starts later, or gets
 different listings, waits for them too.
 
-`RecoveryMemory.expecting` updates the expected instances in each round, and forgets them all once a quorum answers.
+`RecoveryMemory.after` updates the expected instances in each round, and forgets them all once a quorum answers.
 """
 
 from __future__ import annotations

@@ -69,7 +69,6 @@ def remember(memory: Memory, observed: Observation, policy: Policy) -> Memory:
     bucket = memory.bucket.after(observed)
     etcd = memory.etcd.after(observed)
     ended = memory.tasks.newly_ended(observed)
-    recovery = memory.recovery.after(observed, bucket, memory.snapshots.manifest, ended)
     return Memory(
         attempts=memory.attempts,
         polling=memory.polling.after(observed, policy),
@@ -79,7 +78,9 @@ def remember(memory: Memory, observed: Observation, policy: Policy) -> Memory:
         cluster=memory.cluster.after(observed, reload_became_due=etcd.must_reload and not memory.etcd.must_reload),
         health=memory.health.after(observed),
         etcd=etcd,
-        recovery=recovery.expecting(observed, before=memory.ec2, after=ec2).after_roll_call(observed, ec2),
+        recovery=memory.recovery.after(
+            observed, bucket, ec2, last_ec2=memory.ec2, last_manifest=memory.snapshots.manifest, ended=ended
+        ),
         hung=memory.hung.after(observed),
         snapshots=memory.snapshots.after(observed, bucket.head, ended),
         tasks=memory.tasks.after(ended),
@@ -95,9 +96,7 @@ def _for_new_generation(memory: Memory) -> Memory:
         memory,
         cluster=replace(memory.cluster, no_quorum_since=None, removed=frozenset(), lost_learner_slot=False),
         etcd=replace(memory.etcd, unsettled_since=None, failed_join=None),
-        recovery=replace(
-            memory.recovery, leaderless_since=None, rescue_trouble="", expected={}, roll_call="", roll_call_since=None
-        ),
+        recovery=memory.recovery.for_new_generation(),
         hung=HungMemory(),
     )
 

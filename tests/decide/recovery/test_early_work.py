@@ -33,6 +33,7 @@ from tests.kit.examples.cluster import (
     voter,
 )
 from tests.kit.examples.log_archive import LAST, ending_with, within_the_grace
+from tests.kit.examples.memories import proven_loss
 from tests.kit.examples.next_generation import OF_A, PREPARE, STREAM, fetched
 
 REPLAY, FETCH = ReplayArchive(LAST, snapshot_name()), FetchSource(manifest())
@@ -89,7 +90,9 @@ def test_the_snapshot_is_fetched_while_the_proof_waits_for(example: Example) -> 
     the_rescue_is_prepared=SURVIVOR.seeing(work=task_ended(PREPARE)),
     the_preparation_has_failed=SURVIVOR.seeing(work=task_ended(PREPARE, SILENT, seconds_ago=600)),
     the_rescue_is_stored=SURVIVOR.seeing(manifest=manifest(rescued=OF_A)),
-    the_rescue_has_begun=SURVIVOR.seeing(work=task_ended(STREAM, SILENT, seconds_ago=600)).remembering(proven_lost=1),
+    the_rescue_has_begun=SURVIVOR.seeing(work=task_ended(STREAM, SILENT, seconds_ago=600)).remembering(
+        proven_loss=proven_loss(NOW)
+    ),
     a_silent_member_may_return=SURVIVOR.seeing(fleet=fleet(*map(instance, (A, B, C)))),
     another_agent_replays=within_the_grace(E),
     a_booting_instance_will_replay=while_d_boots(within_the_grace(E)),

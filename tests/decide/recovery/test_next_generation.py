@@ -60,6 +60,7 @@ from tests.kit.examples.cluster import (
     task_ended,
 )
 from tests.kit.examples.decisions import assert_waits, next_of, task_of
+from tests.kit.examples.memories import proven_loss
 from tests.kit.examples.next_generation import OF_A, STREAM, fetched
 
 TAIL = LogPosition(last_term=7, last_index=1004, committed_index=1000)
@@ -120,7 +121,7 @@ class TestRescue:
         example = with_a_tail(running=False).seeing(work=working)
         assert_waits(example, Blocker.RESCUE, "saving the raft log as a snapshot, 2.9 MiB so far")
         unknown = example.seeing(fleet=THROTTLED, reports=THROTTLED, head=THROTTLED)
-        assert_waits(unknown.remembering(proven_lost_at=None, report_failed=True), Blocker.RESCUE)
+        assert_waits(unknown.remembering(proven_loss=None, report_failed=True), Blocker.RESCUE)
 
     def test_data_that_is_fenced_during_the_rescue_stays_in_place_until_it_ends(self) -> None:
         working = TaskRunning(RescueLog(GenerationNumber(1), OF_A), A_MINUTE_AGO, 3_000_000)
@@ -174,11 +175,12 @@ class TestRescue:
         assert created.cause.kind == "quorum-lost"
         assert created.cause.evidence["judged_by"] == A
 
-    @pytest.mark.parametrize(("proven_lost", "seconds_ago"), [(1, 60), (None, 0)])
-    def test_the_record_says_when_this_loss_was_first_proven(self, proven_lost: int | None, seconds_ago: int) -> None:
+    @pytest.mark.parametrize(("generation", "seconds_ago"), [(1, 60), (2, 0)])
+    def test_the_record_says_when_this_loss_was_first_proven(self, generation: int, seconds_ago: int) -> None:
         done = task_ended(STREAM, manifest=rescue_of(data_report(A, B, C)))
         example = a_lost_three(A).seeing(work=done)
-        created = next_of(example.remembering(proven_lost=proven_lost, proven_lost_since=A_MINUTE_AGO))
+        renewed = replace(proven_loss(A_MINUTE_AGO, generation), last_at=NOW)
+        created = next_of(example.remembering(proven_loss=renewed))
         proven_at = datetime.fromisoformat(created.cause.evidence["proven_at"])
         assert created.created_at - proven_at == timedelta(seconds=seconds_ago)
 
@@ -225,7 +227,7 @@ class TestChoosingTheLog:
 
     def test_only_an_equal_log_gets_a_turn(self) -> None:
         a, b = data_report(A, B, C, D, E), data_report(B, A, C, D, E)
-        late = {"proven_lost": 1, "proven_lost_since": A_MINUTE_AGO}
+        late = {"proven_loss": replace(proven_loss(A_MINUTE_AGO), last_at=NOW)}
         assert task_of(self.five(a, b).remembering(**late)) == STREAM
         longer = replace(b, position=replace(POSITION, last_index=1001))
         assert_waits(self.five(a, longer).remembering(**late), Blocker.RESCUE, "i-b has")
@@ -566,7 +568,9 @@ class TestBeforeTheProof:
 
 
 class TestStayingDown:
-    down = with_a_tail(running=False).remembering(proven_lost=GenerationNumber(1), proven_lost_at=A_MINUTE_AGO)
+    down = with_a_tail(running=False).remembering(
+        proven_loss=replace(proven_loss(A_MINUTE_AGO), first_at=NOW - 2 * STAY_DOWN)
+    )
 
     @pytest.mark.parametrize("field", ["fleet", "reports", "exclusions", "head"])
     def test_an_unreadable_fact_does_not_restart_etcd_between_rescue_steps(self, field: str) -> None:
@@ -574,16 +578,16 @@ class TestStayingDown:
         assert_waits(unread, Blocker.RESCUE, "60 s ago")
 
     @for_each(
-        old_proof=down.seeing(fleet=THROTTLED).remembering(proven_lost_at=NOW - STAY_DOWN - timedelta(seconds=1)),
-        no_proof=down.seeing(fleet=THROTTLED).remembering(proven_lost_at=None),
+        old_proof=down.seeing(fleet=THROTTLED).remembering(
+            proven_loss=proven_loss(NOW - STAY_DOWN - timedelta(seconds=1))
+        ),
+        no_proof=down.seeing(fleet=THROTTLED).remembering(proven_loss=None),
     )
     def test_etcd_restarts_without_a_recent_proof(self, example: Example) -> None:
         assert example.rule == "restart-in-place"
 
     def test_a_running_etcd_is_left_running(self) -> None:
-        example = (
-            a_lost_three(A).seeing(fleet=THROTTLED).remembering(proven_lost_at=NOW, proven_lost=record(A).generation)
-        )
+        example = a_lost_three(A).seeing(fleet=THROTTLED).remembering(proven_loss=proven_loss(NOW))
         assert example.action == actions.Wait(Blocker.QUORUM)
 
     def test_the_proof_does_not_keep_the_next_generation_down(self) -> None:

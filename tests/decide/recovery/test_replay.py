@@ -52,6 +52,7 @@ from tests.kit.examples.log_archive import (
     lost_with_archive,
     replay_of,
 )
+from tests.kit.examples.memories import proven_loss
 from tests.kit.examples.next_generation import STREAM, fetched
 from tests.kit.examples.recovery import excluded
 
@@ -166,16 +167,16 @@ class TestWithASurvivor:
 class TestTurns:
     def test_the_next_agent_begins_if_no_snapshot_appears(self) -> None:
         assert_waits(lost_with_archive(E), Blocker.RESCUE, f"the turn of {D}")
-        late = lost_with_archive(E).remembering(proven_lost=1, proven_lost_since=NOW - 2 * TURN)
+        late = lost_with_archive(E).remembering(proven_loss=proven_loss(NOW - 2 * TURN))
         assert task_of(late) == REPLAY
-        assert_waits(late.remembering(proven_lost_since=NOW - TURN / 2), Blocker.RESCUE)
-        assert_waits(late.remembering(proven_lost=None), Blocker.RESCUE)
+        assert_waits(late.remembering(proven_loss=proven_loss(NOW - TURN / 2)), Blocker.RESCUE)
+        assert_waits(late.remembering(proven_loss=None), Blocker.RESCUE)
         assert_waits(late.seeing(manifest=manifest(size_bytes=10**9)), Blocker.RESCUE)
 
     def test_a_turn_grows_with_the_log(self) -> None:
-        long = lost_with_archive(E, header(1_000_000)).remembering(proven_lost=1, proven_lost_since=NOW - 10 * TURN)
+        long = lost_with_archive(E, header(1_000_000)).remembering(proven_loss=proven_loss(NOW - 10 * TURN))
         assert_waits(long, Blocker.RESCUE, f"the turn of {D}")
-        assert isinstance(task_of(long.remembering(proven_lost_since=NOW - 12 * TURN)), ReplayArchive)
+        assert isinstance(task_of(long.remembering(proven_loss=proven_loss(NOW - 12 * TURN))), ReplayArchive)
 
     def test_an_older_etcd_has_no_turn(self) -> None:
         newer = header(series=replace(SERIES, etcd_version="3.6.1"))

@@ -15,6 +15,7 @@ from agent.model.aws.fleet import InstanceState
 from agent.model.bucket.generation import Exclusion, LeaderView, Report
 from agent.model.decision.actions import FileReport, Outcome, Result, StopEtcd, StopReason
 from agent.model.memory import remember_result
+from agent.model.memory.recovery import RollCall
 from agent.model.memory.roll_call import roll_call
 from tests.kit.examples.cluster import (
     MEMBERS,
@@ -59,7 +60,7 @@ def answered(reports: tuple[Report, ...] = REPORTS, listed=LISTED, **of_the_last
     called = roll_call(listed, fresh(*reports))
     *others, last = (replace(each, roll_call=called) for each in reports)
     example = UNANSWERED.seeing(fleet=listed, reports=fresh(*others, replace(last, **of_the_last)))
-    return example.remembering(roll_call=called, roll_call_since=JUST_NOW)
+    return example.remembering(roll_call=RollCall(called, JUST_NOW) if called else None)
 
 
 def with_the_last_excluded(example: Example, age_seconds: float) -> Example:
@@ -137,7 +138,7 @@ def test_there_is_none_until_every_instance_that_may_have_data_has_reported() ->
 
 
 def test_it_is_kept_while_the_reports_cannot_be_read_and_ends_with_the_outage() -> None:
-    assert answered().seeing(reports=TIMEOUT).after_round().memory.recovery.roll_call == CALLED
+    assert answered().seeing(reports=TIMEOUT).after_round().memory.recovery.roll_call == RollCall(CALLED, JUST_NOW)
     assert not answered().seeing(membership=membership(voter(A))).after_round().memory.recovery.roll_call
     successor = answered().seeing(head=next_record(manifest()), reports=TIMEOUT)
     assert not successor.after_round().memory.recovery.roll_call
@@ -153,4 +154,4 @@ def test_it_makes_the_rounds_quick_again_and_has_them_read_the_newest_record() -
 def test_the_proof_is_dated_by_its_round_however_long_the_action_takes() -> None:
     proven = answered().after_round()
     memory = remember_result(proven.memory, proven.checked, Result(Outcome.DONE), NOW + timedelta(seconds=30))
-    assert memory.recovery.proven_lost_since == NOW
+    assert memory.recovery.proven_loss.first_at == NOW

@@ -10,9 +10,10 @@ from typing import Any
 from agent.model.bucket.generation import FIRST_GENERATION, Report, ReportedData
 from agent.model.decision import actions
 from agent.model.decision.actions import Action, Outcome
-from agent.model.ids import InstanceId, MemberId, PeerUrl
+from agent.model.ids import GenerationNumber, InstanceId, MemberId, PeerUrl
 from agent.model.memory import Memory
 from agent.model.memory.attempts import Attempt, Attempts
+from agent.model.memory.recovery import ProvenLoss
 
 EMPTY = Memory()
 FIELDS = {
@@ -68,6 +69,11 @@ def memory_with(memory: Memory = EMPTY, /, **changes: Any) -> Memory:
             part, name = FIELDS[keyword]
             memory = replace(memory, **{part: replace(getattr(memory, part), **{name: value})})
     return memory if "attempts_entries" in changes else replace(memory, attempts=attempts)
+
+
+def proven_loss(at: datetime, generation: int = 1) -> ProvenLoss:
+    """Return a loss that one round has proven."""
+    return ProvenLoss(GenerationNumber(generation), at, at)
 
 
 def _with(attempts: Attempts, action: Action, outcome: Outcome, at: datetime | None) -> Attempts:

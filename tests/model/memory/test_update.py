@@ -66,7 +66,7 @@ from tests.kit.examples.cluster import (
     unstarted,
     voter,
 )
-from tests.kit.examples.memories import EMPTY, memory_with
+from tests.kit.examples.memories import EMPTY, memory_with, proven_loss
 
 POLICY = Policy(cluster="prod")
 LATER = NOW + timedelta(seconds=10)
@@ -415,9 +415,9 @@ class TestRecovery:
 
     @pytest.mark.parametrize("seen", [{"leader_seen": True}, {"membership": membership(voter(A), voter(B))}])
     def test_a_leader_or_a_quorum_clears_the_evidence_and_the_proof(self, seen: dict[str, Any]) -> None:
-        proven = memory_with(LOST.memory, proven_lost=FIRST_GENERATION, proven_lost_at=NOW)
+        proven = memory_with(LOST.memory, proven_loss=proven_loss(NOW))
         recovery = after(proven, LOST, **seen).recovery
-        assert (recovery.leaderless_since, recovery.proven_lost_at) == (None, None)
+        assert (recovery.leaderless_since, recovery.proven_loss) == (None, None)
 
     def test_instances_stay_named_until_a_quorum_answers(self) -> None:
         assert set(after(self.restarted, LOST, leader_seen=True).recovery.named_since) >= {A, B, C}
@@ -458,15 +458,17 @@ class TestRecovery:
     def test_a_proof_is_kept_with_its_generation(self) -> None:
         wait = actions.Wait(Blocker.RESCUE)
         recovery = acted(self.restarted, wait, rule=RECOVER_RULE).recovery
-        assert (recovery.proven_lost, recovery.proven_lost_at) == (1, NOW)
-        assert acted(EMPTY, wait, rule=RECOVER_RULE).recovery.proven_lost_at is None
+        assert (recovery.proven_loss.generation, recovery.proven_loss.last_at) == (1, NOW)
+        assert acted(EMPTY, wait, rule=RECOVER_RULE).recovery.proven_loss is None
 
     def test_a_running_rescue_proves_no_loss_but_renews_a_proof(self) -> None:
         """The last voter also rescues its log when it leaves, and must be free to try again."""
         wait = actions.Wait(Blocker.RESCUE)
-        assert acted(self.restarted, wait, rule=AWAIT_COPY_RULE).recovery.proven_lost_at is None
-        proven = memory_with(self.restarted, proven_lost=FIRST_GENERATION, proven_lost_at=LONG_AGO)
-        assert acted(proven, wait, rule=AWAIT_COPY_RULE).recovery.proven_lost_at == NOW
+        assert acted(self.restarted, wait, rule=AWAIT_COPY_RULE).recovery.proven_loss is None
+        proven = memory_with(self.restarted, proven_loss=proven_loss(LONG_AGO))
+        assert acted(proven, wait, rule=AWAIT_COPY_RULE).recovery.proven_loss == replace(
+            proven_loss(LONG_AGO), last_at=NOW
+        )
 
     @pytest.mark.parametrize(
         ("work", "trouble"),

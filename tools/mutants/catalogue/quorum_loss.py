@@ -203,7 +203,7 @@ MUTANTS = (
         "a-roll-call-is-answered-with-an-earlier-state",
         "An agent answers with what it saw of its etcd before it read the others' reports.",
         "tests/decide/recovery/test_roll_call.py",
-        replaces("_answered_roll_call", "recovery.roll_call_since < s.observed.now", "True"),
+        never("_answered_roll_call", "call.since"),
     ),
     Mutant(
         "a-wiped-disk-needs-no-grace",

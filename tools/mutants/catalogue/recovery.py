@@ -156,7 +156,7 @@ MUTANTS = (
         "etcd-restarts-in-the-middle-of-its-rescue",
         "The agent forgets the proof between two steps, and restarts the etcd that it stopped for the rescue.",
         "test_an_etcd_that_was_stopped_for_its_rescue_stays_down",
-        replaces("stay_down", "... > STAY_DOWN", "s.observed.now >= at"),
+        replaces("stay_down", "... > STAY_DOWN", "s.observed.now >= loss.last_at"),
     ),
     Mutant(
         "a-copy-is-not-waited-for",

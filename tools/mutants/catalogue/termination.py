@@ -49,7 +49,7 @@ MUTANTS = (
         "a-copy-proves-a-loss",
         "The last voter's save fails once, and its agent waits for a proof of loss until the disk is gone.",
         "test_the_last_save_is_tried_again_while_there_is_time",
-        always("RecoveryMemory.after_rule", "self.proven_lost == head.generation"),
+        always("RecoveryMemory.after_rule", "earlier is not None"),
     ),
     Mutant(
         "no-standby-is-waited-for",
