@@ -12,7 +12,7 @@ from agent.model.decision.reasons import Blocker
 from agent.model.hold import Hold
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory.ec2 import Ec2Memory
-from agent.model.memory.outages import FailedReads, OutageMemory
+from agent.model.memory.failed_reads import FailedReads, FailedReadsMemory
 from tests.kit.examples import cluster
 from tests.kit.examples.cluster import NOW, TIMEOUT, A, Example
 
@@ -61,7 +61,7 @@ def test_the_hold_in_the_bucket_still_counts(example: Example) -> None:
 
 
 def test_a_series_of_failed_reads_ends_with_an_answer_or_a_long_gap() -> None:
-    failing = OutageMemory(ec2=FailedReads(NOW - timedelta(hours=1), NOW, TIMEOUT))
+    failing = FailedReadsMemory(ec2=FailedReads(NOW - timedelta(hours=1), NOW, TIMEOUT))
 
     def after(seconds: float, fleet: object) -> FailedReads | None:
         return failing.after(

@@ -9,7 +9,7 @@ import pytest
 
 from agent.model.aws.fleet import Fleet
 from agent.model.ids import MemberId
-from agent.summary.intake.outages import outages_in
+from agent.summary.intake.failing_services import failing_services_in
 from tests.kit.selection import crossed, only
 from tests.simulation.scenes.scenarios import Begin, a_follower, backed_up, lose, recovers, replace_the_lost, set_faults
 from tests.simulation.simulator.agents import Agent
@@ -144,11 +144,11 @@ def test_while_s3_is_down_no_replacement_joins_and_its_agent_says_so(begin: Begi
     sim.run(A_WHILE)
     assert len(sim.voters()) == 2
     for agent in sim.agents.values():
-        assert [each.service for each in outages_in(agent.last.observation, agent.memory)] == ["the bucket"]
+        assert [each.service for each in failing_services_in(agent.last.observation, agent.memory)] == ["the bucket"]
     set_faults(sim, down=set())
     sim.run(60)
     assert new.name in sim.voters()
-    assert not any(outages_in(each.last.observation, each.memory) for each in sim.agents.values())
+    assert not any(failing_services_in(each.last.observation, each.memory) for each in sim.agents.values())
 
 
 @pytest.mark.parametrize("seed", only(range(3), 0))

@@ -26,7 +26,7 @@ from agent.model.bucket.notice import LAPSES_AFTER, Notice
 from agent.model.ids import InstanceId
 from agent.model.round import Round
 from agent.summary.intake import rounds
-from agent.summary.intake.outages import BUCKET, EC2
+from agent.summary.intake.failing_services import BUCKET, EC2
 from agent.summary.intake.rounds import Roster
 from agent.summary.problems.handover import open_handover
 from agent.summary.problems.members import lacks_voters

@@ -109,7 +109,7 @@ def _serving_head_interval(observed: Observation, memory: Memory, policy: Policy
     # its instances and begin a new generation. Both clusters would serve until the old one's agents read that record.
     has_lost_touch = (
         memory.cluster.silent_since
-        or memory.outages.ec2 is not None
+        or memory.failed_reads.ec2 is not None
         or observed.shipping.state is ShippingState.FAILING
     )
     if has_lost_touch:

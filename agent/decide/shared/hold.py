@@ -81,7 +81,7 @@ def reason_to_pause(observed: Observation, memory: Memory) -> Hold | Unknown | N
         return None
 
     # The result is Unknown. If a read of EC2 has failed, add its reason for the operator.
-    failed_reads = memory.outages.ec2
+    failed_reads = memory.failed_reads.ec2
     if failed_reads is None:
         return TAGS_UNREAD
     last_failure = failed_reads.why

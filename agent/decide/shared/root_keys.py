@@ -34,7 +34,7 @@ def must_issue_before_replacement(observed: Observation, memory: Memory, policy:
 
     # One failed read of the certificates must not skip the proof. It is skipped only after `UNREADABLE_FOR`.
     if isinstance(observed.issued, Unknown):
-        failed_reads = memory.outages.certificates
+        failed_reads = memory.failed_reads.certificates
         return failed_reads is None or failed_reads.last_at - failed_reads.first_at < UNREADABLE_FOR
 
     # None does not always mean that there are no keys: it is also read after the operator's CA bundles have changed.

@@ -19,12 +19,12 @@ from agent.model.memory.attempts import Attempt, Attempts
 from agent.model.memory.bucket import BucketMemory
 from agent.model.memory.cluster import LONG_SILENT, ClusterMemory
 from agent.model.memory.ec2 import Ec2Memory
+from agent.model.memory.failed_reads import FailedReadsMemory
 from agent.model.memory.fragmentation import FragmentationMemory
 from agent.model.memory.health import HealthMemory
 from agent.model.memory.hung import HungMemory
 from agent.model.memory.lifecycle import LifecycleMemory
 from agent.model.memory.local_etcd import LocalEtcdMemory
-from agent.model.memory.outages import OutageMemory
 from agent.model.memory.polling import PollingMemory
 from agent.model.memory.recovery import RecoveryMemory
 from agent.model.memory.routing import RoutingMemory
@@ -52,7 +52,7 @@ class Memory:
     tasks: TaskMemory = field(default_factory=TaskMemory)
     fragmentation: FragmentationMemory = field(default_factory=FragmentationMemory)
     routing: RoutingMemory = field(default_factory=RoutingMemory)
-    outages: OutageMemory = field(default_factory=OutageMemory)
+    failed_reads: FailedReadsMemory = field(default_factory=FailedReadsMemory)
 
 
 def remember(memory: Memory, observed: Observation, policy: Policy) -> Memory:
@@ -86,7 +86,7 @@ def remember(memory: Memory, observed: Observation, policy: Policy) -> Memory:
         tasks=memory.tasks.after(ended),
         fragmentation=memory.fragmentation.after(observed, policy),
         routing=memory.routing.after(observed, policy),
-        outages=memory.outages.after(observed),
+        failed_reads=memory.failed_reads.after(observed),
     )
 
 

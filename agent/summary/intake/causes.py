@@ -164,7 +164,7 @@ def _checks(round_: Round) -> Iterator[tuple[object, Cause | None]]:
 
     # 5. The reads of AWS. Not every round makes them, and a read that was not made keeps its earlier cause.
     for name in (*NEEDED_READS, *OTHER_READS):
-        if FACTS[name] == "s3" and memory.outages.bucket is not None:
+        if FACTS[name] == "s3" and memory.failed_reads.bucket is not None:
             yield name, None  # `outages.py` reports the bucket's outage once, in place of all its reads
         elif (fact := getattr(observed, name)) != NOT_ASKED:
             cause = _of_failure(fact, blocks=name in NEEDED_READS)

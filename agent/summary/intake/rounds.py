@@ -55,6 +55,7 @@ from agent.model.policy import Policy
 from agent.model.round import Round
 from agent.summary import views
 from agent.summary.intake.causes import has_stayed_up
+from agent.summary.intake.failing_services import failing_services_in, retried_in
 from agent.summary.intake.last_known_members import last_known_members
 from agent.summary.intake.lost_writes import (
     archived_at,
@@ -64,7 +65,6 @@ from agent.summary.intake.lost_writes import (
     outage_at,
     wholly_lost,
 )
-from agent.summary.intake.outages import outages_in, retried_in
 from agent.summary.intake.restore_source import lacks_start, restorable_in
 from agent.summary.intake.revivals import revivals_fact
 from agent.summary.replays import passed_over_in, replay_in
@@ -220,7 +220,7 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> vi
         snapshot=None if manifest is None else views.KnownManifest(str(manifest.name), manifest.raft_index),
         volume=observed.disk.volume if isinstance(observed.disk, Disk) else None,
         risky_flags=_risky_flags(observed, memory, policy),
-        outages=outages_in(observed, memory),
+        outages=failing_services_in(observed, memory),
         retried=retried_in(observed, memory),
         tls=_tls(observed, memory),
         always_fences=True,

@@ -16,7 +16,7 @@ from agent.model.known import UnknownReason
 from agent.model.units import time_argument
 from agent.summary import steps
 from agent.summary.evidence import Evidence
-from agent.summary.intake.outages import BUCKET
+from agent.summary.intake.failing_services import BUCKET
 from agent.summary.problem_kinds import Kind
 from agent.summary.problems import restore_tests
 from agent.summary.values import Problem, Summary
@@ -47,7 +47,7 @@ def denial(summary: Summary, evidence: Evidence) -> Problem | None:
         return None
 
     # It is shown in place of up to three other problems, on whose labels an operator's own alerts may rely.
-    outages = {(outage.service, outage.reason) for view in evidence.views for outage in view.outages}
+    outages = {(failing.service, failing.reason) for view in evidence.views for failing in view.outages}
     is_covered = {
         Kind.of_failed_read(UnknownReason.DENIED): (BUCKET, UnknownReason.DENIED) in outages,
         Kind.NEEDS_OPERATOR: bool(errors),

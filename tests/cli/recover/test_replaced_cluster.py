@@ -23,9 +23,9 @@ from agent.model.faults import Refused
 from agent.model.hold import Hold
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown
-from agent.summary.intake.outages import BUCKET, EC2
+from agent.summary.intake.failing_services import BUCKET, EC2
 from agent.summary.values import Activity, AgentState
-from agent.summary.views import AgentAnswer, AgentView, Outage, TlsView
+from agent.summary.views import AgentAnswer, AgentView, FailingService, TlsView
 from tests.kit.examples.cluster import IPS, NOW, A, B, C, client, manifest
 from tests.kit.examples.points import POINT, living, seeing_too
 from tests.kit.examples.recovery import ALIVE, EMPTY_BUCKET, NO_DATA, SURVIVOR
@@ -43,7 +43,7 @@ def alerting(reason: str) -> AgentView:
     ("view", "what", "fences"),
     [
         (replace(VIEW, stuck=True), "is stuck", False),
-        (replace(VIEW, outages=(Outage(BUCKET, "denied", "", 90),)), "cannot read the bucket", False),
+        (replace(VIEW, outages=(FailingService(BUCKET, "denied", "", 90),)), "cannot read the bucket", False),
         (alerting("unsound-bucket"), "unsound-bucket", False),
         (alerting("port-taken"), "port-taken", True),
         (replace(VIEW, tls=TlsView(peer_fault="it has expired")), "it has expired", True),
@@ -60,7 +60,7 @@ def test_an_agents_view_shows_why_it_would_not_follow(view: AgentView, what: str
     "view",
     [
         *map(alerting, ("database-full", "garbled-record", "strange-cluster-id", "corruption")),
-        replace(VIEW, outages=(Outage(EC2, "timeout", "", 90),)),
+        replace(VIEW, outages=(FailingService(EC2, "timeout", "", 90),)),
         replace(VIEW, tls=TlsView(peer_fault="an unknown authority", reload_due=True)),
     ],
 )

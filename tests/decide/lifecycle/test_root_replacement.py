@@ -125,10 +125,10 @@ class TestWithItsDataOnAnotherVolume:
 
         def after(*reads: object) -> actions.Action:
             """Read the certificates once a minute, the last time in this round."""
-            outages = due.memory.outages
+            failed_reads = due.memory.failed_reads
             for ago, read in enumerate(reads, 1 - len(reads)):
-                outages = outages.after(replace(due.observed, issued=read, now=NOW + timedelta(minutes=ago)))
-            return replace(due.seeing(issued=TIMEOUT), memory=replace(due.memory, outages=outages)).action
+                failed_reads = failed_reads.after(replace(due.observed, issued=read, now=NOW + timedelta(minutes=ago)))
+            return replace(due.seeing(issued=TIMEOUT), memory=replace(due.memory, failed_reads=failed_reads)).action
 
         failures = [TIMEOUT] * minutes
         assert after() == after(TIMEOUT) == after(*failures) == after(*failures, due.observed.issued, TIMEOUT) == WAIT

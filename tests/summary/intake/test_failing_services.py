@@ -8,7 +8,7 @@ from datetime import timedelta
 import pytest
 
 from agent.model.known import Unknown, UnknownReason
-from agent.model.memory.outages import FailedReads, OutageMemory
+from agent.model.memory.failed_reads import FailedReads, FailedReadsMemory
 from agent.summary.values import Health
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import NOW, TIMEOUT, A, B, C, D, Example
@@ -18,7 +18,7 @@ from tests.summary.scene import Scene
 def failing(example: Example, service: str, why: Unknown = TIMEOUT, first: float = 7200, last: float = 5) -> Example:
     """The reads of this service have failed from `first` until `last` seconds ago."""
     reads = FailedReads(NOW - timedelta(seconds=first), NOW - timedelta(seconds=last), why)
-    memory = replace(example.memory, outages=OutageMemory(**{service: reads}))
+    memory = replace(example.memory, failed_reads=FailedReadsMemory(**{service: reads}))
     return replace(example, memory=memory).seeing(**{"head" if service == "bucket" else "fleet": ex.NOT_ASKED})
 
 

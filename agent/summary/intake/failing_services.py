@@ -1,7 +1,7 @@
 """Finds the services of AWS that an agent keeps failing to read: the bucket and EC2.
 
-Most repairs need them (`NEEDED_TO`), so the agent's view names each outage, and `status` reports it. The memory has
-the unbroken series of failed reads of each service. This module decides whether such a series counts as an outage.
+Most repairs need them (`NEEDED_TO`), so the agent's view names each, and `status` reports it. The memory has
+the unbroken series of failed reads of each service. This module decides whether such a series is long enough for that.
 """
 
 from __future__ import annotations
@@ -11,13 +11,13 @@ from datetime import timedelta
 
 from agent.model.known import UnknownReason
 from agent.model.memory import Memory
-from agent.model.memory.outages import LONGEST_GAP, FailedReads
+from agent.model.memory.failed_reads import LONGEST_GAP, FailedReads
 from agent.model.observation import Observation
 from agent.summary.intake.causes import CONFIRMED_AFTER
-from agent.summary.views import Outage
+from agent.summary.views import FailingService
 
 LASTING = timedelta(minutes=1)
-"""How long the reads must have failed to be an outage, unless `SOONER` has their reason."""
+"""How long the reads must have failed to be reported, unless `SOONER` has their reason."""
 SOONER = {UnknownReason.DENIED: timedelta(0), UnknownReason.OURS: CONFIRMED_AFTER}
 """The shorter times for the reasons that only an operator can end.
 
@@ -35,23 +35,25 @@ NEEDED_TO = {
 """What an agent cannot do without each service. It completes "an agent needs EC2 to" in the problem's detail."""
 
 
-def outages_in(observed: Observation, memory: Memory) -> tuple[Outage, ...]:
+def failing_services_in(observed: Observation, memory: Memory) -> tuple[FailingService, ...]:
     """Return the services that this agent keeps failing to read."""
     return tuple(
-        Outage(service, reads.why.why.value, reads.why.detail, seconds=(observed.now - reads.first_at) // SECOND)
+        FailingService(
+            service, reads.why.why.value, reads.why.detail, seconds=(observed.now - reads.first_at) // SECOND
+        )
         for service, reads in _failing(observed, memory)
         if _has_lasted(reads)
     )
 
 
 def retried_in(observed: Observation, memory: Memory) -> tuple[str, ...]:
-    """Return the services whose last read has failed, but which have not failed for long enough to be an outage."""
+    """Return the services whose last read has failed, but which have not failed for long enough to be reported."""
     return tuple(service for service, reads in _failing(observed, memory) if not _has_lasted(reads))
 
 
 def _failing(observed: Observation, memory: Memory) -> Iterator[tuple[str, FailedReads]]:
     """Yield each service whose last read has failed. `FailedReads.why` is that read's `Unknown`."""
-    for service, reads in ((BUCKET, memory.outages.bucket), (EC2, memory.outages.ec2)):
+    for service, reads in ((BUCKET, memory.failed_reads.bucket), (EC2, memory.failed_reads.ec2)):
         if reads is None:
             continue  # the last read has succeeded, or there was none
 

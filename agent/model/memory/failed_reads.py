@@ -1,6 +1,6 @@
 """Since when this agent has failed to read the bucket, EC2 or its own certificates.
 
-Without the bucket and EC2 the agent changes no member, so `status` reports an outage of either. The failed reads of
+Without the bucket and EC2 the agent changes no member, so `status` reports it if either fails. The failed reads of
 the certificates serve `agent.decide.shared.root_keys`, which stops waiting for them after a while.
 """
 
@@ -28,15 +28,15 @@ class FailedReads:
 
 
 @dataclass(frozen=True)
-class OutageMemory:
+class FailedReadsMemory:
     """The failing reads. For each, None means that the last read succeeded, or that there was none."""
 
     bucket: FailedReads | None = None  # reads of the newest generation
     ec2: FailedReads | None = None  # reads of the fleet
     certificates: FailedReads | None = None  # reads of the certificates that this agent has issued
 
-    def after(self, observed: Observation) -> OutageMemory:
-        return OutageMemory(
+    def after(self, observed: Observation) -> FailedReadsMemory:
+        return FailedReadsMemory(
             _after(self.bucket, observed.head, observed.now),
             _after(self.ec2, observed.fleet, observed.now),
             _after(self.certificates, observed.issued, observed.now),
@@ -45,7 +45,7 @@ class OutageMemory:
 
 def _after(before: FailedReads | None, fact: object, now: datetime) -> FailedReads | None:
     """Return the series of failures after this round's read of the fact, or None if the read has succeeded."""
-    # `Unlisted` is an Unknown, but no outage: EC2 has answered, and only could not list an impaired zone.
+    # `Unlisted` is an Unknown, but no failure: EC2 has answered, and only could not list an impaired zone.
     if not isinstance(fact, Unknown) or isinstance(fact, Unlisted):
         return None
     if fact == NOT_ASKED:
