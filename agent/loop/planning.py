@@ -27,12 +27,7 @@ from agent.loop.observe import observe
 from agent.loop.reads.cluster import with_groups
 from agent.model.containment import OnException, Where, attempt, describe_exception, reraise
 from agent.model.copying import replace
-from agent.model.decision.actions import (
-    Decision,
-    Outcome,
-    Result,
-    Wait,
-)
+from agent.model.decision.actions import Decision, Outcome, Result, Wait
 from agent.model.decision.reasons import Blocker
 from agent.model.memory import Memory, remember
 from agent.model.observation import Me, Observation
