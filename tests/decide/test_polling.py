@@ -15,6 +15,7 @@ from agent.decide.upkeep.restore_tests import RESTORE_TEST_RETRY
 from agent.interfaces import Clients
 from agent.loop.facts import POLLED, Reads, facts_to_read, with_polled_facts
 from agent.model.aws.bucket_rules import BucketRules
+from agent.model.aws.fleet import InstanceState
 from agent.model.bucket.log_archive import Shipping, ShippingState
 from agent.model.decision.tasks import RestoreTest, TakeSnapshot, TaskEnded, TaskRunning
 from agent.model.faults import Unavailable
@@ -329,6 +330,13 @@ class TestALostQuorum:
 
     def test_the_fleet_is_read_at_the_trouble_interval(self) -> None:
         assert Reads.FLEET in asked(self.lost, 2)
+
+    @pytest.mark.parametrize(("state", "every"), [(InstanceState.STOPPED, 15), (InstanceState.SHUTTING_DOWN, 5)])
+    def test_in_a_long_outage_the_fleet_is_read_more_often_while_an_instance_shuts_down(self, state, every) -> None:
+        fleet = cluster.fleet(cluster.instance(A), cluster.instance(B, state), cluster.instance(C, state))
+        waiting = self.lost.remembering(unsettled_since=NOW - timedelta(hours=1), fleet=fleet)
+        assert Reads.FLEET not in asked(waiting, every - 0.1)
+        assert Reads.FLEET in asked(waiting, every)
 
     def test_a_terminating_last_voter_inspects_its_log_and_lists_snapshots_at_once(self) -> None:
         """A spot instance has only 45 s left by then."""

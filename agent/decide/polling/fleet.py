@@ -16,6 +16,7 @@ from agent.decide.shared.missing_generation import lacks_own_generation
 from agent.decide.shared.voters import has_enough_voters, is_standby, standby_listing
 from agent.decide.situation import without_a_cluster
 from agent.decide.upgrade.installed_version import changes_version
+from agent.model.aws.fleet import InstanceState
 from agent.model.etcd.cluster import Membership, MemberStatus, quorum_of
 from agent.model.host.disk import Data, Disk, EtcdRunning
 from agent.model.memory import Memory
@@ -90,7 +91,15 @@ def _wanted_fleet_interval(observed: Observation, memory: Memory, policy: Policy
     if is_plain_restart and memory.etcd.quick_exits == 0 and not is_in_trouble:
         return None
 
-    return _trouble_interval(memory.etcd.unsettled_since, observed, policy)
+    # A recovery begins once the members' instances are terminated. So while one shuts down, each second until the next
+    # listing may lengthen the outage.
+    interval = _trouble_interval(memory.etcd.unsettled_since, observed, policy)
+    return min(interval, policy.patient_interval) if is_in_trouble and _one_shuts_down(memory) else interval
+
+
+def _one_shuts_down(memory: Memory) -> bool:
+    listed = () if memory.ec2.fleet is None else memory.ec2.fleet.instances
+    return any(instance.state is InstanceState.SHUTTING_DOWN for instance in listed)
 
 
 def _recovering(observed: Observation, memory: Memory) -> bool:
