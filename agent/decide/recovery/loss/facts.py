@@ -26,6 +26,7 @@ from agent.model.bucket.generation import (
     fresh_reports,
 )
 from agent.model.bucket.handover import Handover
+from agent.model.bucket.kept_volumes import VolumeEntry
 from agent.model.bucket.snapshot import Manifest
 from agent.model.etcd.members import MemberEntry
 from agent.model.ids import InstanceId, MemberId
@@ -40,8 +41,7 @@ class ProofFacts:
     """The inputs of the proof, and what several conditions derive from them.
 
     The fields from `record` on are known. They were read in this round, except `formed`, which never changes once it
-    exists. `observed.volumes` is known too, so its `known_or` defaults never apply to a proof. `memory` adds the
-    timers, the expected instances and the last handover.
+    exists. `memory` adds the timers, the expected instances and the last handover.
     """
 
     observed: Observation
@@ -51,6 +51,7 @@ class ProofFacts:
     formed: Formed | None
     fleet: Fleet
     filed: tuple[FiledReport, ...]  # all reports about this generation, also stale ones
+    volumes_in_use: tuple[VolumeEntry, ...]  # by the ledger of kept volumes
     excluded_ids: frozenset[InstanceId]  # also has volume IDs, member IDs in hex, and `UNMANAGED`
 
     @cached_property
@@ -117,7 +118,8 @@ def proof_facts(
         and not isinstance(observed.volumes, Unknown)
     ):
         excluded = excluded_ids(exclusions, observed).union(map(InstanceId, supposed_gone))
-        return ProofFacts(observed, memory, policy, head, formed, fleet, reports, excluded)
+        in_use = tuple(entry for entry in observed.volumes if entry.is_in_use(head.generation))
+        return ProofFacts(observed, memory, policy, head, formed, fleet, reports, in_use, excluded)
 
     # Name the unknown facts. The ledger is read only after the reports and exclusions, so it is not named before them.
     asked: dict[str, object] = {"the newest generation": head, "EC2's instance listing": fleet, "the reports": reports}

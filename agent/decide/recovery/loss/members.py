@@ -14,7 +14,6 @@ from agent.model.bucket.member_instance import instance_of
 from agent.model.bucket.snapshot import Manifest
 from agent.model.etcd.members import MemberEntry
 from agent.model.ids import InstanceId
-from agent.model.known import known_or
 
 
 def member_blockers(facts: ProofFacts, former: Former) -> Iterator[Blocked]:
@@ -139,8 +138,7 @@ def find_former(facts: ProofFacts) -> Former:
     former = former_by(later, terminations.documents, facts.observed)
 
     # A former member's instance may have joined again. So keep it if anything shows that it may still exist.
-    ledger = known_or(facts.observed.volumes, ())
-    in_ledger = {entry.instance for entry in ledger if entry.is_in_use(facts.record.generation)}
+    in_ledger = {entry.instance for entry in facts.volumes_in_use}
     unknown = facts.fleet.unheard_of - terminations.expected - in_ledger
     return replace(former, instances=frozenset(filter(terminations.is_old_enough, former.instances & unknown)))
 

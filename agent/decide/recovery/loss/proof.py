@@ -15,7 +15,6 @@ from agent.model.bucket.generation import GenerationRecord, Report
 from agent.model.bucket.member_instance import instance_of
 from agent.model.bucket.provenance import Provenance, UsedReport
 from agent.model.ids import InstanceId
-from agent.model.known import known_or
 from agent.model.memory import Memory
 from agent.model.memory.expected_instances import unlisted
 from agent.model.observation import Observation
@@ -77,9 +76,6 @@ def _evidence(facts: ProofFacts, former: Former) -> dict[str, Any]:
     names = {member.name for member in members if member.name} | set(facts.record.founders)
     names |= {instance.id for instance in facts.fleet.instances}
     ended = {name: facts.terminations.evidence(InstanceId(name)) for name in sorted(names)}
-    volumes = [
-        entry.volume for entry in known_or(facts.observed.volumes, ()) if entry.is_in_use(facts.record.generation)
-    ]
     details: dict[str, Any] = {
         "judged_by": facts.observed.me.instance,
         "judged_at": facts.observed.wall.isoformat(),
@@ -99,7 +95,7 @@ def _evidence(facts: ProofFacts, former: Former) -> dict[str, Any]:
         members=members,
         ended={name: why for name, why in ended.items() if why is not None},
         excluded=sorted(facts.excluded_ids),
-        volumes=volumes or None,
+        volumes=[entry.volume for entry in facts.volumes_in_use] or None,
     ).added_to(details)
 
 
