@@ -12,8 +12,8 @@ BIN := $(VENV)/bin
 # PYTHON=… overrides its choice.
 FIND_PYTHON := packer/package/find-python
 
-# tools/etcd_builds pins one release of each line of etcd. Labs, the demo, chaos runs and benchmarks run ETCD_LINE.
-GET_ETCD := tools/etcd_builds/get
+# packer/etcd pins one release of each line of etcd. Labs, the demo, chaos runs and benchmarks run ETCD_LINE.
+GET_ETCD := tools/get_etcd
 PRODUCTION_LINE := $(basename $(shell sed -n 's/^PINNED=//p' packer/install-etcd))
 GIVEN_LINE := $(ETCD_LINE)
 export ETCD_LINE ?= $(PRODUCTION_LINE)
@@ -213,8 +213,8 @@ arm64: setup ## the arm64 package and etcd under qemu: a mixed cluster, a refres
 	@LAB_ENFORCES_IAM=1 $(PYTEST) --suite=$@ $(CHOSEN) tests/arm64
 
 .PHONY: packages
-packages: ## .deb and .rpm for each distribution and processor, into dist/packages (PACKAGES='--target debian13 --arch amd64')
-	@packer/package/build $(PACKAGES)
+packages: ## .deb, .rpm and etcd for each distribution and processor, into dist/packages (PACKAGES='--target debian13 --arch amd64' ETCD_LINE=3.6)
+	@packer/package/build $(ETCD_LINE:%=--etcd %) $(PACKAGES)
 
 TAG :=
 
@@ -242,6 +242,7 @@ delivery: setup ## the built packages and images on a booted Debian 13 and 12 (n
 		apt-get -q -o APT::Sandbox::User=root download packer >/dev/null && dpkg -x packer_*.deb packer && rm packer_*.deb; }
 	@$(MAKE) delivery-image TARGET=debian13 CODENAME=trixie
 	@$(MAKE) delivery-image TARGET=debian12 CODENAME=bookworm
+	@$(BIN)/python -m tests.delivery.released_etcd
 	@rm -rf $(DELIVERY)/ubuntu
 	@packer/package/build --target ubuntu24.04 --target ubuntu26.04 --arch $(DELIVERY_ARCH) --into $(DELIVERY)/ubuntu
 	@$(if $(COMPARES),$(BIN)/python -m tests.delivery.other_builds $(DELIVERY)/debian12 $(DELIVERY_ARCH))
@@ -255,7 +256,7 @@ delivery-image: ## one Debian's tree, package and image; `make delivery` calls i
 		mmdebstrap --quiet --variant=minbase --include=$(TREE) $(CODENAME) $(OF_TARGET)/tree.new && \
 		mv $(OF_TARGET)/tree.new $(OF_TARGET)/tree; }
 	@for into in one $(if $(COMPARES),two); do rm -rf $(OF_TARGET)/$$into; \
-		packer/package/build --target $(TARGET) --arch $(DELIVERY_ARCH) --into $(OF_TARGET)/$$into; done
+		packer/package/build --target $(TARGET) --arch $(DELIVERY_ARCH) --etcd $(ETCD_LINE) --into $(OF_TARGET)/$$into; done
 	@$(BIN)/python -m tests.delivery.provisioned $(TARGET) $(if $(COMPARES),,--once)
 
 # A folder with only `aws`, for PATH: its own also has a Python and an OpenSSL.

@@ -49,6 +49,7 @@ def check(
     instance_type: str,
     ssh_from: IPv4Network | str | None,
     debian: str,
+    etcd_line: str | None,
     tools: Sequence[str] = (),
     also: Callable[[Room], None] = lambda _room: None,
     ready_package: Path | None = None,
@@ -60,7 +61,7 @@ def check(
     for doubt in doubts_about_aws(aws.region):
         say(f"Warning: {doubt}")
     problems = list(missing("aws", "packer", *tools))
-    problems += disk.shortages([*package.space(ready_package), plugin_space(), *space])
+    problems += disk.shortages([*package.space(ready_package, etcd_line), plugin_space(), *space])
 
     @contextmanager
     def collecting() -> Iterator[None]:

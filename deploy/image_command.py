@@ -1,4 +1,4 @@
-"""Checks this machine and the AWS account, builds the package and the AMI, and writes the AMI's ID for Terraform.
+"""Checks this machine and the AWS account, builds the package, etcd and the AMI, and writes its ID for Terraform.
 
 The options, except --ssh-from, are kept in the same folder, and are the defaults of its next build.
 """
@@ -14,6 +14,7 @@ from pathlib import Path
 
 from deploy import build_subnet, image, image_base, image_debian, image_etcd, image_key, image_options, package
 from deploy.account import Room
+from deploy.image_etcd import Etcd
 from deploy.image_options import IMAGE_FILE, OPTIONS_FILE, Options
 from deploy.programs import Aws, Failed, say
 
@@ -53,7 +54,12 @@ def options_of(given: argparse.Namespace) -> Options:
     options = image_options.chosen(given.into, flags, dict(given.var))
     if options.private and not options.subnet:
         raise Failed("Nothing was built. --private needs a subnet that this machine can reach: pass it as --subnet.")
-    if image_options.recorded_in(given.into):
+
+    # A cluster whose images were built by Packer itself has Terraform's files here, but no record.
+    former = image_options.recorded_in(given.into)
+    may_have_a_cluster = bool(image_options.image_in(given.into)) or any(given.into.glob("*.tf"))
+    options = image_etcd.with_its_line(options, former, may_have_a_cluster=may_have_a_cluster)
+    if former:
         say(f"The options, with those of {given.into / OPTIONS_FILE}: {options}")
     return options
 
@@ -92,6 +98,7 @@ def checked_for(aws: Aws, options: Options, debian: str, ready_package: Path | N
         options.instance_type or image.INSTANCE_TYPE,
         NOT_KNOWN_YET if from_its_vpc else options.ssh_from,
         debian,
+        Etcd.of(options).line_to_build,
         also=partial(check_account, aws, options),
         ready_package=ready_package,
         further_vcpus=OPERATORS_VCPUS,
@@ -126,7 +133,8 @@ def main() -> None:
     given = parsed_arguments()
     aws = Aws(given.region)
     options = options_of(given)
-    etcd_warning = image_etcd.check(options, former=image_options.recorded_in(given.into))
+    etcd = Etcd.of(options)
+    etcd_warning = image_etcd.check(etcd, former=image_options.recorded_in(given.into))
     if etcd_warning:
         say(etcd_warning)
     checked = checked_for(aws, options, debian_for(given, options), given.package)
@@ -135,7 +143,7 @@ def main() -> None:
             "Warning: this checkout has uncommitted changes. The image gets them, but a module fetched by git does not."
         )
     given.into.mkdir(parents=True, exist_ok=True)
-    packages = package.get(given.package, checked.debian, checked.room.architecture)
+    packages = package.get(given.package, checked.debian, checked.room.architecture, etcd.line_to_build)
     former = image_options.image_in(given.into)
     variables = [
         f"private_subnet={str(options.private).lower()}",

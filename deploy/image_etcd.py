@@ -1,12 +1,35 @@
-"""Judges the etcd that an image is to get, before the build. The facts are those of packer/install-etcd."""
+"""Chooses and judges the etcd that an image gets, before the build. The facts are those of packer/install-etcd.
+
+An image never gets another line than the folder's last one, unless the user names it.
+"""
 
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass, replace
 
 from deploy.image_options import Options
 from deploy.programs import ROOT, Failed
 
+VARIABLE = "etcd"
+EARLIER_LINE = "3.6"
+"""The line of a folder whose record names no version. Up to 0.7.0, the default was 3.6.17, and was not recorded."""
+
+LINE_UNKNOWN = """\
+Nothing was built. This folder may have a cluster, but its line of etcd is unknown. Another line would upgrade that \
+cluster, or could not join it.
+Put --etcd X.Y into --var etcd='…', as `etcd-asg-agent members` shows it. For a new cluster, pass \
+--var etcd='--etcd {default}'."""
+NO_ETCD_FROM = """\
+Nothing was built. --etcd-from is no longer an option: an image has this project's build of etcd, or with --sha256 an \
+official release.
+Pass --var etcd='--etcd X.Y', with the line that `etcd-asg-agent members` shows."""
+NEEDS_A_CHECKSUM = """\
+Nothing was built. {what} needs the checksum of an official archive. This project builds only {built}.
+For its build, pass --var etcd='--etcd {line}'. For the official archive, add --sha256 SUM inside the quotes."""
+NEEDS_A_RELEASE = """\
+Nothing was built. {why}.
+Name the release inside the quotes of --var etcd='…', as --etcd X.Y.Z --sha256 SUM."""
 UNTESTED = """\
 Nothing was built. etcd {version} is newer than this agent supports: it would form no cluster, and join none of an \
 older line. Upgrade the agent first, to a release that supports this etcd.
@@ -16,53 +39,109 @@ STILL_UNTESTED = (
     "Upgrade the agent to a release that supports this etcd."
 )
 KNOWN_BUGS = """\
-Warning: etcd {version} has known bugs that {fixed} fixes: docs/tasks/upgrade.md#known-bugs-of-etcd.
-To install that release, pass --var etcd='--etcd {fixed} --sha256 published'{and_the_mirror}.
-`published` trusts the release's own SHA256SUMS. If you have verified the checksum elsewhere, give that instead."""
+Warning: etcd {version} has known bugs that {built} fixes: docs/tasks/upgrade.md#known-bugs-of-etcd.
+To install that release, and later patches as this project gets them, pass --var etcd='--etcd {line}'."""
 
 
-def check(options: Options, former: Options | None) -> str:
-    """Return a warning about the image's etcd, or "". Raise Failed if it would bring in a line that is too new.
+@dataclass(frozen=True)
+class Etcd:
+    """What Packer's variable `etcd` asks for. The last of several options counts, as in packer/image/provision."""
+
+    arguments: str
+
+    @classmethod
+    def of(cls, options: Options) -> Etcd:
+        return cls(options.variables.get(VARIABLE) or "")
+
+    def option(self, name: str) -> str:
+        values: list[str] = re.findall(rf"""--{name}\s+['"]?([^\s'"]+)""", self.arguments)
+        return values[-1] if values else ""
+
+    @property
+    def named(self) -> str:
+        """A line such as 3.7, a release such as 3.7.5, or ""."""
+        return self.option("etcd").removeprefix("v")
+
+    @property
+    def line(self) -> str:
+        return _line_of(self.named)
+
+    @property
+    def line_to_build(self) -> str | None:
+        """None if the image gets an official release instead."""
+        return None if self.option("sha256") else self.line
+
+
+def default_line() -> str:
+    """Return the line of a new cluster."""
+    return _line_of(_of_installer("PINNED"))
+
+
+def with_its_line(options: Options, former: Options | None, *, may_have_a_cluster: bool) -> Options:
+    """Return options that name an etcd, so that their record does too. Raise Failed if only the user knows the line.
 
     `former` are the options of the folder's last image.
     """
-    version = _version(options)
-    if version is None:
-        return ""
+    etcd = Etcd.of(options)
+    if etcd.option("etcd-from"):
+        raise Failed(NO_ETCD_FROM)
+    if etcd.named:
+        return options
+
+    is_new = former is None and not may_have_a_cluster
+    line = default_line() if is_new else _former_line(former)
+    if line is None:
+        raise Failed(LINE_UNKNOWN.format(default=default_line()))
+    return replace(options, variables={**options.variables, VARIABLE: f"--etcd {line} {etcd.arguments}".strip()})
+
+
+def check(etcd: Etcd, former: Options | None) -> str:
+    """Return a warning about the image's etcd, or "". Raise Failed if it cannot be installed, or is too new."""
+    if not re.fullmatch(r"\d+\.\d+(\.\d+)?", etcd.named):
+        raise Failed(f"Nothing was built. Write --etcd as X.Y or X.Y.Z, such as --var etcd='--etcd {default_line()}'.")
 
     # A cluster that runs such a line needs new images too. Its last image shows that it does.
-    fixed_by_line = {_number(release)[:2]: release for release in _of_installer("FIXED").split()}
-    line = _number(version)[:2]
-    if line > max(fixed_by_line):
-        former_version = None if former is None else _version(former)
-        if former_version is None or _number(former_version)[:2] != line:
-            raise Failed(UNTESTED.format(version=version))
-        return STILL_UNTESTED.format(version=version)
+    builds = {_line_of(release): release for release in _of_installer("BUILT").split()}
+    is_untested = _number(etcd.line) > max(map(_number, builds))
+    if is_untested and _former_line(former) != etcd.line:
+        raise Failed(UNTESTED.format(version=etcd.named))
 
-    fixed = fixed_by_line.get(line)
-    if fixed is None or _number(version) >= _number(fixed):
+    _require_a_source(etcd, builds)
+
+    if is_untested:
+        return STILL_UNTESTED.format(version=etcd.named)
+    built = builds.get(etcd.line)
+    if built is None or etcd.named == etcd.line or _number(etcd.named) >= _number(built):
         return ""
-    # The new value replaces the whole variable. A mirror's URL may hold a secret, so it is not repeated.
-    has_mirror = "--etcd-mirror" in _arguments(options)
-    and_the_mirror = ", with your --etcd-mirror inside the quotes" if has_mirror else ""
-    return KNOWN_BUGS.format(version=version, fixed=fixed, and_the_mirror=and_the_mirror)
+    return KNOWN_BUGS.format(version=etcd.named, built=built, line=etcd.line)
 
 
-def _version(options: Options) -> str | None:
-    """Return the version that these options install, or None if Debian's package decides it.
+def _require_a_source(etcd: Etcd, builds: dict[str, str]) -> None:
+    """Raise Failed for what the build instance would refuse only after minutes. A named release is never exchanged."""
+    checksum = etcd.option("sha256")
+    names_a_line = etcd.named == etcd.line
+    if etcd.line not in builds and (names_a_line or not checksum):
+        raise Failed(NEEDS_A_RELEASE.format(why=f"This project builds no etcd {etcd.line}"))
+    if names_a_line and checksum not in ("", "published"):
+        raise Failed(NEEDS_A_RELEASE.format(why="A checksum belongs to one release, and not to a line"))
+    if checksum:
+        return
 
-    The last of several options counts, as in packer/image/provision.
-    """
-    arguments = _arguments(options)
-    named: list[str] = re.findall(r"""--etcd\s+['"]?v?(\d+\.\d+\.\d+)""", arguments)
-    if named:
-        return named[-1]
-    sources = ["release", *re.findall(r"""--etcd-from\s+['"]?(\w+)""", arguments)]
-    return _of_installer("PINNED") if sources[-1] == "release" else None
+    facts = {"built": ", ".join(builds.values()), "line": etcd.line}
+    if etcd.option("etcd-mirror"):
+        raise Failed(NEEDS_A_CHECKSUM.format(what="--etcd-mirror", **facts))
+    if not names_a_line and etcd.named != builds[etcd.line]:
+        raise Failed(NEEDS_A_CHECKSUM.format(what=f"etcd {etcd.named}", **facts))
 
 
-def _arguments(options: Options) -> str:
-    return options.variables.get("etcd") or ""
+def _former_line(former: Options | None) -> str | None:
+    """Return the line of the folder's last image, or None if it is unknown."""
+    if former is None or former.variables.get(VARIABLE, "") is None:  # a value with a secret is not kept
+        return None
+    etcd = Etcd.of(former)
+    if etcd.named:
+        return etcd.line
+    return None if etcd.option("etcd-from") == "package" else EARLIER_LINE
 
 
 def _of_installer(name: str) -> str:
@@ -70,6 +149,10 @@ def _of_installer(name: str) -> str:
     script = (ROOT / "packer/install-etcd").read_text()
     (value,) = re.findall(rf"^{name}='?([0-9. ]+)'?$", script, re.MULTILINE)
     return str(value)
+
+
+def _line_of(version: str) -> str:
+    return ".".join(version.split(".")[:2])
 
 
 def _number(version: str) -> tuple[int, ...]:

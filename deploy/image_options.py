@@ -33,7 +33,7 @@ Nothing was built. {folder} has an image, but no image-options.json with the opt
 Restore that file, or repeat your command with those options. They are remembered from then on.
 - Pass --var session_manager=true, or the new instances have no login by Session Manager. If you want none, pass false.
 - If that image has Debian 13, as its description says, pass --var debian_version=13. Otherwise you get Debian 12.
-- If you chose an etcd, pass --var etcd='--etcd X.Y.Z'. `etcd-asg-agent members` shows the version that runs.
+- Pass --var etcd='--etcd X.Y', with the line of etcd that `etcd-asg-agent members` shows.
 - Also pass --subnet, --instance-type and each other --var, if that build had them."""
 
 

@@ -1,10 +1,11 @@
-"""Gets the agent's package for an image: a ready one that fits, or one built from this checkout. It needs no AWS."""
+"""Gets what an image installs: the agent's package, ready or built from this checkout, and etcd. It needs no AWS."""
 
 from __future__ import annotations
 
 import io
 import re
 import shutil
+import sys
 import tarfile
 from collections.abc import Iterator
 from contextlib import suppress
@@ -19,14 +20,18 @@ UNREADABLE = (ValueError, KeyError, EOFError, tarfile.TarError)
 """What reading a file raises that is no complete .deb."""
 AR_MAGIC = b"!<arch>\n"
 AR_HEADER_BYTES = 60
+ETCD_BUILD_MB = 1200
+"""Go, etcd's modules and what is compiled of them. The build deletes all that when it ends."""
 
 
-def space(ready: Path | None) -> list[Need]:
+def space(ready: Path | None, etcd_line: str | None) -> list[Need]:
     """Return the disk space that `get` needs."""
-    copy = Need(ROOT / "dist", 50)
-    if ready:
-        return [copy]
-    return [copy, Need(ROOT / ".cache/package", 250), Need(Path(gettempdir()), 250)]
+    needs = [Need(ROOT / "dist", 75)]
+    if not ready:
+        needs += [Need(ROOT / ".cache/package", 250), Need(Path(gettempdir()), 250)]
+    if etcd_line:
+        needs += [Need(ROOT / ".cache/etcd-builds", 25), Need(Path(gettempdir()), ETCD_BUILD_MB)]
+    return needs
 
 
 def debian_of(ready: Path) -> str:
@@ -48,8 +53,8 @@ def obstacles(ready: Path | None, debian: str, architecture: str | None) -> Iter
         yield str(error)
 
 
-def get(ready: Path | None, debian: str, architecture: str) -> Path:
-    """Return a folder that holds only this package. Packer would upload every version in dist/packages."""
+def get(ready: Path | None, debian: str, architecture: str, etcd_line: str | None) -> Path:
+    """Return a folder with only this package, and etcd if a line is given. Packer would upload all of dist/packages."""
     folder = ROOT / "dist" / f"image-{architecture}.package"
     content = ready.read_bytes() if ready else None  # it may be in that folder
     shutil.rmtree(folder, ignore_errors=True)
@@ -58,6 +63,8 @@ def get(ready: Path | None, debian: str, architecture: str) -> Path:
         run("packer/package/build", "--target", f"debian{debian}", "--arch", architecture, "--into", folder)
     else:
         (folder / f"etcd-asg-agent_{_version(debian)}_{architecture}.deb").write_bytes(content)
+    if etcd_line:
+        run(sys.executable, "packer/etcd/build.py", etcd_line, "--arch", architecture, "--into", folder)
     return folder
 
 

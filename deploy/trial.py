@@ -14,7 +14,7 @@ from dataclasses import replace
 from ipaddress import IPv4Network
 from typing import Any, NoReturn
 
-from deploy import image, image_debian, package, trial_search
+from deploy import image, image_debian, image_etcd, package, trial_search
 from deploy.account import Room, read_room
 from deploy.programs import Aws, Failed, confirm, output, say
 from deploy.trial_down import down, region_name
@@ -57,11 +57,13 @@ def build_image(given: argparse.Namespace) -> None:
         raise Failed(f"This checkout has a trial on {old.instance_type} in {old.region}. First run: deploy/trial down")
     ssh_from = given.ssh_from or (old.given_ssh_from if old else None)
     name = old.name if old else f"trial-{secrets.token_hex(4)}"
+    etcd_line = old.etcd_line if old else image_etcd.default_line()
     checked = image.check(
         Aws(given.region),
         instance_type,
         ssh_from,
         image_debian.chosen({}, given.package, has_earlier_image=False),  # a trial has nothing to keep
+        etcd_line,
         tools=(TERRAFORM, "ssh", "ssh-keygen"),
         also=Room.require_fit_for_members,
         ready_package=given.package,
@@ -71,18 +73,18 @@ def build_image(given: argparse.Namespace) -> None:
         for line in trial_search.search([given.region]):
             say(f"Not of this checkout: {line}")
         say(f"After this build, `deploy/trial up` offers {described(size_for(checked.room, None), instance_type)}.")
-    packages = package.get(given.package, checked.debian, checked.room.architecture)
+    packages = package.get(given.package, checked.debian, checked.room.architecture, etcd_line)
     KEYS.mkdir(mode=0o700, exist_ok=True)
     if not (KEYS / "ssh").exists():
         output("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", "trial", "-f", KEYS / "ssh")
     zones = list(checked.room.zones[:3])
     (address,) = checked.ssh_from
-    trial = old or Trial(name, checked.account, given.region, zones, instance_type, address)
+    trial = old or Trial(name, checked.account, given.region, zones, instance_type, address, etcd_line=etcd_line)
     trial = trial.saved(ssh_from=address, keep_ssh_from=bool(ssh_from))
     say(f"Creating {trial.name} in account {trial.account}. Also after a failure, `deploy/trial down` removes it.")
     subnet = terraform(trial, "apply", "-target=aws_route_table_association.public")["build_subnet"]["value"]
     tags = f"tags={json.dumps({trial_search.TAG: trial.name})}"
-    trial = trial.saved(image_id=image.build(checked, packages, subnet, [tags]))
+    trial = trial.saved(image_id=image.build(checked, packages, subnet, [tags, f"etcd=--etcd {etcd_line}"]))
     say(f"Built {trial.image_id}. Next: deploy/trial up")
 
 

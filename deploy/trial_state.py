@@ -11,6 +11,7 @@ from typing import Any
 
 from deploy import disk
 from deploy.account import RUNNING, account_id
+from deploy.image_etcd import EARLIER_LINE
 from deploy.programs import ROOT, Aws, Failed, output, run, with_credentials
 
 FOLDER = ROOT / "terraform-example/trial"
@@ -35,6 +36,7 @@ class Trial:
     keep_ssh_from: bool = False
     image_id: str = ""
     size: int = 0
+    etcd_line: str = EARLIER_LINE
 
     @classmethod
     def load(cls) -> Trial:

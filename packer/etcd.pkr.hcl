@@ -2,7 +2,7 @@
 #
 #   make packages PACKAGES='--target debian13'
 #   packer init packer
-#   packer build -var region=eu-west-1 -var 'ssh_from=["203.0.113.7/32"]' packer
+#   packer build -var region=eu-west-1 -var etcd='--etcd 3.7' -var 'ssh_from=["203.0.113.7/32"]' packer
 #
 # The image contains no secret and no cluster name. An instance gets both from its role and its user data.
 
@@ -13,7 +13,7 @@ variable "region" {
 }
 
 variable "subnet_id" {
-  description = "The build instance's subnet; it must reach Debian's mirrors and GitHub. Empty: the default VPC."
+  description = "The build instance's subnet; it must reach Debian's mirrors. Empty: the default VPC."
   type        = string
   default     = ""
 }
@@ -112,7 +112,7 @@ variable "commit" {
 }
 
 variable "packages" {
-  description = "Where `make packages` put the agent's packages."
+  description = "Where `make packages` put the agent's packages and etcd."
   type        = string
   default     = "dist/packages"
 
@@ -123,9 +123,15 @@ variable "packages" {
 }
 
 variable "etcd" {
-  description = "etcd arguments for the provision script, such as --etcd 3.5.33. Empty: the release that install-etcd pins."
+  description = "Required: etcd's line, as --etcd 3.7. For an official release: --etcd X.Y.Z --sha256 SUM [--etcd-mirror URL]."
   type        = string
   default     = ""
+
+  # A default would upgrade a running cluster with its next image, or give it instances that cannot join.
+  validation {
+    condition     = regex_replace(var.etcd, "(?s).*--etcd +['\"]?v?[0-9]+\\.[0-9]+.*", "named") == "named"
+    error_message = "Name etcd's line with -var etcd='--etcd X.Y': the one that `etcd-asg-agent members` shows, or 3.7 for a new cluster."
+  }
 }
 
 variable "session_manager" {
@@ -175,15 +181,24 @@ locals {
   key          = var.encrypted ? (var.kms_key_id == "" ? "default" : "own") : "none"
 }
 
+# The etcd to install. As in install-etcd, a line stands for the release that packer/etcd builds of it.
+locals {
+  etcd_named   = regex_replace(var.etcd, "(?s).*--etcd +['\"]?v?([0-9.]+).*", "$1")
+  etcd_line    = regex_replace(local.etcd_named, "^([0-9]+\\.[0-9]+).*", "$1")
+  built_etcds  = split(" ", regex_replace(file("install-etcd"), "(?s).*\\nBUILT='([^']*)'.*", "$1"))
+  etcd_version = concat([for each in local.built_etcds : each if regex_replace(each, "\\.[0-9]+$", "") == local.etcd_named], [local.etcd_named])[0]
+  etcd_from    = replace(var.etcd, "--sha256", "") == var.etcd ? "build" : "release"
+
+  # As for a missing package, Packer gets the advice as a file's name.
+  no_etcd     = contains(local.built_etcds, local.etcd_version) ? "(no etcd: make packages ETCD_LINE=${local.etcd_line})" : "(etcd ${local.etcd_version} is not built: name only its line, or add --sha256 SUM)"
+  etcd_builds = coalescelist(sort(fileset(abspath(var.packages), "etcd_${local.etcd_version}_*.tar.gz")), [local.no_etcd])
+  etcd_files  = [for each in local.etcd_builds : "${var.packages}/${each}" if local.etcd_from == "build"]
+}
+
 # The image's description, which the Terraform module and other accounts read. It takes only versions out of the
 # variables, because a mirror's URL may hold a secret. EC2 allows 255 characters, and the base needs up to 40.
 locals {
   agent_version = regex_replace(basename(local.packages[0]), "^etcd-asg-agent_|(-[0-9]+)?[~.]debian[0-9]+_.*$", "")
-
-  etcd_from    = regex_replace("--etcd-from release ${var.etcd}", "(?s).*--etcd-from +([a-z]+).*", "$1")
-  pinned_etcd  = regex_replace(file("install-etcd"), "(?s).*\\nPINNED=([0-9.]+).*", "$1")
-  default_etcd = local.etcd_from == "release" ? local.pinned_etcd : "unknown"
-  etcd_version = regex_replace("--etcd ${local.default_etcd} ${var.etcd}", "(?s).*--etcd +['\"]?v?(unknown|[0-9.]+).*", "$1")
 
   contents = join(" ", [
     "session_manager=${var.session_manager}",
@@ -301,7 +316,7 @@ build {
   }
 
   provisioner "file" {
-    sources     = concat(["${path.root}/install-etcd"], local.packages)
+    sources     = concat(["${path.root}/install-etcd"], local.packages, local.etcd_files)
     destination = "${local.uploaded}/"
   }
 

@@ -20,8 +20,8 @@ from agent.lab.spec import LabError
 from agent.model.etcd.versions import LINES, advice_on, dotted
 from agent.model.faults import CallError
 
-PREFERRED_LINE = (3, 6)
-"""The line that the image installs."""
+PREFERRED_LINE = (3, 7)
+"""The line of a new cluster's image."""
 
 RELEASE = re.compile(r"\d+\.\d+\.\d+")
 
@@ -29,7 +29,7 @@ WAYS_OUT = f"""Do one of these:
   - Put etcd, etcdctl and etcdutl on PATH: {", ".join(dotted(line.minimum) for line in LINES)} or a later patch.
   - Pass --etcd PATH.
   - Set https_proxy, or set ETCD_RELEASE_URL to a mirror of etcd's releases.
-  - In a checkout, run `make lab`, which can also build etcd with Go."""
+  - In a checkout, run `make lab`, which can also build etcd."""
 
 
 def find_etcd(given: str | None = None) -> str:
@@ -86,7 +86,7 @@ def fetched_etcd(folder: Path) -> Path | None:
 
 
 def cached_etcd(folder: Path) -> Path:
-    """Return FOLDER/etcd. Unless it is supported, first replace it by the release whose checksum install-etcd has."""
+    """Return FOLDER/etcd. Unless it is supported, first replace it by an official release of the preferred line."""
     etcd = folder / "etcd"
     if _is_supported(etcd):
         return etcd
@@ -105,7 +105,7 @@ def cached_etcd(folder: Path) -> Path:
 def _install(installer: str, folder: Path) -> None:
     """Replace the folder's binaries only after the download: its etcd may just have been slow to tell its version."""
     with TemporaryDirectory(prefix=".new-", dir=folder) as new:
-        command = [installer, "--from", "release", "--into", new]
+        command = [installer, "--version", dotted(PREFERRED_LINE), "--sha256", "published", "--into", new]
         done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
         if done.returncode != 0:
             raise LabError(_reason(done.stderr) or f"{installer} ended with exit code {done.returncode}")
@@ -114,9 +114,8 @@ def _install(installer: str, folder: Path) -> None:
 
 
 def _reason(errors: str) -> str:
-    """Return install-etcd's errors as one line, without its final advice."""
-    lines = [line.removeprefix("install-etcd: ") for line in errors.splitlines()]
-    return "; ".join(line for line in lines if "could be had" not in line)
+    """Return install-etcd's errors as one line."""
+    return "; ".join(line.removeprefix("install-etcd: ") for line in errors.splitlines())
 
 
 def _user_cache() -> Path:

@@ -27,7 +27,7 @@ LISTS = {
         f"{DOC}/docs/alerts.yaml": "Alerting rules for Prometheus.",
         f"{DOC}/docs/alertmanager.yaml": "Grouping and inhibition for Alertmanager.",
         f"{DOC}/docs/dashboard.json": "A dashboard for Grafana.",
-        "/usr/bin/install-etcd": "Installs a verified release of etcd. See its `--help`.",
+        "/usr/bin/install-etcd": "Installs etcd, from a build or a verified release. See its `--help`.",
     },
 }
 

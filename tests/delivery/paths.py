@@ -9,6 +9,8 @@ from tests.kit.checkout import ROOT
 
 CACHE = ROOT / ".cache" / "delivery"
 OLD_PACKER = CACHE / "packer/usr/bin/packer"
+RELEASED_ETCD = CACHE / "released-etcd"
+"""The folder with the etcd of the last release's default image."""
 
 USER_DATA = ROOT / "terraform-example/modules/etcd-cluster/user-data.sh.tftpl"
 
@@ -32,7 +34,7 @@ class Debian:
 
     @property
     def packages(self) -> Path:
-        """The folder with this checkout's package."""
+        """The folder with this checkout's package and its build of etcd."""
         return self.folder / "one"
 
     @property

@@ -2,7 +2,7 @@
 
 `make delivery` runs it before its tests, which then need no network: what is left is the image, and beside it what
 Packer said and what the image was: after the first and the second run on one machine, and after the first on another.
-etcd is that of `make etcd`, packed like a release; a last run takes Debian's instead.
+etcd is the build beside the package. A last run takes that of `make etcd` instead, packed like an official release.
 The tree `downloaded` is a bare one with the packages that docs/tasks/install.md needs in apt's cache.
 Here alone the package registries are reached.
 
@@ -30,9 +30,6 @@ NAME = "etcd-asg-agent-image"
 SSH_PORT = 2222
 SSH_USER = "builder"
 MIRROR = "srv/etcd-releases"
-
-FROM_DEBIAN = "--etcd-from package --etcd 3.5.16"
-"""The etcd of Debian 13. It is below the minimum, so it has to be named."""
 
 BASE = ("openssh-server", "sudo", "needrestart", "gpgv")
 """What a bare tree lacks: what Packer needs of Debian's images for EC2, needrestart, which Ubuntu's have, and the
@@ -119,7 +116,7 @@ class ImageBuilder:
             "ssh_from": '["127.0.0.1/32"]',
             "base_image_id": "ami-0abc",
             "ssh_username": SSH_USER,
-            "etcd": FROM_DEBIAN if run == "debian" else self.from_release,
+            "etcd": self.from_release if run == "release" else f"--etcd {versions.default_line()}",
         }
         done = subprocess.run(
             [
@@ -160,7 +157,7 @@ def main() -> None:
     if wanted.once:
         machines = {"machine": ("first",)}
     else:
-        machines = {"machine": ("first", "second"), "another": ("anew", "debian")}
+        machines = {"machine": ("first", "second"), "another": ("anew", "release")}
     download_for_the_install_page(debian)
     here = debian.folder / "image.making"
     subprocess.run(["rm", "-rf", here, debian.image], check=True)

@@ -1,9 +1,12 @@
-"""A site of etcd releases in a folder, laid out like the official one."""
+"""A site of etcd releases in a folder, laid out like the official one, and stand-ins for the builds of packer/etcd."""
 
 import hashlib
 import platform
 import tarfile
 from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from packer.etcd import build
 
 ARCH = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), "unknown")
 
@@ -15,6 +18,24 @@ def fake_etcd(folder: Path, version: str) -> Path:
         (folder / tool).write_text(f"#!/bin/sh\necho 'etcd Version: {version}'\n")
         (folder / tool).chmod(0o755)
     return folder
+
+
+def fake_build(folder: Path, version: str) -> Path:
+    """Write an archive as packer/etcd/build.py does, and return it."""
+    archive = folder / f"etcd_{version}_{ARCH}.tar.gz"
+    folder.mkdir(parents=True, exist_ok=True)
+    with TemporaryDirectory() as programs, tarfile.open(archive, "w:gz") as tar:
+        for program in fake_etcd(Path(programs), version).iterdir():
+            tar.add(program, program.name)
+    return archive
+
+
+def as_if_built(store: Path) -> None:
+    """Fill a folder for ETCD_BUILDS_DIR with fake builds, so that no Go is downloaded and nothing is compiled."""
+    for line in build.lines():
+        archive = fake_build(store / build.stored(line, ARCH).parent.name, build.version_of(line))
+        for arch in {"amd64", "arm64"} - {ARCH}:
+            archive.with_name(build.stored(line, arch).name).symlink_to(archive)
 
 
 class Releases:

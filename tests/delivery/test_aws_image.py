@@ -9,11 +9,10 @@ import pytest
 
 from agent.lab.aws.foundation import IMAGE
 from agent.lab.client import Lab
-from deploy import image_etcd
 from deploy.image_command import BUILD_TAG
-from deploy.image_options import Options
 from tests.delivery.debs import VERSION, empty_deb
 from tests.delivery.user import MARKS, User
+from tests.kit.etcd.versions import PRODUCTION_LINE, pinned
 from tests.kit.manual.pages import Block, Blocks, runs
 from tests.kit.terraform import network_of
 
@@ -55,11 +54,11 @@ def test_a_build_in_a_private_subnet_and_the_next_without_options(blocks: Blocks
     said = user.types("deploy/image eu-west-1 --package ~/ready.deb --into ~/infra/etcd")
     assert f"terminate-instances --region eu-west-1 --instance-ids {killed['InstanceId']}\n" in said
     assert f"It replaces {first['ImageId']}" in said
-    assert image_etcd.check(Options(), None) in said, "the warning about the pinned etcd, if it has known bugs"
 
     second = image_of(user, "etcd")
     assert second["ImageId"] != first["ImageId"]
     assert " on Debian 13: session_manager=true " in second["Description"]
+    assert f" etcd={pinned(PRODUCTION_LINE)} etcd_from=build " in second["Description"]
     launch = last_request(lab, "RunInstances")
     assert launch["BlockDeviceMapping.1.Ebs.Encrypted"] == "true"
     assert launch["CreditSpecification.CpuCredits"] == "unlimited"

@@ -106,9 +106,8 @@ def test_the_installed_command_fetches_etcd_and_runs_the_demo_outside_the_checko
         (url,) = (each.as_uri() for each in clone.glob("dist/release/*.whl"))
     shell(f"cd {tmp_path}\n{sys.executable} -m venv venv\nvenv/bin/pip install 'etcd-asg-agent[lab] @ {url}'")
     version = versions.pinned(versions.PRODUCTION_LINE)
-    mirror, installer = Releases(tmp_path / "mirror"), tmp_path / "venv/bin/install-etcd"
-    checksum = mirror.pack(version, versions.versions_dir() / version)
-    installer.write_text(re.sub(r"\b[0-9a-f]{64}\b", checksum, installer.read_text()))  # the archive is not official
+    mirror = Releases(tmp_path / "mirror")
+    mirror.pack(version, versions.versions_dir() / version)
     without_etcd = f"PATH=/usr/bin:/bin XDG_CACHE_HOME={tmp_path}/cache ETCD_RELEASE_URL={mirror.url}"
     demo = f"env -u LAB_STATE_DIR {without_etcd} venv/bin/etcd-asg-agent lab demo"
     assert "no process and no file is left" in shell(f"cd {tmp_path}\n{demo}")

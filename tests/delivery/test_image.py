@@ -5,8 +5,11 @@ The machine has a real block device for a data volume: a loop device, under the 
 
 from __future__ import annotations
 
+import hashlib
+import re
 import shutil
 import subprocess
+import tarfile
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -17,10 +20,12 @@ import pytest
 from agent.lab.aws.foundation import client
 from agent.lab.client import Lab
 from agent.lab.spec import ACCOUNT, IMDS_PORT, REGION
+from packer.etcd import build
 from tests.delivery.booted import Booted, booted, copied, group_of_one
 from tests.delivery.lab_instance import IN_A_CONTAINER, TO_THE_LAB, configure, identity_on, serves
 from tests.delivery.marks import ON_THE_IMAGE
 from tests.delivery.paths import USER_DATA, Debian
+from tests.delivery.releases import ARCH
 from tests.delivery.units import AGENT, ETCD, MOUNT, VOLUME
 from tests.kit.checkout import ROOT
 from tests.kit.etcd import versions
@@ -53,14 +58,26 @@ def test_its_self_check_ran_last_and_passed(debian: Debian) -> None:
         assert "Builds finished" in check
 
 
-def test_etcd_comes_from_a_release_or_from_debian(debian: Debian) -> None:
-    assert (debian.image / "usr/local/bin/etcd").read_bytes() == versions.default().etcd.read_bytes()
-    said = (debian.folder / "image.debian.log").read_text()
-    assert "WARNING: etcd 3.5.16 is below the minimum" in said
-    assert "etcd 3.5.16 is in /usr/local/bin" in said
+@pytest.mark.tier("release")
+def test_its_etcd_is_the_build_of_the_pinned_go_and_doctor_has_no_warning(debian: Debian) -> None:
+    with tarfile.open(build.stored(versions.default_line(), ARCH)) as archive:
+        for name in build.PROGRAMS:
+            assert (debian.image / "usr/local/bin" / name).read_bytes() == archive.extractfile(name).read()
+    go = re.findall(r"-(go[\d.]+)\.", (versions.BUILDS / "toolchain.sum").read_text())[0]
+    assert f"Go Version: {go}\n" in out(str(debian.image / "usr/local/bin/etcd"), "--version")
+    (finding,) = re.findall(r"(\w+) +etcd-version", (debian.folder / "image.first.log").read_text())
+    assert finding == "ok"
 
 
-@pytest.mark.parametrize("run", ["second", "debian"])
+def test_an_official_release_is_downloaded_on_request(debian: Debian) -> None:
+    digest = hashlib.sha256(versions.default().etcd.read_bytes()).hexdigest()
+    facts = (debian.folder / "image.release.manifest").read_text()
+    assert f"\nfile /usr/local/bin/etcd f 0755 root:root {digest}\n" in facts
+    assert "Uploading dist/packages/etcd_" in (debian.folder / "image.first.log").read_text()
+    assert "Uploading dist/packages/etcd_" not in (debian.folder / "image.release.log").read_text()
+
+
+@pytest.mark.parametrize("run", ["second", "release"])
 def test_what_is_in_it(debian: Debian, run: str) -> None:
     facts = (debian.folder / f"image.{run}.manifest").read_text()
     assert "\npackage etcd-server" not in facts, "the distribution's would start a cluster of its own"
@@ -78,7 +95,6 @@ def test_what_is_in_it(debian: Debian, run: str) -> None:
     assert "/etc/systemd/system/apt-daily.timer l 0777 root:root /dev/null" in facts
     assert "/etc/ssh/ssh_host_" not in facts
     assert "/usr/sbin/policy-rc.d" not in facts
-    assert "/usr/local/.apt" not in facts
 
 
 @pytest.fixture(scope="module")

@@ -21,12 +21,15 @@ from packer.image.data_volume import EDGE, MIB, SAMPLE, STRIDE, GivenUp, NotBlan
 from tests.delivery.debs import BESIDE_A_LEFTOVER, DEBIAN_CHOICES
 from tests.delivery.paths import OLD_PACKER, PACKER
 from tests.delivery.units import DEFAULTS, unit
+from tests.kit.etcd.versions import pinned
 
 IMAGE = PACKER / "image"
 UNITS = IMAGE / "root/etc/systemd/system"
 SSH_FROM = 'ssh_from=["203.0.113.7/32"]'
 PACKAGE = "dist/packages/etcd-asg-agent_1.0~debian13_amd64.deb"
 (PINNED,) = re.findall(r"^PINNED=(.*)$", (PACKER / "install-etcd").read_text(), re.MULTILINE)
+LINE = f"--etcd {PINNED.rpartition('.')[0]}"
+ETCD_BUILD = f"dist/packages/etcd_{PINNED}_amd64.tar.gz"
 SOURCE = "Types: deb\nURIs: URL\nComponents: main\nTrusted: yes\n"
 
 NEWER_THAN_1_6 = re.compile(
@@ -45,9 +48,10 @@ class Checkout:
     root: Path
     text: str  # of the template, as far as Debian's Packer knows it
 
-    def packer(self, *arguments: str, asked: str = "") -> subprocess.CompletedProcess[str]:
+    def packer(self, *arguments: str, asked: str = "", etcd: str = LINE) -> subprocess.CompletedProcess[str]:
         environment = {"PATH": os.environ["PATH"], "HOME": str(self.root), "CHECKPOINT_DISABLE": "1"}
-        command: list[str | Path] = [OLD_PACKER, *arguments, "packer"]
+        verb, *options = arguments
+        command: list[str | Path] = [OLD_PACKER, verb, *([f"-var=etcd={etcd}"] if etcd else []), *options, "packer"]
         return subprocess.run(
             command, cwd=self.root, env=environment, input=asked, capture_output=True, text=True, check=False
         )
@@ -61,6 +65,7 @@ def checkout(tmp_path: Path) -> Checkout:
     shutil.copy(PACKER / "install-etcd", tmp_path / "packer")
     (tmp_path / PACKAGE).parent.mkdir(parents=True)
     (tmp_path / PACKAGE).touch()
+    (tmp_path / ETCD_BUILD).touch()
     text, stripped = NEWER_THAN_1_6.subn("", (PACKER / "etcd.pkr.hcl").read_text())
     assert stripped == 3
     (tmp_path / "packer/etcd.pkr.hcl").write_text(text)
@@ -91,6 +96,34 @@ def test_packages_are_taken_from_where_they_are_made_and_without_any_nothing_is_
     done = checkout.packer("validate", "-var", SSH_FROM)  # as `build` does before anything else
     assert done.returncode != 0
     assert "There is no package for Debian 13 or 12 in that folder" in done.stdout + done.stderr
+
+
+@pytest.mark.delivery
+@pytest.mark.parametrize(
+    ("etcd", "said"),
+    [
+        ("", "Name etcd's line with"),
+        ("--sha256 published", "Name etcd's line with"),
+        ("--etcd 3.6", "make packages ETCD_LINE=3.6"),
+        ("--etcd 3.7.2", "add --sha256"),
+    ],
+)
+def test_without_a_named_etcd_and_its_source_nothing_is_begun(checkout: Checkout, etcd: str, said: str) -> None:
+    done = checkout.packer("validate", "-var", SSH_FROM, etcd=etcd)
+    assert done.returncode != 0
+    assert said in " ".join((done.stdout + done.stderr).split())
+
+
+@pytest.mark.delivery
+@pytest.mark.parametrize(
+    ("etcd", "uploaded"),
+    [(LINE, [ETCD_BUILD]), (f"--etcd 'v{PINNED}'", [ETCD_BUILD]), ("--etcd 3.6.14 --sha256 published", [])],
+)
+def test_only_the_named_build_of_etcd_is_uploaded(checkout: Checkout, etcd: str, uploaded: list[str]) -> None:
+    (checkout.root / ETCD_BUILD).with_name("etcd_3.7.2_amd64.tar.gz").touch()
+    assert checkout.packer("validate", "-var", SSH_FROM, etcd=etcd).returncode == 0
+    said = checkout.packer("console", "-var", SSH_FROM, asked="local.etcd_files", etcd=etcd).stdout
+    assert said.split('"')[1::2] == uploaded
 
 
 @pytest.mark.delivery
@@ -147,18 +180,19 @@ def test_only_the_wanted_debian_is_a_base(os_release: str, wanted: str, said: st
 def test_the_ssm_agent_is_installed_only_on_request(checkout: Checkout) -> None:
     for given, asked in (((), False), (("-var", "session_manager=true"), True)):
         done = checkout.packer("console", "-var", SSH_FROM, *given, asked="local.options")
-        assert (done.returncode, done.stdout.split()) == (0, ["--session-manager"] * asked)
+        assert (done.returncode, done.stdout.split()) == (0, LINE.split() + ["--session-manager"] * asked)
 
 
 @pytest.mark.delivery
 @pytest.mark.parametrize(
     ("given", "expected"),
     [
-        ((), f"session_manager=false agent=1.0 etcd={PINNED} etcd_from=release key=default root_gib=8 commit=unknown"),
+        ((), f"session_manager=false agent=1.0 etcd={PINNED} etcd_from=build key=default root_gib=8 commit=unknown"),
         (("session_manager=true",), "session_manager=true"),
         (("kms_key_id=alias/a",), "key=own"),
-        (("etcd=--etcd-mirror https://me:secret@a/?secret --etcd 3.5.33",), "etcd=3.5.33 etcd_from=release"),
-        (("etcd=--etcd-from package", "encrypted=false"), "etcd=unknown etcd_from=package key=none"),
+        (("etcd=--etcd-mirror https://me:secret@a/?secret --etcd 3.5.33 --sha256 published",),
+         "etcd=3.5.33 etcd_from=release"),
+        (("etcd=--etcd 3.6", "encrypted=false"), f"etcd={pinned('3.6')} etcd_from=build key=none"),
         ((f"commit={'0' * 300}",), "session_manager=false"),
         (("base_image_id=ami-0abc", "root_volume_gib=30"), "root_gib=30 commit=unknown base=ami-0abc"),
     ],
@@ -237,12 +271,21 @@ def test_the_template_has_its_security_settings() -> None:
 
 
 @pytest.mark.parametrize(
-    "arguments", [["--packages"], ["--etcd"], ["now"], ["--packages", "/nonexistent"]], ids=" ".join
+    ("arguments", "said"),
+    [
+        ("--packages", "needs a value"),
+        ("--etcd", "needs a value"),
+        ("now", "unknown argument"),
+        ("--packages /nonexistent", "name etcd's line"),
+        ("--packages /nonexistent --etcd 3.7 --etcd-mirror file:///nonexistent", "needs --sha256"),
+        ("--packages /nonexistent --etcd 3.7", ""),
+    ],
 )
-def test_mistaken_arguments_change_nothing(arguments: list[str]) -> None:
-    done = subprocess.run([IMAGE / "provision", *arguments], capture_output=True, text=True, check=False)
+def test_mistaken_arguments_change_nothing(arguments: str, said: str) -> None:
+    done = subprocess.run([IMAGE / "provision", *arguments.split()], capture_output=True, text=True, check=False)
     assert done.returncode == 1
     assert done.stderr.splitlines()[-1].startswith("provision: ")
+    assert said in done.stderr
 
 
 # ---- the files -------------------------------------------------------------------------------------------------------

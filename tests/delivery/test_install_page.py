@@ -1,6 +1,6 @@
 """docs/tasks/install.md, typed on a bare Debian that is booted, in a group of one that the page's AWS steps create.
 
-The machine has no network. So apt's downloads are already in its cache, and `install-etcd` finds an etcd on PATH.
+The machine has no network. So apt's downloads are already in its cache.
 It has no cloud-init either, so the test runs the launch template's user data. Its data volume is a loop device.
 """
 
@@ -21,7 +21,6 @@ from tests.delivery.marks import ON_THE_TREE
 from tests.delivery.own_group import AWS_STEPS, NO_AGENT, not_ok, reader_in
 from tests.delivery.paths import Debian
 from tests.delivery.units import AGENT
-from tests.kit.etcd import versions
 from tests.kit.lab.harness import wait_until
 from tests.kit.manual.pages import Block, Blocks, blocks_to_run, runs
 
@@ -94,9 +93,8 @@ def build_image(debian: Debian, installs: Block, folder: Path) -> Path:
     """Return a bare Debian on which the page's block has run."""
     root = copied(debian.downloaded, folder / "root")
     shutil.copytree(debian.packages, root / "root/dist/packages", dirs_exist_ok=True)
-    shutil.copytree(versions.default().folder, root / "root/etcd")
     with booted(root, NAME) as machine:
-        machine.run("bash", "-euc", f"cd /root; PATH=$PATH:/root/etcd\n{installs.script}", timeout=300)
+        machine.run("bash", "-euc", f"cd /root\n{installs.script}", timeout=300)
     assert (root / "usr/local/bin/etcd").exists()
 
     generator = root / "etc/systemd/system-generators/systemd-fstab-generator"

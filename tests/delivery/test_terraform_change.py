@@ -45,7 +45,7 @@ def test_each_task_has_the_effect_that_the_page_names(blocks: Blocks, user: User
     lab, main_tf = user.lab, user.home / "infra/etcd/main.tf"
     change = ApplyAChange(user, applies, asks_the_group, status)
     ready = {"--into": f"--package {empty_deb(user.home / 'ready.deb')} --into"}
-    create(user, ready)
+    create(user, {"--into": f"--var etcd='--etcd 3.6' {ready['--into']}"})
     assert " of 2 GiB " in change.wait_for_status()
     old_image = running_image(lab)["ImageId"]
 
@@ -54,7 +54,9 @@ def test_each_task_has_the_effect_that_the_page_names(blocks: Blocks, user: User
     user.types(enlarges.filled({"vol-0abc123": volume}).script)
     assert data_volume(user, lists_volumes) == (volume, "60")
 
-    assert f"It replaces {old_image}" in user.types(patches.filled(ready).script)
+    said = user.types(patches.filled(ready).script)
+    assert f"It replaces {old_image}" in said
+    assert " etcd=3.7." not in said
     wait_until(lambda: "Step 1 can begin" in user.types(f"{plans.script.strip()} || true"), WITHIN_S, "the plan", 5)
     user.types(builds_etcd.filled(ready).script)
     etcd_upgrade.install(user.home / "etcd", "3.7")

@@ -20,6 +20,7 @@ from tests.delivery.debs import VERSION, empty_deb
 from tests.delivery.small_production import IN_ITS_FOLDER, SMALL, ApplyAChange, public_subnet, running_image
 from tests.delivery.user import MARKS, User
 from tests.kit.checkout import ROOT
+from tests.kit.etcd.versions import pinned
 from tests.kit.lab.mixed_fleet import Versions
 from tests.kit.manual.pages import Block, Blocks, blocks_to_run, joined, runs
 from tests.kit.releases import CHECKOUT, LAST_RELEASE
@@ -71,6 +72,7 @@ def test_an_update_and_its_way_back_keep_the_login_the_debian_and_the_data(block
     assert source_of_the_module(infra) == new_commit
     new_image = running_image(lab)
     assert " on Debian 12: " in new_image["Description"]
+    assert f" etcd={pinned(LAST_RELEASE.etcd_line)} " in new_image["Description"], "the line stays"
     assert f" agent={__version__} " in new_image["Description"]
     assert f" commit={new_commit[:12]} " in new_image["Description"]
     assert_the_login(lab, built_by=builds_of(user)[-1])

@@ -17,6 +17,7 @@ from agent.lab.client import Lab
 from agent.lab.spec import LabSpec
 from tests.delivery import mac_tools
 from tests.delivery.account import strict_account
+from tests.delivery.releases import as_if_built
 from tests.delivery.stand_ins import BASE_IMAGES, PACKER, PROGRAMS
 from tests.kit.checkout import ROOT
 from tests.kit.lab.harness import running_lab
@@ -32,7 +33,7 @@ MARKS = [
 
 @dataclass
 class User:
-    """A shell in a checkout that has neither .venv nor .cache, with only the options of a Mac's programs."""
+    """A shell in a checkout without .venv and the build's tools, with only the options of a Mac's programs."""
 
     lab: Lab
     home: Path
@@ -83,6 +84,7 @@ def users_account() -> LabSpec:
 @pytest.fixture
 def user(tmp_path: Path, provider: int, users_account: LabSpec) -> Iterator[User]:
     check_out(tmp_path / "checkout")
+    as_if_built(tmp_path / "checkout/.cache/etcd-builds")  # the emulated AWS installs no etcd
     tools = tmp_path / "bin"
     tools.mkdir()
     mac_tools.install(tools)

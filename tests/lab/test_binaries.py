@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import shutil
 import subprocess
 import sys
@@ -34,8 +33,8 @@ def fetch(folder: Path, *names: str, mode: int = 0o755) -> None:
     ("names", "chosen"),
     [
         ([pinned(line) for line in LINES], pinned(PRODUCTION_LINE)),
-        (["3.6.9", "3.6.18", "3.7.5"], "3.6.18"),
-        (["3.5.37", "3.7.5"], "3.7.5"),
+        (["3.7.5", "3.7.10", "3.8.0"], "3.7.10"),
+        (["3.5.37", "3.6.18"], "3.6.18"),
         (["3.5.37", "3.6.18.new", "build"], "3.5.37"),
     ],
 )
@@ -66,33 +65,34 @@ PROGRAMS = "awk bash cut grep gzip head install mkdir mktemp mv rm sed sha256sum
 
 
 class Mirror(BaseHTTPRequestHandler):
-    """Answers with the server's `archive`, and breaks off after `sent_bytes` of it."""
+    """Answers with the server's `sums` or its `archive`, and breaks off after `sent_bytes`."""
 
     def do_GET(self) -> None:
         self.server.requests.append(self.path)
+        body = self.server.sums if self.path.endswith("/SHA256SUMS") else self.server.archive
         self.send_response(200)
-        self.send_header("Content-Length", str(len(self.server.archive)))
+        self.send_header("Content-Length", str(len(body)))
         self.end_headers()
-        self.wfile.write(self.server.archive[: self.server.sent_bytes])
+        self.wfile.write(body[: self.server.sent_bytes])
 
     def log_message(self, *_: object) -> None:
         pass
 
 
 class Laptop:
-    """Has no etcd, and an agent whose install-etcd has the checksum of a local mirror's archive."""
+    """Has an agent, a local mirror of etcd's releases, and no etcd."""
 
     def __init__(self, root: Path, mirror: HTTPServer, downloader: str) -> None:
         self.root, self.mirror, self.bin = root, mirror, root / "bin"
         self.cache = root / "home/.cache/etcd-asg-agent/etcd"
         releases = Releases(root / "releases")
-        checksum = releases.publish(VERSION)
+        releases.publish(VERSION)
+        mirror.sums = releases.archive(VERSION).with_name("SHA256SUMS").read_bytes()
         mirror.archive, mirror.sent_bytes, mirror.requests = releases.archive(VERSION).read_bytes(), None, []
 
         (root / "site/packer").mkdir(parents=True)
         (root / "site/agent").symlink_to(ROOT / "agent")
-        installer = Path(shutil.copy(INSTALLER, root / "site/packer"))
-        installer.write_text(re.sub(r"\b[0-9a-f]{64}\b", checksum, installer.read_text()))
+        shutil.copy(INSTALLER, root / "site/packer")
 
         self.bin.mkdir()
         for name in PROGRAMS.split():
@@ -129,7 +129,7 @@ def test_an_etcd_is_fetched_once_also_by_labs_that_start_together(laptop: Laptop
         runs = list(pool.map(laptop.python, ["-c"] * 2, [FIND_ETCD] * 2))
     later = laptop.python("-c", FIND_ETCD)
     assert [each.stdout for each in (*runs, later)] == [f"{laptop.cache}/etcd\n"] * 3, runs
-    assert len(laptop.mirror.requests) == 1
+    assert len(laptop.mirror.requests) == 2, "the checksums and the archive"
     assert later.stderr == ""
 
 

@@ -74,7 +74,7 @@ def test_the_judge_uses_the_pinned_etcd():
     def pinned(folder):
         return re.search(r"go\.etcd\.io/etcd/server/v3 (\S+)", (folder / "go.mod").read_text())[1]
 
-    assert pinned(SOURCE) == pinned(ROOT / "tools/etcd_builds/3.6"), "`go get` that version, and run `go mod tidy`"
+    assert pinned(SOURCE) == pinned(ROOT / "packer/etcd/3.6"), "`go get` that version, and run `go mod tidy`"
 
 
 # ---- the judge can fail ----------------------------------------------------------------------------------------------

@@ -157,7 +157,7 @@ def _etcd(version: str | Unknown) -> Iterator[Finding]:
     """Check that etcd can run, is not newer than the tested release lines, and has no known bug."""
     check = "etcd-version"
     # For an Unknown, or any text that is no version, `what_to_install` gives general advice.
-    fix = f"{what_to_install(str(version))}: `install-etcd --version X.Y.Z --sha256 SUM` verifies it"
+    fix = f"{what_to_install(str(version))}: see `install-etcd --help`"
     if isinstance(version, Unknown):
         # `OURS` means that the binary is missing or not executable. Another cause, such as a timeout, may pass.
         finding = failure if version.why is UnknownReason.OURS else unknown
@@ -202,11 +202,10 @@ def _patch_advice(installed: Number) -> str:
     """Return how to install a release without known bugs. It is of the same line, unless that is at its end of life."""
     line = max(installed[:2], LINES[0].minor)
     fixed = dotted(fixed_release(line))
-    # `install-etcd` may have no checksum of that release, so the options name the one that is published with it.
     return (
         f"install the newest etcd {dotted(line)}, at least {fixed}: build the image with `deploy/image` and "
-        f"--var etcd='--etcd {fixed} --sha256 published', or run `install-etcd --version {fixed} --sha256 published` "
-        "and restart etcd (docs/tasks/upgrade.md#known-bugs-of-etcd)"
+        f"--var etcd='--etcd {dotted(line)}', or run `install-etcd --version {dotted(line)} --from DIR` "
+        "with the folder of `make packages`, and restart etcd (docs/tasks/upgrade.md#known-bugs-of-etcd)"
     )
 
 

@@ -134,7 +134,7 @@ def _program(etcd: str) -> str:
     """Return the path of the etcdctl that belongs to this etcd program. Raise Refused if there is none."""
     path = tool_beside(etcd, "etcdctl")
     if path is None:
-        fix = "install that of the cluster's version, for example with `install-etcd`"
+        fix = "install that of the cluster's version, for example with `install-etcd --version X.Y --sha256 published`"
         raise Refused(f"there is no etcdctl beside {etcd} or on PATH: {fix}", UnknownReason.OURS)
     return str(path)
 

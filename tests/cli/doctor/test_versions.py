@@ -85,8 +85,10 @@ def test_the_advice_stays_within_the_line(version: str, line: str) -> None:
 )
 def test_the_advice_has_the_options_that_install_a_release_without_known_bugs(version: str, fixed: str) -> None:
     fix = found(replace(GOOD, etcd=version), "etcd-version").fix
-    assert f"`install-etcd --version {fixed} --sha256 published`" in fix
-    assert f"--var etcd='--etcd {fixed} --sha256 published'" in fix
+    line = fixed.rpartition(".")[0]
+    assert f"at least {fixed}" in fix
+    assert f"`install-etcd --version {line} --from DIR`" in fix
+    assert f"--var etcd='--etcd {line}'" in fix
     assert "install" not in found(replace(GOOD, etcd=fixed), "etcd-version").fix
 
 

@@ -1,6 +1,6 @@
 """The etcd binaries of the tests: one release of each line, which `make etcd` puts into .cache/etcd/VERSION.
 
-tools/etcd_builds/LINE/go.mod pins the release. A missing binary fails its tests: nothing is skipped or downloaded here.
+packer/etcd/LINE/go.mod pins the release. A missing binary fails its tests: nothing is skipped or downloaded here.
 ETCD_VERSIONS_DIR names another folder of the same layout. ETCD_LINE names the line that labs run.
 `make test` sets ONLY_ETCD to the one binary that it has, which may be the user's own.
 """
@@ -16,15 +16,15 @@ import pytest
 
 from tests.kit.checkout import ROOT
 
-BUILDS = ROOT / "tools" / "etcd_builds"
+BUILDS = ROOT / "packer" / "etcd"
 
 LINES = tuple(sorted(each.parent.name for each in BUILDS.glob("*/go.mod")))
 """Oldest first, such as `3.6`."""
 
-INSTALLER = BUILDS.parents[1] / "packer" / "install-etcd"
+INSTALLER = ROOT / "packer" / "install-etcd"
 
 PRODUCTION_LINE: str = re.findall(r"^PINNED=(\d+\.\d+)", INSTALLER.read_text(), re.MULTILINE)[0]
-"""The line that the image installs."""
+"""The line of a new cluster's image."""
 
 
 @dataclass(frozen=True, order=True)
@@ -55,7 +55,7 @@ class EtcdVersion:
 
 
 def versions_dir() -> Path:
-    return Path(os.environ.get("ETCD_VERSIONS_DIR") or BUILDS.parent.parent / ".cache" / "etcd")
+    return Path(os.environ.get("ETCD_VERSIONS_DIR") or ROOT / ".cache" / "etcd")
 
 
 def pinned(line: str) -> str:

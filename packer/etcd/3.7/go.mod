@@ -1,4 +1,4 @@
-module etcd-asg-agent/tests/etcd-3.7
+module etcd-asg-agent/etcd-3.7
 
 go 1.26.0
 

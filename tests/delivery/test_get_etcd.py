@@ -10,20 +10,23 @@ from pathlib import Path
 import pytest
 
 from agent.model.etcd import versions
-from tests.delivery.releases import Releases, fake_etcd
-from tests.kit.etcd.versions import BUILDS, INSTALLER, LINES, PRODUCTION_LINE, pinned
+from tests.delivery.releases import Releases, as_if_built, fake_etcd
+from tests.kit.checkout import ROOT
+from tests.kit.etcd.versions import INSTALLER, LINES, PRODUCTION_LINE, pinned
 
+GET = ROOT / "tools/get_etcd"
 LINE = LINES[-1]
 VERSION = pinned(LINE)
-WAYS_OUT = ("on PATH, in version 3.5.", "https_proxy", "ETCD_RELEASE_URL", "Install Go 1.", "GOPROXY")
+WAYS_OUT = ("on PATH, such as 3.", "https_proxy", "ETCD_RELEASE_URL", "GOPROXY")
 
 
 class Machine:
-    """An empty store of binaries, an empty site of releases, and a folder at the front of PATH."""
+    """An empty store of binaries, an empty site of releases and proxy of modules, and a folder at the front of PATH."""
 
     def __init__(self, root: Path) -> None:
         self.store, self.bin, self.releases = root / "store", root / "bin", Releases(root / "releases")
         self.folder = self.store / VERSION
+        self.builds = root / "builds"
         self.bin.mkdir()
 
     def command(self, name: str, script: str) -> None:
@@ -32,11 +35,12 @@ class Machine:
 
     def run(self, *command: str | Path) -> subprocess.CompletedProcess[str]:
         own = {"ETCD_VERSIONS_DIR": str(self.store), "ETCD_RELEASE_URL": self.releases.url}
+        own |= {"ETCD_BUILDS_DIR": str(self.builds), "GOPROXY": self.releases.url}
         environment = os.environ | own | {"PATH": f"{self.bin}:{os.environ['PATH']}"}
         return subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
 
     def get(self, line: str = LINE) -> subprocess.CompletedProcess[str]:
-        return self.run(BUILDS / "get", line)
+        return self.run(GET, line)
 
 
 @pytest.fixture
@@ -51,10 +55,10 @@ def test_every_supported_line_is_tested_at_an_acceptable_patch() -> None:
         assert number >= supported.minimum
 
 
-def test_the_image_installs_the_tested_release_and_has_its_checksums() -> None:
-    tested, installer = pinned(PRODUCTION_LINE), INSTALLER.read_text()
-    assert re.findall(r"^PINNED=(.*)", installer, re.MULTILINE) == [tested], "change both pins together"
-    assert re.findall(rf"^{re.escape(tested)} (\w+) [0-9a-f]{{64}}$", installer, re.MULTILINE) == ["amd64", "arm64"]
+def test_install_etcd_names_the_releases_that_are_built_and_tested() -> None:
+    installer = INSTALLER.read_text()
+    assert re.findall(r"^BUILT='(.*)'", installer, re.MULTILINE) == [" ".join(map(pinned, LINES))]
+    assert re.findall(r"^PINNED=(.*)", installer, re.MULTILINE) == [pinned(PRODUCTION_LINE)]
 
 
 def test_the_release_is_taken_and_kept(machine: Machine) -> None:
@@ -86,19 +90,17 @@ def test_a_damaged_release_ends_the_run(machine: Machine) -> None:
     assert not machine.folder.exists()
 
 
-@pytest.mark.parametrize(
-    ("go", "said"),
-    [
-        ("exit 127", "(found: none that works)"),
-        ("echo go1.19.8", "(found: go1.19.8)"),
-        ('[ "$1" = env ] && echo go1.100.0', "see Go's message"),
-    ],
-)
-def test_without_a_release_and_a_working_go_it_fails(machine: Machine, go: str, said: str) -> None:
-    machine.command("go", go)
+def test_without_a_release_the_build_is_taken(machine: Machine) -> None:
+    as_if_built(machine.builds)
+    done = machine.get()
+    assert done.returncode == 0, done.stderr
+    assert sorted(each.name for each in machine.folder.iterdir()) == ["etcd", "etcdctl", "etcdutl"]
+
+
+def test_without_a_release_and_a_proxy_it_fails(machine: Machine) -> None:
     done = machine.get()
     assert done.returncode == 1
-    assert said in done.stderr
+    assert "Go cannot be downloaded" in done.stderr
     assert all(way in done.stderr for way in WAYS_OUT)
     assert not machine.folder.exists()
 
@@ -107,10 +109,10 @@ def test_without_a_release_and_a_working_go_it_fails(machine: Machine, go: str, 
 def test_a_slow_build_says_that_it_goes_on(machine: Machine) -> None:
     """The build ends only after its progress has been read."""
     seen = machine.bin / "seen"
-    machine.command("go", f'[ "$1" = env ] && echo go1.100.0 || until [ -e {seen} ]; do sleep 0.1; done')
+    machine.command("python", f'[ "$1" = -c ] || until [ -e {seen} ]; do sleep 0.1; done')
     watch = f'"$0" {LINE} 2>&1 | while read -r line; do echo "$line"; [[ $line != still* ]] || touch {seen}; done'
-    said = machine.run("bash", "-c", watch, BUILDS / "get").stdout
-    assert "the first build takes minutes\nstill at it after" in said
+    said = machine.run("env", f"PYTHON={machine.bin}/python", "bash", "-c", watch, GET).stdout
+    assert "getting a build instead\nstill at it after" in said
 
 
 def test_another_version_in_the_folder_is_an_error(machine: Machine) -> None:
@@ -132,7 +134,7 @@ def etcd_of_make_demo(machine: Machine, *variables: str) -> Path:
         machine.releases.publish(pinned(line))
     machine.command("etcd-asg-agent", 'echo "$@"')
     machine.command("python", f'PATH={machine.bin}:{machine.bin}/later exec {sys.executable} "$@"')
-    make = ("make", "-C", BUILDS.parents[1], "-o", "setup", "demo", f"BIN={machine.bin}")
+    make = ("make", "-C", ROOT, "-o", "setup", "demo", f"BIN={machine.bin}")
     done = machine.run("env", "-u", "ETCD_LINE", *make, f"PYTHON={machine.bin}/python", *variables)
     assert done.returncode == 0, done.stderr
     return Path(done.stdout.partition("lab demo --etcd ")[2].splitlines()[0])
@@ -146,11 +148,10 @@ def etcd_of_make_demo(machine: Machine, *variables: str) -> Path:
     ],
 )
 def test_nothing_is_installed_where_no_lab_can_run(machine: Machine, target: str, system: str, said: str) -> None:
-    machine.command("go", "exit 127")
     machine.command("uname", f'[ "$1" = -s ] && echo {system} || echo x86_64')
     machine.command("python", f'PATH={machine.bin} exec {sys.executable} -S "$@"')  # it has no library yet
     venv = machine.bin / "venv"
-    make = ("make", "-C", BUILDS.parents[1], target, f"VENV={venv}", f"PYTHON={machine.bin}/python")
+    make = ("make", "-C", ROOT, target, f"VENV={venv}", f"PYTHON={machine.bin}/python")
     done = machine.run("env", "-u", "ETCD_LINE", "PIP_NO_INDEX=1", *make)
     assert done.returncode == 2
     assert said in done.stderr
@@ -173,7 +174,7 @@ def test_make_demo_prefers_the_first_supported_etcd_on_path(machine: Machine) ->
     ("version", "lacks"), [("3.4.23", ()), ("3.6.2", ()), ("4.0.0", ()), ("unknown", ()), (VERSION, ("etcdutl",))]
 )
 def test_make_demo_passes_over_an_etcd_on_path_that_is_unfit(machine: Machine, version: str, lacks: tuple) -> None:
-    fake_etcd(machine.store / pinned(PRODUCTION_LINE), pinned(PRODUCTION_LINE))  # a fake download fails its checksum
+    fake_etcd(machine.store / pinned(PRODUCTION_LINE), pinned(PRODUCTION_LINE))
     fake_etcd(machine.bin, version)
     for tool in lacks:
         (machine.bin / tool).unlink()
