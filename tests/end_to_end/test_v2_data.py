@@ -7,13 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from agent.lab import old_cluster
 from agent.lab.client import Lab
-from tests.kit.etcd.versions import of_line
 from tests.kit.lab.etcd_upgrade import install, stop_etcd
 from tests.kit.lab.evidence import quarantined
 from tests.kit.lab.fixtures import MakeLab
-from tests.kit.lab.harness import a_follower, agent_status, alert_of, summary_of, wait_until, wait_whole
+from tests.kit.lab.harness import a_follower, alert_of, summary_of, wait_until, wait_whole
 from tests.kit.lab.recovery import PACE, QUICK, on_machine, wait_recorded
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
@@ -67,24 +65,3 @@ def test_every_member_is_checked_before_the_upgrade_and_keeps_its_data(make_lab:
     install(tmp_path / "bin", "3.5")
     assert wait_whole(lab, 3) == before
     assert not quarantined(victim)
-
-
-def test_an_adoption_names_the_cause_and_leaves_the_old_member_alone(make_lab: MakeLab) -> None:
-    settings = QUICK | {"snapshots": {"interval": "5m"}}  # the adoption's snapshot stays fresh enough for an upgrade
-    lab = make_lab(etcd=str(of_line("3.6").etcd), instances=2, hold=old_cluster.HOLD, settings=settings, pace=PACE)
-    aged = ["--enable-v2", "--snapshot-count=5", "--experimental-snapshot-catchup-entries=1"]
-    (old,) = old_cluster.start(lab, ["old-1"], str(of_line("3.5").etcd), flags=aged)
-    for _ in range(20):
-        put_v2(old.address)
-    wait_until(lambda: len([each for each in lab.instances() if agent_status(each)]) == 2, 60, "the agents")
-
-    done = on_machine(lab, lab.instances()[0], "adopt", f"http://{old.address}:2379", "--yes")
-    assert done.returncode == 1
-    assert "it met data of the v2 API: etcd said:" in done.stderr, done.stdout + done.stderr
-
-    def only_the_old_member() -> bool:
-        listed = request(old.address, "POST", "/v3/cluster/member/list", "{}") or b""
-        return listed.count(b'"ID"') == 1 and all("kept crashing" in alert_of(each) for each in lab.instances())
-
-    wait_until(only_the_old_member, 90, "each learner to be removed")
-    assert request(old.address, "POST", "/v3/kv/put", '{"key": "aw==", "value": "dg=="}')

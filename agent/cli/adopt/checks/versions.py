@@ -2,7 +2,7 @@
 
 The old members are those of the cluster that `adopt` takes over, and the group is the new Auto Scaling group. This
 instance's etcd stands for the whole group's. A "line" is a minor version, such as 3.6. The group must have the
-cluster's line or the next one. With the next one, the adoption is also an upgrade.
+cluster's line. An older one cannot join. A newer one, such as a new image's default, would upgrade the cluster unasked.
 
 The agents check the versions before they join (`decide/upgrade/checks.py`). This module makes the same checks in
 advance, so that an adoption does not begin only to wait for joins that never happen.
@@ -21,13 +21,11 @@ from agent.model.etcd.cluster import MemberStatus
 from agent.model.etcd.versions import (
     LINES,
     UPGRADE_THE_AGENT,
-    Minor,
     advice_on,
     dotted,
     fatal_bug,
     is_untested,
     minor_of,
-    next_minor,
     what_to_install,
 )
 from agent.model.known import Unknown
@@ -79,17 +77,12 @@ def check(installed: str | Unknown, members: Mapping[str, MemberStatus], policy:
 
     # 3. Compare the two sides. Only the first case that applies is reported, so the failures come before the warnings.
     found_versions = f"the old members run etcd {listed(running)}, and the group has {installed}"
-    if not cluster_line <= group_line <= next_minor(cluster_line):
-        impact = "a new member must have the cluster's minor version, or the next one"
-        yield failure(CHECK, found_versions, impact, f"on the group's instances, {what_to_install(running[0])}")
-    elif problems := list(_join_problems(installed, group_line, cluster_line, members, policy)):
+    if group_line != cluster_line:
+        impact = "an adoption keeps the cluster's minor version: an older etcd cannot join, and a newer one upgrades it"
+        fix = f"give the group an image with etcd {dotted(cluster_line)} (docs/tasks/image.md#which-etcd)"
+        yield failure(CHECK, found_versions, impact, fix)
+    elif problems := [*checks.bad_version(installed), *checks.refused_flags(group_line, policy)]:
         yield from (failure(CHECK, problem.fact, CANNOT_JOIN, problem.fix) for problem in problems)
-    elif group_line > cluster_line:
-        impact = (
-            f"the cluster's version rises to {dotted(group_line)} when `adopt --finish` has removed the last old member"
-        )
-        fix = f"to upgrade later, give the group etcd {dotted(cluster_line)} (docs/tasks/upgrade.md)"
-        yield warning(CHECK, found_versions, impact, fix)
     elif advice := next(
         (advice for advice in map(advice_on, running) if advice and advice.kind == "lost-promotions"), None
     ):
@@ -118,17 +111,3 @@ def _unadoptable_versions(running: list[str]) -> Iterator[Finding]:
     if len(minors) > 1:
         impact = "the removal of an old member could raise the cluster's version"
         yield failure(CHECK, f"the old members run etcd {listed(running)}", impact, "finish their upgrade first")
-
-
-def _join_problems(
-    installed: str, group_line: Minor, cluster_line: Minor, members: checks.Statuses, policy: Policy
-) -> Iterator[checks.Problem]:
-    """Yield what an agent would find before it joins. A newer line makes the join an upgrade, with further checks."""
-    yield from checks.bad_version(installed)
-    yield from checks.untested_line(installed, in_use=(cluster_line,))
-    yield from checks.refused_flags(group_line, policy)
-    if group_line > cluster_line:
-        yield from checks.v2_requests_for_a_new_member(installed, members)
-        yield from checks.old_patch(installed)
-        yield from checks.old_members(installed, cluster_line, members)
-        yield from checks.lost_flags(cluster_line, group_line, policy)
