@@ -13,7 +13,7 @@ from agent.archive.search import chunk_with, needs_restore
 from agent.interfaces import ChunkStore
 from agent.model.aws.archived_objects import Archived
 from agent.model.bucket.log_archive import Chunk, ChunkHeader
-from agent.model.etcd.members import Damaged
+from agent.model.etcd.members import Damaged, Missing
 
 ENTRY_OVERHEAD_BYTES = 200
 """The memory that etcd needs for an entry, apart from its content."""
@@ -31,6 +31,7 @@ class Cursor:
         self.least_revision = 0  # etcd must have at least this revision once it has applied the current entry
         self.taken_bytes = 0  # the size of all entries taken, plus `ENTRY_OVERHEAD_BYTES` for each
         self.stopped = ""  # why the cursor cannot reach `end`; "": no obstacle so far
+        self.lacks_a_chunk = False  # it has stopped at a missing chunk, and not at a damaged one
         self._end = end
         self._chunks = store.chunks(end.generation, range(chunk_with(store, end, index), end.number + 1))
         self._chunk: Chunk | None = None
@@ -97,21 +98,23 @@ class Cursor:
         A damaged chunk is passed over, because the shipper that found it may have put its entries into later chunks.
         Raise Refused if the next entry may be in a chunk that S3 has archived, because it is then not lost for good.
         """
-        damage = ""  # the first fault on the way, which may explain a missing entry
+        damage: Damaged | None = None  # the first fault on the way, which may explain a missing entry
         archived = None  # the last chunk on the way that S3 has archived
         while not self.stopped and (self._chunk is None or self._chunk.header.end.index < index):
             chunk = next(self._chunks, None)
             if isinstance(chunk, Damaged):
-                damage = damage or chunk.why
+                damage = damage or chunk
             elif isinstance(chunk, Archived):
                 archived = chunk
             elif chunk is not None and chunk.header.series != self._end.series:
-                damage = damage or f"{chunk.header} belongs to another series"
+                damage = damage or Damaged(f"{chunk.header} belongs to another series")
             elif chunk is None or chunk.header.first_index > self.index + 1:
                 # No chunk is left, or this one begins too late: the entry after the current one is in none.
                 if archived is not None:
                     raise needs_restore(archived)
-                self.stopped = f"entry {self.index + 1} is not in the archive: {damage or 'its chunk is missing'}"
+                damage = damage or Missing("its chunk is missing")
+                self.stopped = f"entry {self.index + 1} is not in the archive: {damage.why}"
+                self.lacks_a_chunk = isinstance(damage, Missing)
             else:
                 self._chunk = chunk
 

@@ -47,20 +47,13 @@ from agent.model.bucket.rollback import present_since
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest, Replayed, SnapshotName
 from agent.model.etcd.members import LogEnd
 from agent.model.etcd.versions import skips_reads
-from agent.model.faults import NEEDS_REPAIR, CallError, Refused, Unavailable, Unusable
-from agent.model.host.disk import DAMAGE
+from agent.model.faults import NEEDS_REPAIR, CallError, DamagedCopy, Refused, Unavailable, Unusable
 from agent.model.ids import GenerationNumber
 from agent.model.known import UnknownReason
 from agent.model.limits import clipped
 from agent.model.units import timestamp
 
 D = TypeVar("D", bound=Database)
-
-DAMAGE_IN_PLACE = "cannot be used: database: "
-"""Matches the message of `translate_copy_errors` for a damaged page.
-
-The agent checks the database's pages itself, so it meets damage before etcd does. `DAMAGE` matches etcd's own messages.
-"""
 
 WITHOUT_READS = (
     "it stayed below the cluster's revision, and was repeated without the reads of transactions."
@@ -83,8 +76,8 @@ class Replay(Generic[D]):
     header: ChunkHeader | None  # of the chunk with that entry; None: the result adds nothing to the stored snapshots
     wanted: ChunkHeader  # the last chunk that the replay was allowed to read
     stopped: str = ""  # why the replay ended before its goal; "": it did not
-    has_failed: bool = False  # a stage failed, which proves nothing about the archive
-    lacks_revisions: bool = False  # it failed because it ended below the cluster's revision
+    lacks_a_chunk: bool = False  # a replay to the end stopped at a missing chunk or at a gap, and not at damage
+    failure: Refused | None = None  # the error of the stage that stopped it, which proves nothing about the archive
     doubt: str = ""  # why the result may differ from the cluster's data; "": no reason is known
     is_before_rollback: bool = False  # a time was asked for, and its revision may since stand for other data
 
@@ -178,15 +171,15 @@ class Replayer(Generic[D]):
             if base is None or wanted is None or snapshot.archived:
                 obstacles.append(_needs_restore(snapshot))
             elif (replay := self._replay_without_failure(base, wanted, problems, obstacles)) is not None:
-                stopped = replay.stopped or _unreached(wanted, last, newest_chunk)
+                replay = replay if replay.stopped else _short_of(replay, last, newest_chunk)
                 if replay.header is not None and replay.header.end > best:
                     # The result's manifest names the newest chunk as tried, even if that is damaged or follows a gap.
                     # Otherwise the agents would take the archive for unreplayed, and repeat this replay.
-                    return replace(replay, wanted=replace(last, number=newest_chunk), stopped=stopped)
+                    return replace(replay, wanted=replace(last, number=newest_chunk))
 
                 # The result is not beyond the stored snapshots, and must not be stored: it would be the newest
                 # snapshot, without having the most entries. `header=None` tells the caller so.
-                return replace(replay, header=None, stopped=stopped) if stopped else None
+                return replace(replay, header=None) if replay.stopped else None
 
         # No snapshot was usable. The first proof against one says more than this general reason.
         problems.append(f"the archive of generation {last.generation} continues none of its valid snapshots")
@@ -200,13 +193,12 @@ class Replayer(Generic[D]):
         A failed stage never gives a result. It is noted in `obstacles`, and raised unless the database looks damaged.
         """
         replay = self._replay_on(base, wanted, None, problems)
-        if replay is None or not replay.has_failed:
+        if replay is None or replay.failure is None:
             return replay
 
         # The failure may be this instance's, so it is no proof. An older snapshot helps only if this one is damaged.
         obstacles.append(Refused(replay.stopped, UnknownReason.FAILED))
-        is_damaged = DAMAGE.search(replay.stopped) or DAMAGE_IN_PLACE in replay.stopped
-        if not is_damaged:
+        if not isinstance(replay.failure, DamagedCopy):
             raise obstacles[-1]
         replay.database.discard()
         return None
@@ -442,10 +434,10 @@ class Replayer(Generic[D]):
 
         # The replay may have refused a transaction whose read fails, although the cluster had applied it. A single
         # voter on etcd 3.5 or 3.6 can apply one after a crash. And etcd 3.7 refuses one in an older cluster's log too.
-        if replay is not None and replay.lacks_revisions and skips_reads(base.etcd_version) and not is_repeat:
-            replay.database.discard()
-            return self._replay_on(base, wanted, point, problems, is_repeat=True)
         if replay is not None:
+            if isinstance(replay.failure, _TooFewRevisions) and skips_reads(base.etcd_version) and not is_repeat:
+                replay.database.discard()
+                return self._replay_on(base, wanted, point, problems, is_repeat=True)
             return replay
 
         # The snapshot and the archive belong to different histories.
@@ -497,9 +489,7 @@ class _Stages(Generic[D]):
                 if refused.unknown.why in NEEDS_REPAIR:
                     raise
                 why = f"the entries after {done.index} cannot be applied: {refused}"
-                return replace(
-                    done, stopped=why, has_failed=True, lacks_revisions=isinstance(refused, _TooFewRevisions)
-                )
+                return replace(done, stopped=why, failure=refused)
 
             # If the stage may have gone beyond the revision, make it again with shorter steps.
             if search is not None and search.has_passed(stage.index, stage.database.revision):
@@ -510,7 +500,7 @@ class _Stages(Generic[D]):
                 self._done = stage
 
         if revision is None:
-            return replace(self._done, stopped=self._cursor.stopped)
+            return replace(self._done, stopped=self._cursor.stopped, lacks_a_chunk=self._cursor.lacks_a_chunk)
 
         reached = self._done.database.revision
         stopped = self._cursor.stopped or f"the archive has no entry after revision {reached}"
@@ -553,11 +543,14 @@ def _needs_restore(snapshot: ListedSnapshot) -> Refused:
     return Refused(f"the replay needs {snapshot.name}, which S3 has archived: {todo}", UnknownReason.OURS)
 
 
-def _unreached(wanted: ChunkHeader, last: ChunkHeader, newest_chunk: int) -> str:
-    """Return why a replay up to the chunk `wanted` lacks later ones, or "" if there are none."""
-    if wanted != last:
-        return f"no valid snapshot follows the gap before entry {last.series.first_index}"
-    return "" if last.number == newest_chunk else f"the chunks after {last.number} are damaged"
+def _short_of(replay: Replay[D], last: ChunkHeader, newest_chunk: int) -> Replay[D]:
+    """Return a replay that has reached its `wanted` chunk, with the reason why it lacks later ones if there are any."""
+    if replay.wanted != last:
+        why = f"no valid snapshot follows the gap before entry {last.series.first_index}"
+        return replace(replay, stopped=why, lacks_a_chunk=True)
+    if last.number != newest_chunk:
+        return replace(replay, stopped=f"the chunks after {last.number} are damaged")
+    return replay
 
 
 def _refused(problems: Iterable[str], otherwise: str) -> Refused:

@@ -26,7 +26,7 @@ from agent.aws.objects import Objects
 from agent.bucket import chunk_format, snapshot_archive
 from agent.model.aws.archived_objects import Archived
 from agent.model.bucket.log_archive import Chunk, ChunkHeader, ListedChunk
-from agent.model.etcd.members import Damaged
+from agent.model.etcd.members import Damaged, Missing
 from agent.model.faults import CallError, Refused
 from agent.model.ids import GenerationNumber
 from agent.model.known import UnknownReason
@@ -121,7 +121,7 @@ class S3ChunkStore:
     def _chunk(self, generation: GenerationNumber, number: int, fetched: bytes | None) -> Chunk | Damaged | Archived:
         """Return the decoded chunk. `fetched` has its stored bytes from the first stage. If it is None, read them."""
         chunk = self._read(generation, number, lambda: fetched or self._stored(generation, number), chunk_format.decode)
-        return Damaged(f"{self._url(generation, number)} is missing") if chunk is None else chunk
+        return Missing(f"{self._url(generation, number)} is missing") if chunk is None else chunk
 
     def _stored(
         self, generation: GenerationNumber, number: int, first_bytes: int | None = None, *, trust_404: bool = False

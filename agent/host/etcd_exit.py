@@ -17,7 +17,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from agent.model.etcd.versions import minor_of
-from agent.model.faults import Refused, Unavailable
+from agent.model.faults import DamagedCopy, Refused, Unavailable
+from agent.model.host.disk import DAMAGE
 from agent.model.known import UnknownReason
 
 LOG_COPY = "etcd-retry.log"
@@ -110,7 +111,8 @@ def exit_error(what: str, exit_code: int, output: bytes) -> Unavailable | Refuse
     message = f"{what} ({exit_code}): {words}"
     if exit_code < 0 or any(error in words.lower() for error in HOST_ERRORS):
         return Unavailable(UnknownReason.OURS, message)
-    return Refused(message, UnknownReason.FAILED)
+    refusal = DamagedCopy if DAMAGE.search(words) else Refused
+    return refusal(message, UnknownReason.FAILED)
 
 
 def _first_fatal(output: bytes) -> str:

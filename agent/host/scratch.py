@@ -15,8 +15,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from agent.etcd.files.damage import Damage
-from agent.model.faults import Refused, Unavailable
+from agent.etcd.files.damage import Damage, DatabaseDamage
+from agent.model.faults import DamagedCopy, Refused, Unavailable
 from agent.model.known import UnknownReason
 from agent.system import durable_files
 
@@ -65,7 +65,8 @@ def translate_copy_errors(what: str) -> Iterator[None]:
     try:
         yield
     except Damage as damage:
-        raise Refused(f"{what} cannot be used: {damage}", UnknownReason.MALFORMED) from damage
+        refusal = DamagedCopy if isinstance(damage, DatabaseDamage) else Refused
+        raise refusal(f"{what} cannot be used: {damage}", UnknownReason.MALFORMED) from damage
     except OSError as error:
         raise Unavailable(
             UnknownReason.OURS, f"preparing a temporary etcd for {what}: {durable_files.explained(error)}"

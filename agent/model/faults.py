@@ -3,7 +3,8 @@
     CallError
     ├── Unavailable   no usable answer: observe again; a write may have taken effect
     └── Refused       a definite refusal: nothing happened, and the same request will be refused again for now
-        └── Unusable  a backup or a raft log is proven to be damaged: only then may a recovery skip that source
+        ├── DamagedCopy  a working copy of a database is damaged: that is no proof against the original
+        └── Unusable     a backup or a raft log is proven to be damaged: only then may a recovery skip it
 
 The clients translate every foreign error (botocore, grpc, OSError, JSON) into one of these. Contradictory facts are
 not a client error: the rules detect them and choose `AlertOperator`.
@@ -44,6 +45,10 @@ class Refused(CallError):
     def __init__(self, detail: str, why: UnknownReason = UnknownReason.DENIED, denial: Denial | None = None) -> None:
         super().__init__(detail)
         self.unknown = Unknown(why, detail, denial=denial)
+
+
+class DamagedCopy(Refused):
+    """The agent or etcd has found damage in a working copy of a database. A replay then tries an older snapshot."""
 
 
 class Unusable(Refused):

@@ -24,7 +24,6 @@ The first three are stored in the bucket, for all agents.
 
 from __future__ import annotations
 
-import re
 import shutil
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
@@ -69,12 +68,6 @@ from agent.tasks.runner import OnBytes
 
 NAME = "drill"
 """The name of the working folder."""
-
-NOT_ARRIVED = re.compile(r" is missing$|^no valid snapshot follows the gap")
-"""Matches a `Replay.stopped` that names a missing object, and no damaged one.
-
-The words come from `agent.archive.cursor` and `agent.archive.replay`, and from the chunk store's "is missing".
-"""
 
 MOST_ENTRIES = 1_000_000
 """The most entries to replay on a snapshot that is not the newest. The archive may have days of writes after it."""
@@ -422,7 +415,7 @@ class _Test:
         reach = _describe_reach(replay, archive.clock.wall())
         if replay.stopped:
             reach = f"{reach}, and ends early: {replay.stopped}"
-            is_harmless = NOT_ARRIVED.search(replay.stopped) and self._may_lack_chunks(archive, replay.index)
+            is_harmless = replay.lacks_a_chunk and self._may_lack_chunks(archive, replay.index)
             if not is_harmless:
                 raise _Ended(RestoreTestResult.FAILED, reach)
         elif self._tools.is_copy:

@@ -22,7 +22,7 @@ from agent.bucket.chunk_store import (
 )
 from agent.model.aws.archived_objects import Archived
 from agent.model.bucket.log_archive import Chunk
-from agent.model.etcd.members import Damaged
+from agent.model.etcd.members import Missing
 from agent.model.faults import Unavailable
 from agent.model.ids import GenerationNumber
 from tests.kit.aws.moto_server import REAL, Calls, Gateway, client, s3_error
@@ -91,7 +91,7 @@ def test_chunks_are_listed_newest_first_and_other_keys_are_left_alone(objects: O
     store.delete(FIRST, range(1, 10))
     assert ([each.number for each in store.listed(FIRST)], store.generations()) == ([11, 10], [FIRST])
     missing, *others = store.chunks(FIRST, range(9, 12))
-    assert (isinstance(missing, Damaged), others) == (True, [numbered(10), numbered(11)])
+    assert (isinstance(missing, Missing), others) == (True, [numbered(10), numbered(11)])
     assert objects.get("log/000001/0-notes.txt") is not None
 
 

@@ -11,7 +11,7 @@ from agent.aws.session import Aws
 from agent.bucket.chunk_store import S3ChunkStore, chunk_key
 from agent.interfaces import ChunkStore
 from agent.model.bucket.log_archive import Chunk, ChunkHeader, Series
-from agent.model.etcd.members import Damaged, LogEnd
+from agent.model.etcd.members import Damaged, LogEnd, Missing
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClusterId, GenerationNumber
 from agent.model.known import UnknownReason
@@ -108,13 +108,13 @@ def test_a_listing_goes_down_from_the_given_number(backend: Backend, page_size: 
     assert found == [[10, 9, 4, 2, 1], [9, 4, 2, 1], [2, 1], []]
 
 
-def test_damaged_and_missing_chunks_are_told_apart_only_by_their_headers(backend: Backend) -> None:
+def test_damaged_and_missing_chunks_are_told_apart(backend: Backend) -> None:
     store = filled(backend, 1, 2, 4)
     backend.harm(1, "header")
     backend.harm(2, "entries")
     assert isinstance(store.header(ONE, 1), Damaged)
     assert [store.header(ONE, number) for number in (2, 3)] == [chunk(2).header, None]
-    assert [type(each) for each in store.chunks(ONE, range(1, 5))] == [Damaged, Damaged, Damaged, Chunk]
+    assert [type(each) for each in store.chunks(ONE, range(1, 5))] == [Damaged, Damaged, Missing, Chunk]
 
 
 def test_a_generation_ends_with_its_last_chunk(backend: Backend) -> None:

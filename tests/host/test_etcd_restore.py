@@ -12,7 +12,6 @@ from pathlib import Path
 
 import pytest
 
-from agent.archive.replay import DAMAGE_IN_PLACE
 from agent.etcd.client import EtcdClient, HashKv
 from agent.etcd.files import bolt, wal
 from agent.etcd.files.btree import LEAF, PAGE, Tree
@@ -31,7 +30,7 @@ from agent.host.etcd_restore import (
     restore_tool,
 )
 from agent.host.scratch_database import ReplayEtcd, ScratchDatabase
-from agent.model.faults import Refused, Unavailable
+from agent.model.faults import DamagedCopy, Refused, Unavailable
 from agent.model.ids import PeerUrl
 from agent.model.known import UnknownReason
 from tests.kit.etcd.calls import PASSWORD, enable_auth, etcdctl
@@ -276,7 +275,7 @@ def assert_is_refused_everywhere(version: EtcdVersion, snapshot: Path) -> None:
 
     for in_place in (True, False):
         etcd = ReplayEtcd(str(version.etcd), in_place=in_place)
-        with pytest.raises(Refused, match=DAMAGE_IN_PLACE):
+        with pytest.raises(DamagedCopy):
             ScratchDatabase.open(etcd, snapshot).with_entries(())
 
     assert not data.exists()

@@ -20,7 +20,7 @@ from agent.etcd.files.inspection import inspect_files
 from agent.etcd.files.records import ENTRY, STATE, ChangeKind
 from agent.etcd.protobuf_fields import encode_ints, encode_varint
 from agent.host.scratch_etcd import follower, scratch_etcd
-from agent.model.faults import Refused, Unavailable, Unusable
+from agent.model.faults import DamagedCopy, Refused, Unavailable, Unusable
 from tests.kit.checkout import ROOT
 from tests.kit.etcd import versions
 from tests.kit.etcd.cluster import running, wait_until
@@ -171,6 +171,7 @@ def test_an_exit_on_a_copy_is_no_proof_against_the_original(tmp_path: Path, end:
     ):
         pytest.fail("it serves")
     assert not isinstance(raised.value, Unusable)
+    assert isinstance(raised.value, DamagedCopy) == ("crc" in end)
 
 
 @newest_only

@@ -14,13 +14,13 @@ from agent.archive.continuation import MOST_LISTED, continuation
 from agent.archive.expiry import expired_chunks
 from agent.archive.replay import Replay
 from agent.archive.search import MAX_SKIPPED, archive_end, chunk_with, last_chunk
+from agent.host.etcd_exit import exit_error
 from agent.model.bucket.generation import FIRST_GENERATION as ONE
 from agent.model.bucket.log_archive import AtRevision, AtTime, Chunk, ChunkHeader, Series, UnreadEnd
 from agent.model.bucket.snapshot import Manifest, Rescued, SnapshotName
 from agent.model.etcd.members import LogEnd, LogPosition
 from agent.model.faults import Refused, Unusable
 from agent.model.ids import GenerationNumber, InstanceId
-from agent.model.known import UnknownReason
 from agent.model.policy import Policy
 from tests.kit.examples.cluster import CLUSTER, manifest
 from tests.simulation.scenes.archive_scenarios import archived, series_of, the_shipper
@@ -171,6 +171,15 @@ def test_a_lost_chunk_before_the_snapshots_end_costs_nothing(harm: Harm) -> None
     assert built.reached() == 110
 
 
+@pytest.mark.parametrize("harm", HARMS)
+def test_a_replay_says_whether_the_chunk_that_stops_it_is_missing_or_damaged(harm: Harm) -> None:
+    built = one_series()
+    built.harm(harm, 5)
+    replay = built.to_end()
+    assert replay is not None
+    assert (replay.index, replay.lacks_a_chunk) == (40, harm == "missing")
+
+
 def test_a_snapshot_is_not_continued_across_a_gap() -> None:
     built = one_series()
     built.ship(150, 200)
@@ -178,6 +187,7 @@ def test_a_snapshot_is_not_continued_across_a_gap() -> None:
     assert replay is not None
     assert (replay.index, replay.facts.chunk) == (110, built.headers[-1].number)
     assert replay.stopped == "no valid snapshot follows the gap before entry 150"
+    assert replay.lacks_a_chunk
 
 
 def test_a_corrupt_snapshot_in_a_gap_does_not_hide_the_entries_before_the_gap() -> None:
@@ -227,7 +237,7 @@ def test_a_snapshot_in_which_etcd_finds_damage_gives_way_to_an_older_one() -> No
     damaged, replayer = built.snapshot(50), a_replayer(built.sim)
 
     def fail() -> None:
-        raise Refused("etcd exited (2): invalid page", UnknownReason.FAILED)
+        raise exit_error("etcd exited", 2, b"panic: invalid page")
 
     def load(base: Manifest) -> SimDatabase:
         return replace(replayer.load(base), before_stage=fail) if base == damaged else replayer.load(base)

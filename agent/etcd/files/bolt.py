@@ -29,7 +29,7 @@ from time import perf_counter
 from typing import IO, TypeVar
 
 from agent.etcd.files.btree import META_PAGES, Tree, errors_as_damage, packed_bytes
-from agent.etcd.files.damage import Damage
+from agent.etcd.files.damage import Damage, DatabaseDamage
 from agent.etcd.key_value import check_key_value
 from agent.etcd.protobuf_fields import fields, int_fields
 from agent.model.bucket.snapshot import BackupInspection
@@ -166,7 +166,7 @@ def damage_in_pages(path: Path, seconds: float) -> Damage | None:
                 for bucket, name, content in Tree(file.fileno()).checked_pairs():
                     if bucket == b"key":
                         if not RECORD_NAME.fullmatch(name):
-                            raise Damage(f"database: the name of a record is no revision: {name[:32].hex()}")
+                            raise DatabaseDamage(f"the name of a record is no revision: {name[:32].hex()}")
                         check_key_value(content)
                     if perf_counter() >= deadline:
                         break
@@ -261,7 +261,7 @@ def pages_of(file: IO[bytes]) -> Iterator[bytes]:
     while bytes_left > 0:
         chunk = file.read(min(bytes_left, CHUNK_BYTES))
         if not chunk:
-            raise Damage(f"database: it ends {bytes_left} bytes before its last page in use")
+            raise DatabaseDamage(f"it ends {bytes_left} bytes before its last page in use")
         bytes_left -= len(chunk)
         yield chunk
 

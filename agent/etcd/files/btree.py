@@ -30,7 +30,7 @@ from math import ceil
 from operator import lt
 from typing import NamedTuple
 
-from agent.etcd.files.damage import Damage
+from agent.etcd.files.damage import Damage, DatabaseDamage
 
 MAGIC = 0xED0CDAED
 VERSION = 2
@@ -101,7 +101,7 @@ class Page(NamedTuple):
             for at, (offset, length, child) in self._headers(BRANCH)
         ]
         if not below:
-            raise Damage("database: a branch of the tree without children")
+            raise DatabaseDamage("a branch of the tree without children")
         return below
 
     def child_numbers(self) -> tuple[int, ...]:
@@ -118,7 +118,7 @@ class Page(NamedTuple):
             begin = at + offset + key_length
             end = begin + value_length
             if end > len(content):
-                raise Damage("database: a key or a value reaches beyond its page")
+                raise DatabaseDamage("a key or a value reaches beyond its page")
             yield flags, content[at + offset : begin], begin, end
 
     def pairs(self) -> list[tuple[bytes, bytes]]:
@@ -129,7 +129,7 @@ class Page(NamedTuple):
         """Return the last key of this leaf, or no bytes if it is empty."""
         for at, (_, offset, length, _) in list(self._headers(LEAF))[-1:]:  # only the last header, if there is one
             if at + offset + length > len(self.content):
-                raise Damage("database: a key reaches beyond its page")
+                raise DatabaseDamage("a key reaches beyond its page")
             return self.content[at + offset : at + offset + length]
         return b""
 
@@ -166,7 +166,7 @@ class Tree:
     @property
     def meta(self) -> Meta:
         if self._meta is None:
-            raise Damage("database: neither of its two meta pages is valid")
+            raise DatabaseDamage("neither of its two meta pages is valid")
         return self._meta
 
     def unchanged(self) -> bool:
@@ -190,7 +190,7 @@ class Tree:
         """Return the value of each bucket, by its name."""
         size = os.fstat(self._file).st_size
         if size < self.meta.size_bytes:
-            raise Damage(f"database: {size} bytes long, and {self.meta.size_bytes} are in use")
+            raise DatabaseDamage(f"{size} bytes long, and {self.meta.size_bytes} are in use")
         return {key: value for flags, key, value in self._elements(self.root) if flags & IS_BUCKET}
 
     def pairs(self, bucket: bytes | None) -> Iterator[tuple[bytes, bytes]]:
@@ -262,7 +262,7 @@ class Tree:
         top, _ = BUCKET.unpack_from(bucket)
         if top == 0:  # the only page lies inside its parent
             if self._top(bucket).is_branch:
-                raise Damage("database: a bucket inside a page has a branch")
+                raise DatabaseDamage("a bucket inside a page has a branch")
             yield bucket[BUCKET.size :], b"", None
             return
 
@@ -273,7 +273,7 @@ class Tree:
                 flags, content = self._read(number, len(path) - 1)
                 for part in (number,) if len(content) == size else range(number, number + len(content) // size):
                     if is_used[part]:
-                        raise Damage(f"database: page {part} is in the tree more than once")
+                        raise DatabaseDamage(f"page {part} is in the tree more than once")
                     is_used[part] = True
                 if flags == IS_LEAF:
                     yield content, lowest, limit
@@ -301,7 +301,7 @@ class Tree:
             for branch in levels[-1]:
                 below.extend(self._page(branch).child_numbers())
                 if len(below) > self.meta.pages:
-                    raise Damage("database: its branches name more pages than it has")
+                    raise DatabaseDamage("its branches name more pages than it has")
             levels.append(below)
         return levels
 
@@ -365,7 +365,7 @@ class Tree:
         meta = self._meta or self.meta
         size = meta.page_size
         if depth > MAX_DEPTH or not META_PAGES <= number < meta.pages:
-            raise Damage(f"database: page {number} is out of range, or too deep in the tree")
+            raise DatabaseDamage(f"page {number} is out of range, or too deep in the tree")
 
         head = os.pread(self._file, size, number * size)
         own_number, flags, count, overflow = PAGE.unpack_from(head)
@@ -416,19 +416,19 @@ def errors_as_damage() -> Iterator[None]:
     try:
         yield
     except (struct.error, ValueError, KeyError, TypeError, IndexError) as error:
-        raise Damage(f"database: its content is invalid ({type(error).__name__}: {error})") from error
+        raise DatabaseDamage(f"its content is invalid ({type(error).__name__}: {error})") from error
 
 
 def _no_page(number: int) -> Damage:
-    return Damage(f"database: page {number} is not a page of the tree")
+    return DatabaseDamage(f"page {number} is not a page of the tree")
 
 
 def _wrong_layout(number: int) -> Damage:
-    return Damage(f"database: the elements of page {number} do not match their headers")
+    return DatabaseDamage(f"the elements of page {number} do not match their headers")
 
 
 def _wrong_order(number: int) -> Damage:
-    return Damage(f"database: the keys of page {number} are out of order")
+    return DatabaseDamage(f"the keys of page {number} are out of order")
 
 
 def _meta_at(head: bytes, offset: int) -> Meta | None:

@@ -13,3 +13,13 @@ class Damage(Exception):
 
 class LogDamage(Damage):
     """Damage in the raft log. The database may be intact."""
+
+    def __init__(self, what: str) -> None:
+        super().__init__(f"log: {what}")
+
+
+class DatabaseDamage(Damage):
+    """Damage in the database. The raft log may be intact."""
+
+    def __init__(self, what: str) -> None:
+        super().__init__(f"database: {what}")

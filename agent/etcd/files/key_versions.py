@@ -17,7 +17,7 @@ from typing import Final
 
 from agent.etcd.files import bolt
 from agent.etcd.files.btree import LEAF, META_PAGES, Page, Tree, errors_as_damage, packed_bytes
-from agent.etcd.files.damage import Damage
+from agent.etcd.files.damage import DatabaseDamage
 from agent.etcd.key_value import KeyValue
 from agent.etcd.protobuf_fields import int_fields, varint
 
@@ -97,7 +97,7 @@ class KeyVersions:
                 self.in_use_bytes += _own_bytes(page)
                 # The pages in use cannot add up to more than the file, unless two branches point to the same page.
                 if self.in_use_bytes > self.size_bytes:
-                    raise Damage("database: its tree has a page more than once")
+                    raise DatabaseDamage("its tree has a page more than once")
                 if page.is_branch:
                     on_bytes(self.in_use_bytes)
                 else:
@@ -141,7 +141,7 @@ def _records_of(leaf: Page) -> Iterator[Record]:
         # The key has `length` bytes from `at` on. The tuple below has the fields of `Record`, in their order.
         length, at = varint(content, begin + 1)
         if content[begin] != KEY_TAG or at + length > end:
-            raise Damage("database: a record has no key")
+            raise DatabaseDamage("a record has no key")
         value = UP_TO_THE_VALUE.match(content, at + length, end)
         yield (
             content[at : at + length],

@@ -148,7 +148,7 @@ class _Builder:
             # The first such record gives the checksum's starting value. A later one must repeat the running checksum,
             # unless that is 0: etcd does not compare in that case either.
             if self.begins_with is not None and self.crc not in (0, crc):
-                raise LogDamage(f"log: {self.name}: a checksum within it is wrong")
+                raise LogDamage(f"{self.name}: a checksum within it is wrong")
             self.begins_with = crc if self.begins_with is None else self.begins_with
             self.crc = crc
         elif kind == SNAPSHOT:
@@ -158,7 +158,7 @@ class _Builder:
             self._undecided.append(len(self.written))
             self.written.append(mark)
         else:
-            raise LogDamage(f"log: {self.name}: a record of the unknown type {kind}")
+            raise LogDamage(f"{self.name}: a record of the unknown type {kind}")
 
     def _drop_snapshots_above(self, commit: int) -> None:
         """Decide the snapshots in `_undecided`: remove from `written` those that lie above this commit index.
@@ -252,7 +252,7 @@ def parse_segment(data: bytes, name: str, last: bool) -> Segment:
             break
         end, padded_end = _frame(data, at)
         if end - begin > RAFT_FILE.most:  # far above --max-request-bytes: a flipped bit in the length
-            raise LogDamage(f"log: {name}: the record at byte {at} is too long")
+            raise LogDamage(f"{name}: the record at byte {at} is too long")
         if padded_end > size:  # the file ends inside the record or its padding
             return _end_at_bad_record(builder, at, last, UNWRITTEN_SECTOR)
         if not _add_if_intact(builder, data, begin, end):
@@ -297,7 +297,7 @@ def _add_if_intact(builder: _Builder, data: bytes, begin: int, end: int) -> bool
     try:
         builder.add(kind, crc, payload, begin - FRAME.size)
     except (IndexError, ValueError, TypeError, AttributeError) as error:
-        raise LogDamage(f"log: {builder.name}: a record at byte {begin} is invalid: {error}") from error
+        raise LogDamage(f"{builder.name}: a record at byte {begin} is invalid: {error}") from error
 
     return True
 
@@ -328,7 +328,7 @@ def _end_at_bad_record(builder: _Builder, at: int, last: bool, record: bytes, of
     """
     if last and _is_torn(record, offset):
         return builder.build(at, torn=True)
-    raise LogDamage(f"log: {builder.name}: the record at byte {at} is corrupt")
+    raise LogDamage(f"{builder.name}: the record at byte {at} is corrupt")
 
 
 def _is_torn(record: bytes, offset: int) -> bool:

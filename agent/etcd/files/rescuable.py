@@ -26,7 +26,7 @@ from pathlib import Path
 from typing import Final
 
 from agent.etcd.files import bolt, records, wal
-from agent.etcd.files.damage import Damage
+from agent.etcd.files.damage import Damage, DatabaseDamage
 from agent.model.etcd.members import LogEnd
 from agent.model.etcd.versions import minor_of
 
@@ -142,7 +142,7 @@ def read(data_dir: Path, cache: wal.SegmentLoader = wal.uncached) -> Rescuable:
 
     # Without a database, the log must have every write. But the keys that a restore brought are in no entry.
     if not at_start.index and log.is_restored:
-        raise Damage("database: it is missing, and the log begins with a restored one")
+        raise DatabaseDamage("it is missing, and the log begins with a restored one")
 
     # A rescue prefers a newer received database that the log does not record yet, but only if that database names its
     # term. Without a term, nothing shows whether the log continues it.
@@ -177,7 +177,7 @@ def _received(own: Database, start: records.Mark) -> Database:
     """
     received = own.path.with_name(RECEIVED_NAME.format(start.index))
     if not received.exists() or not received.stat().st_size:
-        raise Damage(
-            f"database: it ends before the log's snapshot at entry {start.index}, and {received.name} is missing"
+        raise DatabaseDamage(
+            f"it ends before the log's snapshot at entry {start.index}, and {received.name} is missing"
         )
     return _database(received)

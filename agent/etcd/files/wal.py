@@ -200,9 +200,9 @@ def read(data_dir: Path, cache: SegmentLoader = uncached, *, snap_files: bool = 
 
     # The remaining segments must reach back to that snapshot. The two checks differ only in their messages.
     if start.index == 0 and begins_at(paths[0]) > 0:
-        raise LogDamage(f"log: it begins at entry {begins_at(paths[0])}, and no snapshot reaches up to there")
+        raise LogDamage(f"it begins at entry {begins_at(paths[0])}, and no snapshot reaches up to there")
     if begins_at(paths[0]) > start.index:
-        raise LogDamage(f"log: the snapshot ends at entry {start.index}, and the log begins at {begins_at(paths[0])}")
+        raise LogDamage(f"the snapshot ends at entry {start.index}, and the log begins at {begins_at(paths[0])}")
 
     written = [item for segment in segments for item in segment.written]
     changes = (change for item in written if isinstance(item, records.Run) for change in item.changes)
@@ -241,7 +241,7 @@ def _next_entry(stored: Iterator[bytes], wanted: records.Mark) -> bytes:
         entry = next(stored)
         if records.entry_header(entry)[1:3] == (wanted.term, wanted.index):
             return entry
-    raise LogDamage(f"log: entry {wanted.index} changed while it was read")
+    raise LogDamage(f"entry {wanted.index} changed while it was read")
 
 
 # ---- segments -------------------------------------------------------------------------------------------------------
@@ -253,14 +253,14 @@ def segment_paths(data_dir: Path) -> list[Path]:
     try:
         paths = sorted(path for path in folder.iterdir() if NAME.fullmatch(path.name))
     except FileNotFoundError:
-        raise LogDamage("log: there is none") from None
+        raise LogDamage("there is none") from None
     if not paths:
-        raise LogDamage("log: it has no segment")
+        raise LogDamage("it has no segment")
 
     sequence = [int(path.name[:16], 16) for path in paths]
     for before, number in itertools.pairwise(sequence):
         if number != before + 1:
-            raise LogDamage(f"log: segment {before + 1:016x} is missing")
+            raise LogDamage(f"segment {before + 1:016x} is missing")
 
     return paths
 
@@ -297,7 +297,7 @@ def _check_crc_chain(paths: Sequence[Path], segments: Sequence[records.Segment])
     """Raise Damage unless each segment begins with the previous one's checksum. Like etcd, accept any after a 0."""
     for path, before, segment in zip(paths[1:], segments, segments[1:], strict=False):
         if before.crc != segment.begins_with and before.crc != 0:
-            raise LogDamage(f"log: {path.name} does not continue the segment before it")
+            raise LogDamage(f"{path.name} does not continue the segment before it")
 
 
 # ---- combining the segments -----------------------------------------------------------------------------------------
@@ -306,7 +306,7 @@ def _check_crc_chain(paths: Sequence[Path], segments: Sequence[records.Segment])
 def _identity(metadata: list[bytes]) -> tuple[MemberId, ClusterId]:
     """Decode etcdserverpb.Metadata {NodeID, ClusterID}, which must be the same in all segments."""
     if len(set(metadata)) != 1:
-        raise LogDamage("log: it names no member" if not metadata else "log: it names two different members")
+        raise LogDamage("it names no member" if not metadata else "it names two different members")
     values = int_fields(metadata[0])
     return MemberId(values.get(1, 0)), ClusterId(values.get(2, 0))
 
@@ -420,7 +420,7 @@ def _runs_after(start: records.Mark, written: Iterable[records.Run | records.Mar
     last = start.index
     for run in kept:
         if run.first > last + 1:
-            raise LogDamage(f"log: entries {last + 1} to {run.first - 1} are missing")
+            raise LogDamage(f"entries {last + 1} to {run.first - 1} are missing")
         last = run.last
 
     return kept

@@ -193,3 +193,7 @@ class Damaged:
 
     etcd does run on such files. The member can then take part in an election, so its report needs these facts.
     """
+
+
+class Missing(Damaged):
+    """A chunk of the log archive is not in the bucket. It may have expired, or be on its way to a bucket copy."""

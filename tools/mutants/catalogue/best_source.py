@@ -49,6 +49,12 @@ MUTANTS = (
         always("Replayer._replay_without_failure", "replay is None"),
     ),
     Mutant(
+        "damage-that-etcd-finds-is-any-failure",
+        "A recovery repeats its replay on a damaged snapshot for ever, although an older one would do.",
+        "test_a_snapshot_in_which_etcd_finds_damage_gives_way_to_an_older_one",
+        never("exit_error", "DAMAGE"),
+    ),
+    Mutant(
         "only-one-equal-log-is-rescued",
         "A rescue that keeps failing blocks the recovery, although another member has the same log.",
         "test_an_equal_raft_log_stands_in_for_one_that_cannot_be_rescued",

@@ -163,6 +163,12 @@ MUTANTS = (
         never("Cursor._load", "first_index"),
     ),
     Mutant(
+        "a-damaged-chunk-counts-as-missing",
+        "The restore test of a bucket copy passes although its log archive is damaged.",
+        "test_a_replay_says_whether_the_chunk_that_stops_it_is_missing_or_damaged",
+        replaces("Cursor._load", "isinstance(damage, Missing)", "True"),
+    ),
+    Mutant(
         "any-series-continues-a-snapshot",
         "The entries before a gap are lost, because the replay looks only at the series after it.",
         EDGES,

@@ -22,7 +22,7 @@ from agent.interfaces import Bucket
 from agent.model.aws.archived_objects import Archived
 from agent.model.bucket.log_archive import Chunk, ChunkHeader, CommittedEntries, ListedChunk, NotInLog
 from agent.model.bucket.snapshot import Manifest
-from agent.model.etcd.members import Damaged, LogEnd
+from agent.model.etcd.members import Damaged, LogEnd, Missing
 from agent.model.etcd.versions import dotted
 from agent.model.faults import Refused, Unavailable, Unusable
 from agent.model.ids import GenerationNumber
@@ -153,7 +153,7 @@ class SimChunks:
             if found is not None and found.is_archived:
                 yield _archived(found)
             elif found is None or found.harm:
-                yield Damaged(f"chunk {number} is {'missing' if found is None else 'damaged'}")
+                yield Missing(f"chunk {number} is missing") if found is None else Damaged(f"chunk {number} is damaged")
             else:
                 yield found.chunk
 
