@@ -1,6 +1,6 @@
 """Reads the entries of one series of the log archive in order, for a replay. It stops at the first missing entry.
 
-A replay (`replay.py`) sets a cursor at the last entry that its database has, and takes the following entries in
+A replay (`stages.py`) sets a cursor at the last entry that its database has, and takes the following entries in
 portions. The cursor hides where one chunk ends and the next begins. It also keeps what the replay needs afterwards: the
 revision that etcd must have reached, and the reason why the entries ended early.
 """

@@ -3,13 +3,7 @@
 `Replayer` chooses the snapshot. It needs one that a series of chunks *continues*: the series has the same history, and
 begins no later than the snapshot's last entry. If the newest such snapshot is unusable, it tries older ones. The
 last one that it tries is the generation's start (`catalogue.start_of`), which counts as a snapshot here.
-
-`_Stages` then applies the entries. Each *stage* starts a temporary etcd on the database, and sends it some entries.
-
-- In a replay to the end, a stage takes as much of the log as the disk allows, which is usually all.
-- A replay to a point has short stages. It goes back to the previous stage's copy if a stage fails or passes the wanted
-  revision (see `revision_search`).
-- A replay that cannot go on returns the result of its last good stage, and says why it stopped.
+`stages.py` then applies the entries.
 
 A recovery may give up writes only on proof that no instance can replay them, such as a wrong checksum. `Unusable` is
 the exception for such a proof. Any other `Refused` means that a later try, or another instance, may get further.
@@ -25,11 +19,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
-from functools import partial
-from typing import Generic, TypeVar
+from typing import Generic
 
-from agent.archive.cursor import Cursor
-from agent.archive.revision_search import RevisionSearch
 from agent.archive.search import (
     abandoned_revision,
     archive_end,
@@ -38,60 +29,26 @@ from agent.archive.search import (
     reach_finder,
     valid_manifests,
 )
-from agent.interfaces import ChunkStore, Database
+from agent.archive.stages import D, Replay, Stages, TooFewRevisions
+from agent.interfaces import ChunkStore
 from agent.model.aws.archived_objects import restore_commands
 from agent.model.bucket.catalogue import is_archive_undone, leads_to, newest_first, start_of
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.log_archive import CLEARLY_AFTER, ArchiveEnd, AtRevision, AtTime, ChunkHeader, Point, UnreadEnd
 from agent.model.bucket.rollback import present_since
-from agent.model.bucket.snapshot import ListedSnapshot, Manifest, Replayed, SnapshotName
+from agent.model.bucket.snapshot import ListedSnapshot, Manifest, SnapshotName
 from agent.model.etcd.members import LogEnd
 from agent.model.etcd.versions import skips_reads
-from agent.model.faults import NEEDS_REPAIR, CallError, DamagedCopy, Refused, Unavailable, Unusable
+from agent.model.faults import CallError, DamagedCopy, Refused, Unavailable, Unusable
 from agent.model.ids import GenerationNumber
 from agent.model.known import UnknownReason
-from agent.model.limits import clipped
 from agent.model.units import timestamp
-
-D = TypeVar("D", bound=Database)
 
 WITHOUT_READS = (
     "it stayed below the cluster's revision, and was repeated without the reads of transactions."
     " So it may have applied a transaction that the cluster refused, and undone a later compare-and-swap"
 )
 """The doubt of a replay that `_replay_on` has repeated."""
-
-
-class _TooFewRevisions(Refused):
-    """A stage has ended below a revision that the cluster had at that entry."""
-
-
-@dataclass(frozen=True, slots=True)
-class Replay(Generic[D]):
-    """The result of a replay."""
-
-    database: D
-    base: Manifest  # of the snapshot that the entries were applied to
-    index: int  # of the last entry that the database has
-    header: ChunkHeader | None  # of the chunk with that entry; None: the result adds nothing to the stored snapshots
-    wanted: ChunkHeader  # the last chunk that the replay was allowed to read
-    stopped: str = ""  # why the replay ended before its goal; "": it did not
-    lacks_a_chunk: bool = False  # a replay to the end stopped at a missing chunk or at a gap, and not at damage
-    failure: Refused | None = None  # the error of the stage that stopped it, which proves nothing about the archive
-    doubt: str = ""  # why the result may differ from the cluster's data; "": no reason is known
-    is_before_rollback: bool = False  # a time was asked for, and its revision may since stand for other data
-
-    @property
-    def warnings(self) -> tuple[str, ...]:
-        """The warnings that a command prints before it uses the result. Empty unless the result is in doubt."""
-        return (f"THE REPLAY MAY DIFFER FROM THE CLUSTER: {self.doubt}",) if self.doubt else ()
-
-    @property
-    def facts(self) -> Replayed:
-        """The description of this replay for a manifest."""
-        at = self.base.name.taken_at if self.header is None else self.header.at
-        facts = Replayed(self.base.name, self.wanted.number, at, clipped(self.stopped), self.doubt)
-        return replace(facts, is_on_start=self.base.start is not None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -429,13 +386,13 @@ class Replayer(Generic[D]):
         start = Replay(database, base, max(database.index, base.raft_index), None, wanted)
         if is_repeat:
             start = replace(start, database=database.skipping_reads(), doubt=WITHOUT_READS)
-        with closing(_Stages(self.store, start)) as stages:
+        with closing(Stages(self.store, start)) as stages:
             replay = stages.run(point) if stages.fits_the_snapshot() else None
 
         # The replay may have refused a transaction whose read fails, although the cluster had applied it. A single
         # voter on etcd 3.5 or 3.6 can apply one after a crash. And etcd 3.7 refuses one in an older cluster's log too.
         if replay is not None:
-            if isinstance(replay.failure, _TooFewRevisions) and skips_reads(base.etcd_version) and not is_repeat:
+            if isinstance(replay.failure, TooFewRevisions) and skips_reads(base.etcd_version) and not is_repeat:
                 replay.database.discard()
                 return self._replay_on(base, wanted, point, problems, is_repeat=True)
             return replay
@@ -448,92 +405,6 @@ class Replayer(Generic[D]):
             raise Unusable(problems[-1])
 
         return None
-
-
-class _Stages(Generic[D]):
-    """Applies a series' entries to one loaded snapshot, stage by stage. `start` is that snapshot without entries."""
-
-    def __init__(self, store: ChunkStore, start: Replay[D]) -> None:
-        self._store = store
-        self._done = start  # the result of the last good stage
-        self._cursor = Cursor(store, start.wanted, start.index)
-
-    def close(self) -> None:
-        self._cursor.close()
-
-    def fits_the_snapshot(self) -> bool:
-        """Return False if the archive and the snapshot have different entries at the snapshot's last index.
-
-        If nothing can be compared, the snapshot counts as fitting. That is so if the archive lacks that entry. It is
-        also so if the database's own index is below its manifest's: a database knows only the term at its own index.
-        """
-        entry = self._cursor.entry
-        database = self._done.database
-        return entry is None or database.index != self._done.index or database.ends_with(entry)
-
-    def run(self, point: Point | None) -> Replay[D]:
-        """Apply the entries, and return the result of the last good stage. Its `stopped` says why it fell short.
-
-        For an `AtRevision`, stop right after the entry that gives the revision. Otherwise go to the end of `wanted`,
-        which the caller has chosen by the time for an `AtTime`.
-        """
-        revision = point.revision if isinstance(point, AtRevision) else None
-        search = None if revision is None else RevisionSearch(revision)
-
-        while (revision is None or self._done.database.revision < revision) and self._cursor.has_more():
-            done = self._done
-            try:
-                stage = self._stage(search, done.database.stage_bytes(short=point is not None))
-            except Refused as refused:
-                # A full disk or a denied call needs a repair, so raise that error instead of giving a shorter result.
-                if refused.unknown.why in NEEDS_REPAIR:
-                    raise
-                why = f"the entries after {done.index} cannot be applied: {refused}"
-                return replace(done, stopped=why, failure=refused)
-
-            # If the stage may have gone beyond the revision, make it again with shorter steps.
-            if search is not None and search.has_passed(stage.index, stage.database.revision):
-                search.note_miss(stage.index)
-                self._undo(stage)
-            else:
-                done.database.discard()
-                self._done = stage
-
-        if revision is None:
-            return replace(self._done, stopped=self._cursor.stopped, lacks_a_chunk=self._cursor.lacks_a_chunk)
-
-        reached = self._done.database.revision
-        stopped = self._cursor.stopped or f"the archive has no entry after revision {reached}"
-        return replace(self._done, stopped=stopped if reached < revision else "")
-
-    def _stage(self, search: RevisionSearch | None, most_bytes: int) -> Replay[D]:
-        """Apply the next entries, and return the result. Raise Refused if it has an impossible revision."""
-        done = self._done
-        cursor = self._cursor
-        if search is None:
-            remaining = done.wanted.end.index - done.index
-            database = done.database.with_entries(cursor.take(remaining, most_bytes))
-        else:
-            # No entries are given in advance: the search chooses each step by the revision that etcd has reached.
-            next_step = partial(search.step, cursor, cursor.taken_bytes + most_bytes)
-            database = done.database.with_entries((), next_step)
-
-        # An etcd that skipped entries looks healthy, and only its revision shows the fault. The chunks' headers give a
-        # lower bound. The upper bound holds because an entry raises the revision by at most one.
-        most = done.database.revision + cursor.index - done.index
-        if not cursor.least_revision <= database.revision <= most:
-            database.discard()
-            why = f"etcd reached revision {database.revision}, expected {cursor.least_revision} to {most}"
-            refusal = _TooFewRevisions if database.revision < cursor.least_revision else Refused
-            raise refusal(why, UnknownReason.FAILED)
-
-        return replace(done, database=database, index=cursor.index, header=cursor.header)
-
-    def _undo(self, stage: Replay[D]) -> None:
-        """Discard the stage, and move the cursor back to the last good one."""
-        stage.database.discard()
-        self._cursor.close()
-        self._cursor = Cursor(self._store, self._done.wanted, self._done.index)
 
 
 def _needs_restore(snapshot: ListedSnapshot) -> Refused:

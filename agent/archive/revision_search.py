@@ -1,7 +1,7 @@
 """Chooses the entries that a replay applies on its way to a revision, so that it stops exactly at that revision.
 
 The raft log has requests, and only etcd knows which of them raise the revision. Applied entries cannot be taken back,
-except by repeating the *stage*: one run of a temporary etcd, which loads the whole database (`replay.py`). So a stage
+except by repeating the *stage*: one run of a temporary etcd, which loads the whole database (`stages.py`). So a stage
 sends its entries in *steps*, which take milliseconds, and gets etcd's revision after each step.
 
 - An entry raises the revision by at most one. So if 50 revisions are missing, a step of 50 entries is *exact*: it can

@@ -17,8 +17,9 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from agent.archive.expiry import expired_chunks
-from agent.archive.replay import Replay, Replayer
+from agent.archive.replay import Replayer
 from agent.archive.search import valid_manifests
+from agent.archive.stages import Replay
 from agent.bucket.snapshot_store import SnapshotStore
 from agent.etcd.files import bolt, space_alarms
 from agent.etcd.files.empty_database import empty_database

@@ -33,8 +33,9 @@ from pathlib import Path
 from time import perf_counter
 from typing import IO
 
-from agent.archive.replay import Replay, Replayer
+from agent.archive.replay import Replayer
 from agent.archive.search import archive_end, reach_finder, valid_manifests
+from agent.archive.stages import Replay
 from agent.bucket.client import S3Bucket
 from agent.bucket.snapshot_store import SnapshotStore
 from agent.etcd.client import EtcdClient

@@ -12,8 +12,8 @@ import pytest
 
 from agent.archive.continuation import MOST_LISTED, continuation
 from agent.archive.expiry import expired_chunks
-from agent.archive.replay import Replay
 from agent.archive.search import MAX_SKIPPED, archive_end, chunk_with, last_chunk
+from agent.archive.stages import Replay
 from agent.host.etcd_exit import exit_error
 from agent.model.bucket.generation import FIRST_GENERATION as ONE
 from agent.model.bucket.log_archive import AtRevision, AtTime, Chunk, ChunkHeader, Series, UnreadEnd

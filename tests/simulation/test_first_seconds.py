@@ -8,8 +8,9 @@ import pytest
 from botocore.exceptions import ClientError
 
 from agent.archive.expiry import expired_chunks
-from agent.archive.replay import Replay, Replayer
+from agent.archive.replay import Replayer
 from agent.archive.search import archive_end
+from agent.archive.stages import Replay
 from agent.bucket.client import record_key
 from agent.model.bucket.catalogue import source_snapshot_of
 from agent.model.bucket.log_archive import AtRevision

@@ -16,8 +16,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from agent.archive.replay import Replay
 from agent.archive.search import valid_manifests
+from agent.archive.stages import Replay
 from agent.cli.keys.download import NamedSnapshot
 from agent.cli.recover.opened import OpenedSource, import_manifest, store_import
 from agent.cli.recover.plan.source import Source

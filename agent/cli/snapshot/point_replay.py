@@ -31,7 +31,8 @@ from agent.model.faults import CallError, Refused
 from agent.model.units import time_argument
 
 if TYPE_CHECKING:
-    from agent.archive.replay import Replay, Replayer
+    from agent.archive.replay import Replayer
+    from agent.archive.stages import Replay
     from agent.host.scratch_database import ScratchDatabase
     from agent.tasks.replay import ArchiveTasks
     from agent.wiring.clients import Wiring

@@ -41,7 +41,8 @@ from agent.model.units import timestamp
 from agent.system.terminal import one_line
 
 if TYPE_CHECKING:
-    from agent.archive.replay import Replay, Replayer
+    from agent.archive.replay import Replayer
+    from agent.archive.stages import Replay
     from agent.host.scratch_database import ScratchDatabase
     from agent.tasks.replay import ArchiveTasks
     from agent.wiring.clients import Wiring

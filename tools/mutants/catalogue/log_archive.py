@@ -178,13 +178,13 @@ MUTANTS = (
         "any-snapshot-fits",
         "A replay mixes the histories from before and after a rollback.",
         EDGES,
-        returns("_Stages.fits_the_snapshot", "True"),
+        returns("Stages.fits_the_snapshot", "True"),
     ),
     Mutant(
         "a-stage-is-not-checked",
         "An etcd that skipped entries looks healthy.",
         "test_an_etcd_that_skips_entries_is_noticed",
-        always("_Stages._stage", "least_revision", "most"),
+        always("Stages._stage", "least_revision", "most"),
     ),
     Mutant(
         "a-replay-passes-its-revision",

@@ -19,7 +19,8 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
 
-from agent.archive.replay import Replay, Replayer
+from agent.archive.replay import Replayer
+from agent.archive.stages import Replay
 from agent.aws.errors import ApiCall
 from agent.aws.objects import Objects
 from agent.aws.retries import Retries

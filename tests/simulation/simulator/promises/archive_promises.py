@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
-from agent.archive.replay import Replay
+from agent.archive.stages import Replay
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.log_archive import Chunk, ChunkHeader, Series, Shipping, ShippingState
 from agent.model.bucket.snapshot import Manifest, SnapshotName
