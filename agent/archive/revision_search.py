@@ -19,8 +19,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
+from agent.archive.chunk_maker import CHUNK_BYTES
 from agent.archive.cursor import Cursor
-from agent.archive.shipper import CHUNK_BYTES
 
 EXACT_STEPS = 1000
 """So many steps take about as long as another stage. After them, a guess is worth the risk of a miss."""

@@ -2,31 +2,11 @@
 
 No lock or election chooses the shipper. Every agent begins as one. The bucket accepts each chunk number only once, so
 if several agents write the same number, one succeeds, and the others become *standbys*. A standby takes over when
-entries that its member has applied stay out of the archive.
+entries that its member has applied stay out of the archive. `chunk_maker.py` says what the next chunk has.
 
-A *series* is a run of chunks whose entries follow each other. To continue one, the shipper reads the local raft log
-from the archive's last entry on, and compares that entry:
+Throughout, `job` is the `Assignment` from the last round. `now` is the monotonic time at which the step began.
+These fields of `job` need a word:
 
-    the local member                  means                    next chunk
-    has that entry                    all is well              the entries after it
-    has another entry there           a rollback               a new series
-    has not applied that far          it lags, or a rollback   none; a new series if it is up to date
-    will never have that entry        a gap                    none; a new series if no other agent continues
-    has another cluster version       an upgrade or downgrade  a new series
-
-If that entry is empty, those before it are compared too (`divergence`).
-
-A new series can be replayed only on a snapshot that has its first entry, so the rule `take-snapshot` then takes one.
-A generation's first series needs no snapshot of its own. It begins at once with the generation's first entry, and can
-be replayed on the generation's start. If there is no such start, as in an adopted cluster, the series begins when the
-first snapshot begins, on the agent that takes it. The archive is then up to date as soon as that snapshot is stored.
-
-Throughout, `job` is the `Assignment` from the last round. `now` is the monotonic time at which the step began, and `at`
-is the wall time for a chunk's header. These fields of `job` need a word:
-
-- `snapshot` is a stored snapshot of the generation, or the generation's start while it has none.
-- `begun` is the last snapshot that this agent began, stored or not.
-- `start` is where a series can begin: at `snapshot` unless that is a rescue or a replay, and else at `begun`.
 - `is_current` says that the member answered a linearizable read in the last round, and so had every write.
   `current_at` is the time of the last such read.
 - `turn` is the member's place among the voters, from 0. A standby with a later turn waits longer.
@@ -35,40 +15,33 @@ is the wall time for a chunk's header. These fields of `job` need a word:
 from __future__ import annotations
 
 import logging
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import datetime, timedelta
 from functools import partial
 
+from agent.archive.chunk_maker import ChunkMaker, NewSeries, applied_by, revision_of, status_of
 from agent.archive.continuation import continuation
-from agent.archive.divergence import diverges_before
 from agent.archive.search import archive_end
 from agent.interfaces import ChunkStore, Clock, Etcd, RaftLog
 from agent.model.bucket.log_archive import (
     Assignment,
     Chunk,
     ChunkHeader,
-    CommittedEntries,
     Continuation,
     ListedChunk,
     NotInLog,
-    Series,
     Shipping,
     ShippingState,
     can_be_archived,
     check_every,
 )
-from agent.model.bucket.snapshot import CLEARLY_LATER, Manifest
 from agent.model.etcd.cluster import MemberStatus
-from agent.model.etcd.members import LogEnd
-from agent.model.etcd.versions import minor_of, version_needed
+from agent.model.etcd.versions import minor_of
 from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import Unknown, UnknownReason, known_or
 
 log = logging.getLogger(__name__)
-
-CHUNK_BYTES = 4 << 20
-"""A chunk ends with the entry that reaches this size, uncompressed."""
 
 # A standby's wait is the sum of the interval, `TAKEOVER_AFTER`, and one `TAKEOVER_STAGGER` for each voter with an
 # earlier turn for snapshots. With an interval of 1 s, three voters wait 2.5, 3 and 3.5 s.
@@ -112,8 +85,7 @@ class _Progress:
     awaited_index: int | None = None  # this entry must be in the archive at the next step; None: nothing is due
     awaited_since: datetime | None = None  # when the local member was seen to have applied that entry
 
-    # Beginning a new series. `_after_gap` times its wait by the last two fields. Both are reset when the archive grows.
-    why_new: str = ""  # the reason for the series that is about to begin
+    # The wait of `_after_gap`. Both fields are reset when the archive grows.
     stalled_since: datetime | None = None  # since when this agent has tried to continue the newest chunk
     is_lacking: bool = False  # an earlier step found that the local raft log lacks the archive's last entry
 
@@ -203,11 +175,11 @@ class Shipper:
             return True  # in both cases the archive is off, and only snapshots protect the data
 
         # At a shutdown, etcd has stopped already. Its database then says what it has applied.
-        status = try_read(partial(self._status, job))
+        status = try_read(partial(status_of, self._etcd, job))
         if isinstance(status, Unknown):
             applied, revision = self._log.applied()
         else:
-            applied, revision = _applied(status), _revision(status)
+            applied, revision = applied_by(status), revision_of(status)
 
         progress = self._progress
         now = self._clock.now()
@@ -221,19 +193,18 @@ class Shipper:
         # Write chunks until the archive has the last applied entry. Give up wherever a step would begin a new series.
         # If another agent has written a number first, `_put` notes that agent's chunk, and the loop goes on after it.
         while (last := progress.header) is not None and last.end.index < applied.index:
-            committed = self._log.read(last.end.index, applied, CHUNK_BYTES)
-            if not isinstance(committed, CommittedEntries) or self._was_rolled_back(last, committed):
+            chunk = self._maker(job).closing_chunk(last, applied, revision, at)
+            if chunk is None:
                 return False
-            if not _same_minor(self._version_needed(job.etcd_version), last):
-                return False
-
-            # `revision` is true only of a chunk that ends with the last applied entry. An earlier chunk repeats the
-            # last header's revision, as a lower bound. The first entry that was read is in the archive already.
-            reached = revision if committed.end.index == applied.index else last.revision
-            new_entries = replace(committed, entries=committed.entries[1:])
-            self._put(self._chunk(job, last.series, new_entries, reached, at), now)
+            self._put(chunk, now)
 
         return last is not None
+
+    def _maker(self, job: Assignment) -> ChunkMaker:
+        progress = self._progress
+        clients = (self._store, self._etcd, self._log, self._clock)
+        end = (progress.number, progress.header, progress.is_own)
+        return ChunkMaker(self._me, *clients, job, *end, progress.was_3_4, self._supported_since)
 
     def _follow_generation(self, job: Assignment) -> None:
         """Forget the progress if the assignment is for another generation, which has an archive of its own."""
@@ -273,17 +244,6 @@ class Shipper:
         version = self._log.cluster_version() or ""
         progress.is_past_3_4 = (minor_of(version) or (0, 0)) > (3, 4)
         return can_be_archived(version)
-
-    def _version_needed(self, running: str) -> str:
-        """Return the etcd version that can replay the entries of this moment, on a member of the `running` version.
-
-        If the local database is unreadable, return the present series' version, so that a failed read does not look
-        like an upgrade and begin a new series.
-        """
-        try:
-            return version_needed(running, self._log.cluster_version())
-        except Unavailable:
-            return running if self._progress.header is None else self._progress.header.series.etcd_version
 
     def _after_failure(self, trouble: Unknown) -> timedelta:
         """Publish the failure, and return the pause before the next try."""
@@ -337,17 +297,6 @@ class Shipper:
         stated_age = self._clock.wall() - stated_at
         self._progress.saved_at = min(self._clock.now() - stated_age, stored_by)
 
-    def _status(self, job: Assignment) -> MemberStatus:
-        """Return the local etcd's status. Raise Unavailable unless it is of the assigned cluster, and is not 3.4."""
-        try:
-            status = self._etcd.status(job.endpoint)
-        except Refused as refused:
-            # Change the reason: `_after_failure` would take a denial by etcd for one by the bucket, and pause long.
-            raise Unavailable(UnknownReason.OURS, str(refused)) from refused
-        if status.cluster_id != job.cluster_id or not can_be_archived(status.version):
-            raise Unavailable(UnknownReason.FAILED, "another etcd answers than in the last round")
-        return status
-
     # ---- standing by -------------------------------------------------------------------------------------------------
 
     def _stand_by(self, job: Assignment, now: datetime) -> timedelta:
@@ -362,7 +311,7 @@ class Shipper:
             return pause
 
         # 2. Look in the archive for the entry that was noted at the last step.
-        applied = self._status(job).applied_index
+        applied = status_of(self._etcd, job).applied_index
         if progress.awaited_index is not None:
             progress.is_behind = True
             # This check is late, as after an outage of S3. The entries since the noted one are then overdue too.
@@ -371,7 +320,7 @@ class Shipper:
             header = self._follow(progress.header, progress.awaited_index)
 
             # Take over if the entry is missing. Do so too if the member is behind the archive: that may be a rollback,
-            # and only `_next_chunk` can tell.
+            # and only the `ChunkMaker` can tell.
             if header.end.index < progress.awaited_index or applied < progress.header.end.index:
                 progress.ships = True
                 progress.confirmed_at = None
@@ -442,16 +391,19 @@ class Shipper:
         if not is_trusted and not self._read_end(job, now):
             return self._standby_wait(turn=0)
 
-        # 3. Write the chunk. `_read_end`, `_next_chunk` and `_put` may each find that this agent has to stand by.
-        status = self._status(job)
-        chunk = self._next_chunk(job, status, now) if progress.ships else None
+        # 3. Write the chunk. `_read_end`, `_after_gap` and `_put` may each find that this agent has to stand by.
+        status = status_of(self._etcd, job)
+        made = self._maker(job).next_chunk(status) if progress.ships else None
+        if isinstance(made, NotInLog):
+            made = self._after_gap(job, status, now)
+        chunk, why_new = (made.chunk, made.why) if isinstance(made, NewSeries) else (made, "")
         if chunk is not None:
             # A chunk's header has the time of its upload. If the archive's first chunk leaves a backlog, older writes
             # than that are still unsaved. So `saved_at` must come from the snapshot that this chunk follows.
             leaves_a_backlog = chunk.header.end.index < status.applied_index
             if leaves_a_backlog and job.start is not None:
                 self._inherit_saved_at(job.start.at, stored_by=job.snapshot_stored_at or now)
-            self._put(chunk, now)
+            self._put(chunk, now, why_new)
 
         # 4. Stand by if a call above has said so, or if nothing was written and the last chunk is another agent's.
         # The other agent then has one wait to ship what this member has applied.
@@ -516,11 +468,10 @@ class Shipper:
             return False
 
         # Another minor version begins a new series, even without new entries.
-        is_same_version = _same_minor(self._version_needed(job.etcd_version), header)
-        return is_same_version and self._log.ends_with(header.end.index, header.digest)
+        return self._maker(job).has_version_of(header) and self._log.ends_with(header.end.index, header.digest)
 
-    def _put(self, chunk: Chunk, now: datetime) -> None:
-        """Write the chunk. If another agent's chunk has its number, stand by for that agent."""
+    def _put(self, chunk: Chunk, now: datetime, why_new: str = "") -> None:
+        """Write the chunk, or stand by for the agent whose chunk has its number. `why_new` is that of a `NewSeries`."""
         # If the number exists, the stored chunk may still be this one: the reply to an attempt may have been lost.
         header = chunk.header
         stored = header if self._store.put(chunk) else self._store.header(header.generation, header.number)
@@ -529,9 +480,8 @@ class Shipper:
 
         begins_a_later_series = header.number == header.series.first_chunk and header.number > 1
         if stored == header and begins_a_later_series:
-            why = self._progress.why_new
             log.warning(
-                "the log archive starts from scratch at entry %d, and needs a snapshot: %s", header.end.index, why
+                "the log archive starts from scratch at entry %d, and needs a snapshot: %s", header.end.index, why_new
             )
 
         self._note_newest(stored.number, stored, stored_by=now)
@@ -539,110 +489,14 @@ class Shipper:
         self._progress.confirmed_at = now
         self._progress.ships = stored.instance == self._me
 
-    def _next_chunk(self, job: Assignment, status: MemberStatus, now: datetime) -> Chunk | None:
-        """Return the chunk to write now, by the table in the module's docstring. None: there is none yet."""
-        last = self._progress.header
-        at = self._clock.wall()
-        if last is None:
-            return self._first_chunk(job, status, at)
-
-        # The member is behind the archive. If it still is after a linearizable read, the cluster has lost entries.
-        if status.applied_index < last.end.index:
-            status = self._up_to_date(job)
-            rolled_back = status.applied_index < last.end.index
-            return self._new_series(job, "the disks were rolled back", rolled_back=True) if rolled_back else None
-
-        # Read from the archive's last entry on.
-        committed = self._log.read(last.end.index, _applied(status), CHUNK_BYTES)
-        if isinstance(committed, NotInLog):
-            return self._after_gap(job, last, status, now)
-        if committed is None:  # the log's files do not show these entries yet
-            return None
-
-        if self._was_rolled_back(last, committed):
-            return self._new_series(job, "the disks were rolled back", rolled_back=True)
-        version = self._version_needed(status.version)
-        if not _same_minor(version, last):
-            return self._new_series(job, f"etcd {version} follows {last.series.etcd_version}")
-        if len(committed.entries) == 1:  # nothing follows the archive's last entry
-            return None
-
-        # The status's revision is true only of a chunk that ends with the last applied entry. A chunk that leaves a
-        # backlog repeats the last header's revision, as a lower bound.
-        revision = _revision(status) if committed.end.index == status.applied_index else last.revision
-        return self._chunk(job, last.series, replace(committed, entries=committed.entries[1:]), revision, at)
-
-    def _was_rolled_back(self, last: ChunkHeader, committed: CommittedEntries) -> bool:
-        """Return whether these entries, which begin at the archive's last index, belong to another history."""
-        if committed.first_digest != last.digest:
-            return True
-        # If this shipper has just written that entry from this raft log, the entries before it need no comparison.
-        return not self._progress.is_own and diverges_before(last, self._store, self._log, committed.end)
-
-    def _first_chunk(self, job: Assignment, status: MemberStatus, at: datetime) -> Chunk | None:
-        """Return the chunk that begins an archive without a readable end, or None if it cannot begin yet.
-
-        The archive begins at a recent snapshot or at the generation's start if possible, so that it needs no snapshot
-        of its own.
-        """
-        # Chunks exist, but the newest few cannot be read, so the raft log cannot be compared with them. A rollback
-        # cannot be ruled out, so the new series is marked as following one, and continues no earlier snapshot.
-        if self._progress.number:
-            return self._new_series(job, "its newest chunks are damaged", rolled_back=True)
-
-        # The generation has no snapshot yet, so begin with its first entry.
-        start = job.start
-        version = self._version_needed(status.version)
-        if job.snapshot is not None and job.snapshot.start is not None:
-            first = self._first_entry(job.snapshot, status)
-            if not isinstance(first, NotInLog):
-                return None if first is None else self._first_series(job, first, version, at)
-            start = job.begun
-
-        # Wait for the generation's first snapshot: none is stored, and this agent has begun none. Another agent may
-        # still have the first entry, and a series that began here would take that agent's place.
-        if not job.has_stored_snapshot and job.begun is None:
-            return None
-
-        # Begin at the last applied entry instead of the snapshot's if no snapshot can be continued. Do so too if the
-        # snapshot is older than `_supported_since`: the entries after it may come from etcd 3.4, and hold passwords.
-        # A snapshot's name has whole seconds, so the microseconds are dropped for the comparison.
-        if start is None or start.at < self._supported_since.replace(microsecond=0):
-            return self._new_series(job, "it is the generation's first")
-
-        # Do the same if a stored snapshot has another minor version, or if the raft log lacks its last entry. A limit
-        # of 0 bytes reads only that entry.
-        fits = start == job.begun or minor_of(start.etcd_version) == minor_of(version)
-        committed = self._log.read(start.index, _applied(status), 0) if fits else NotInLog()
-        if isinstance(committed, NotInLog):
-            return self._new_series(job, "it is the generation's first")
-        return None if committed is None else self._first_series(job, committed, version, at)
-
-    def _first_entry(self, start: Manifest, status: MemberStatus) -> CommittedEntries | NotInLog | None:
-        """Return the entry after the generation's start. NotInLog: this agent cannot ship from there. None: not yet."""
-        # The members did not begin as the record says. A generation that an early release restored began at a lower
-        # index, and would never reach this entry.
-        if start.cluster_id != status.cluster_id or status.applied_index < start.raft_index:
-            return NotInLog()
-
-        # The entries of etcd 3.4 hold passwords, and a generation that is older than this process may have run it. The
-        # margin is for a new generation: its agents may have restarted, and its record has another instance's time.
-        if self._progress.was_3_4 or start.name.taken_at + CLEARLY_LATER < self._supported_since:
-            return NotInLog()
-
-        return self._log.read(start.first_needed_index, _applied(status), 0)  # only that entry
-
-    def _first_series(self, job: Assignment, entry: CommittedEntries, version: str, at: datetime) -> Chunk:
-        """Return chunk 1, which has only this entry."""
-        series = Series(first_chunk=1, first_index=entry.end.index, cluster_id=job.cluster_id, etcd_version=version)
-        return self._chunk(job, series, entry, revision=0, at=at)  # a header's revision is only a lower bound
-
-    def _after_gap(self, job: Assignment, last: ChunkHeader, status: MemberStatus, now: datetime) -> Chunk | None:
+    def _after_gap(self, job: Assignment, status: MemberStatus, now: datetime) -> NewSeries | None:
         """Stand by and return None while another agent may have the entries that the local raft log lacks.
 
         Once every other agent could have shipped them, return the chunk that begins a new series.
         """
         progress = self._progress
+        last = progress.header
+        assert last is not None, "a gap follows a chunk"
 
         # The member has nothing beyond the archive, so no write is missing yet.
         if status.applied_index == last.end.index:
@@ -660,66 +514,4 @@ class Shipper:
             progress.is_lacking = True
             return None
 
-        return self._new_series(job, f"no raft log has entry {last.end.index} any more")
-
-    def _up_to_date(self, job: Assignment) -> MemberStatus:
-        """Return the status after a linearizable read: the member has applied all that was committed before it."""
-        try:
-            self._etcd.membership(job.endpoint)
-        except (Unavailable, Refused) as trouble:
-            raise Unavailable(UnknownReason.FAILED, f"the local member is not up to date: {trouble}") from trouble
-        return self._status(job)
-
-    def _new_series(self, job: Assignment, why: str, *, rolled_back: bool = False) -> Chunk | None:
-        """Return the first chunk of a new series, which has only the last applied entry. None: it cannot be made yet.
-
-        `why` is for the log. Raise Unavailable unless the member reaches the quorum: a member that is cut off may only
-        be behind the others, and must not end their series.
-        """
-        status = self._up_to_date(job)
-        last = self._progress.header
-        at = self._clock.wall()
-        committed = self._log.read(status.applied_index, _applied(status), 0)  # only that entry
-        if not isinstance(committed, CommittedEntries):
-            return None  # the raft log does not show that entry; the next write adds one that it does
-
-        # Each later series repeats the time of the last rollback, so that it continues no snapshot from before it.
-        earlier = None if last is None else last.series.rolled_back_at
-        rolled_back_at = at.replace(microsecond=0) if rolled_back else earlier
-        version = self._version_needed(status.version)
-        series = Series(self._progress.number + 1, committed.end.index, job.cluster_id, version, rolled_back_at)
-        self._progress.why_new = why
-        return self._chunk(job, series, committed, _revision(status), at)
-
-    def _chunk(
-        self, job: Assignment, series: Series, committed: CommittedEntries, revision: int, at: datetime
-    ) -> Chunk:
-        """Return a chunk of these entries, with the next free number."""
-        header = ChunkHeader(
-            generation=job.generation,
-            number=self._progress.number + 1,
-            series=series,
-            first_index=committed.end.index - len(committed.entries) + 1,
-            end=committed.end,
-            digest=committed.last_digest,
-            revision=revision,
-            at=at,
-            instance=self._me,
-        )
-        return Chunk(header, committed.entries)
-
-
-def _same_minor(version: str, header: ChunkHeader) -> bool:
-    return minor_of(version) == minor_of(header.series.etcd_version)
-
-
-def _applied(status: MemberStatus) -> LogEnd:
-    return LogEnd(status.raft_term, status.applied_index)
-
-
-def _revision(status: MemberStatus) -> int:
-    """Return a revision that etcd has certainly reached with the entries up to `status.applied_index`.
-
-    While entries wait to be applied, the status's revision may already count the next one, so 1 is subtracted.
-    """
-    return status.revision - 1 if status.has_unapplied else status.revision
+        return self._maker(job).new_series(f"no raft log has entry {last.end.index} any more")

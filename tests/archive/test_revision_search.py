@@ -10,10 +10,10 @@ from itertools import accumulate
 
 import pytest
 
+from agent.archive.chunk_maker import CHUNK_BYTES
 from agent.archive.cursor import ENTRY_OVERHEAD_BYTES
 from agent.archive.replay import Replayer
 from agent.archive.revision_search import EXACT_STEPS
-from agent.archive.shipper import CHUNK_BYTES
 from agent.model.bucket.generation import FIRST_GENERATION as ONE
 from agent.model.bucket.log_archive import AtRevision, AtTime, Chunk, ChunkHeader, ListedChunk, Point, Series
 from agent.model.bucket.snapshot import ListedSnapshot, SnapshotName

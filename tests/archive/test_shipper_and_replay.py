@@ -15,7 +15,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from agent.archive.shipper import CHUNK_BYTES, Shipper
+from agent.archive.chunk_maker import CHUNK_BYTES
+from agent.archive.shipper import Shipper
 from agent.bucket.chunk_store import chunk_key
 from agent.etcd.files import wal
 from agent.etcd.files.tail import LogTail

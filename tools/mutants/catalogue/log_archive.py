@@ -82,17 +82,17 @@ MUTANTS = (
         "A replay has a write that the cluster never had.",
         "test_a_shipper_that_is_cut_off_ships_no_uncommitted_entry",
         replaces(
-            "Shipper._next_chunk",
-            "self._log.read(...)",
-            "self._log.read(last.end.index, LogEnd(status.raft_term, status.applied_index + 1), CHUNK_BYTES)"
-            " or self._log.read(...)",
+            "ChunkMaker.next_chunk",
+            "self.log.read(...)",
+            "self.log.read(last.end.index, LogEnd(status.raft_term, status.applied_index + 1), CHUNK_BYTES)"
+            " or self.log.read(...)",
         ),
     ),
     Mutant(
         "a-rollback-continues-the-series",
         "One series has two histories.",
         "test_after_a_rollback_a_recovery_has_the_new_history",
-        never("Shipper._next_chunk", "_was_rolled_back"),
+        never("ChunkMaker.next_chunk", "_was_rolled_back"),
     ),
     Mutant(
         "an-empty-entry-identifies-a-history",
@@ -135,7 +135,7 @@ MUTANTS = (
         "a-series-spans-minor-versions",
         "An etcd replays entries of a version that it cannot read.",
         "test_a_new_minor_version_begins_a_new_series_with_a_snapshot",
-        returns("shipper._same_minor", "True"),
+        returns("chunk_maker._same_minor", "True"),
     ),
     Mutant(
         "the-log-of-3-4-is-shipped",
@@ -258,6 +258,6 @@ MUTANTS = (
         "the-last-shipment-continues-another-history",
         "After a rollback, a stopping agent appends its entries to writes that were undone.",
         "test_a_disk_that_was_rolled_back_does_not_continue_the_archive",
-        never("Shipper.finish", "_was_rolled_back"),
+        never("ChunkMaker.closing_chunk", "_was_rolled_back"),
     ),
 )

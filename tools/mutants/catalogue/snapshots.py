@@ -28,7 +28,7 @@ MUTANTS = (
         "the-first-entries-are-not-shipped",
         "A generation's writes are in no backup until its first snapshot is stored.",
         IN_A_ROW,
-        returns("Shipper._first_entry", "NotInLog()"),
+        returns("ChunkMaker._first_entry", "NotInLog()"),
     ),
     Mutant(
         "the-start-is-not-replayed-on",

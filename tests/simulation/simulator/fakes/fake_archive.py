@@ -13,9 +13,9 @@ from datetime import datetime
 from itertools import takewhile
 from typing import TYPE_CHECKING, Literal
 
+from agent.archive.chunk_maker import CHUNK_BYTES
 from agent.archive.replay import Replayer
 from agent.archive.search import valid_manifests
-from agent.archive.shipper import CHUNK_BYTES
 from agent.bucket.chunk_store import chunk_key
 from agent.etcd.files.replay_log import require_version
 from agent.interfaces import Bucket
