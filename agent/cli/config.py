@@ -57,7 +57,7 @@ def config_check(args: argparse.Namespace) -> int:
         _warn(warnings)
         raise SettingsError(problems)
 
-    given_count = sum(source != "default" for source in settings.origins.values())
+    given_count = len(settings.given)
     warnings += map(str, settings.doubts)  # settings that are ignored, or were probably meant otherwise
     if args.json:
         notes = {name: texts for name, texts in (("unchecked", unchecked), ("warnings", warnings)) if texts}

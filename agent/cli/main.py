@@ -186,7 +186,7 @@ def _run(args: argparse.Namespace) -> int:
         code: int = args.command(args)
         console.flush()  # the lab prints without `console`, and a failure of its last write must be caught here too
     except SettingsError as error:
-        lacks_name = any((problem.key, problem.source) == ("cluster.name", "required") for problem in error.problems)
+        lacks_name = any(problem.is_missing and problem.key == "cluster.name" for problem in error.problems)
         if "cluster" in args and lacks_name:  # suggest `--cluster` only if this command has that option
             console.note(*NAME_A_CLUSTER)
         return _print_problems(error, as_json=getattr(args, "json", False))

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, fields
+from enum import Enum, auto
 from typing import Any
 
 from agent.settings.kinds import Kind
@@ -9,6 +10,15 @@ from agent.settings.kinds import Kind
 ENVIRONMENT_PREFIX = "ETCD_ASG_AGENT__"
 CLUSTER_VARIABLE = "ETCD_ASG_AGENT_CLUSTER"
 """The variable for `--cluster`. It is no setting."""
+
+
+class Layer(Enum):
+    """The kind of source that has given a setting. A later one overrides an earlier one."""
+
+    NAMED_CLUSTER = auto()
+    FILE = auto()
+    ENVIRONMENT = auto()
+    FLAG = auto()
 
 
 def setting(kind: Kind, default: object, doc: str) -> Any:

@@ -9,7 +9,7 @@ bucket's owner.
 
 import difflib
 import reprlib
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -19,7 +19,7 @@ from typing import Any
 from agent.model.settings.named_cluster import NamedCluster, TaggedCluster
 from agent.settings import doubts, pasted, published
 from agent.settings import toml as settings_toml
-from agent.settings.declaration import ENVIRONMENT_PREFIX, Declaration
+from agent.settings.declaration import ENVIRONMENT_PREFIX, Declaration, Layer
 from agent.settings.kinds import InvalidValue
 from agent.settings.problems import Doubt, Problem, SettingsError
 from agent.settings.schema import DECLARED, OWN_ACCOUNT, SECTIONS, Settings
@@ -69,7 +69,8 @@ def load(
 
     # 2. Build the settings even if there are problems, so that their conflicts are reported in the same run.
     sections: dict[str, Any] = {name: section(**loader.section(name)) for name, section in SECTIONS.items()}
-    settings = Settings(**sections, origins=MappingProxyType(loader.origins()), doubts=loader.doubts(), named=named)
+    origins, given = MappingProxyType(loader.origins()), MappingProxyType(loader.layers)
+    settings = Settings(**sections, origins=origins, given=given, doubts=loader.doubts(), named=named)
 
     if named is not None:
         # Paths are not published, so `tls.mode = "files"` would conflict with a missing `tls.cert`. But only some
@@ -149,6 +150,7 @@ class Loader:
     values: dict[str, object] = field(default_factory=dict)
     sources: dict[str, str] = field(default_factory=dict)
     """Where each value came from, as messages name it."""
+    layers: dict[str, Layer] = field(default_factory=dict)
     problems: list[Problem] = field(default_factory=list)
     ignored: list[Doubt] = field(default_factory=list)
     """The files, variables and keys that were found, but have no effect."""
@@ -183,7 +185,7 @@ class Loader:
         `published.lacking` reports those that it does need.
         """
         for key, text in _place_of(named.tagged).items():
-            self._store(self.declared[key], "--cluster", text, self.declared[key].kind.read_text)
+            self._store(self.declared[key], Layer.NAMED_CLUSTER, "--cluster", text)
 
         # Any instance can write the publication, so take only the keys that may be published.
         for key, raw in named.publication.values.items():
@@ -191,6 +193,7 @@ class Loader:
                 with suppress(InvalidValue):
                     self.values[key] = self.declared[key].kind.read(raw)
                     self.sources[key] = f"published by {named.publication.instance}"
+                    self.layers[key] = Layer.NAMED_CLUSTER
 
     def own(self, path: Path | None, env: Mapping[str, str], flags: Mapping[str, str]) -> None:
         """Read what is given on this machine: the two files, the environment and the flags."""
@@ -253,7 +256,7 @@ class Loader:
         for name, raw in content.items():
             key = f"{section}.{name}"
             if declared := self.declared.get(key):
-                self._store(declared, source, raw, declared.kind.read)
+                self._store(declared, Layer.FILE, source, raw)
             else:
                 found = f"{_printable(key)} ({source}) is ignored"
                 self.ignored.append(Doubt("", found, "this release has no such setting", "correct it, or upgrade"))
@@ -274,7 +277,7 @@ class Loader:
             for name, raw in content.items():
                 key = f"{section}.{name}"
                 if declared := self.declared.get(key):
-                    self._store(declared, source, raw, declared.kind.read)
+                    self._store(declared, Layer.FILE, source, raw)
                 else:
                     self._unknown(key, source, _suggestion(key, self.declared))
 
@@ -287,7 +290,7 @@ class Loader:
                 continue
             declared = variables.get(variable)
             if declared:
-                self._store(declared, f"environment {variable}", text, declared.kind.read_text)
+                self._store(declared, Layer.ENVIRONMENT, f"environment {variable}", text)
             else:
                 self._unknown(variable, "environment", _suggestion(variable, variables))
 
@@ -296,7 +299,7 @@ class Loader:
         for key, text in flags.items():
             declared = self.declared.get(key)
             if declared:
-                self._store(declared, "flag", text, declared.kind.read_text)
+                self._store(declared, Layer.FLAG, "flag", text)
             else:
                 self._unknown(key, "flag", _suggestion(key, self.declared))
 
@@ -307,17 +310,20 @@ class Loader:
         for key, declared in self.declared.items():
             if declared.required and key not in self.values and key not in self.failed_keys and not self.unreadable:
                 causes = (f"{doubt.found}: {doubt.fix}" for doubt in self.ignored if doubt.key == key)
-                self.problems.append(Problem(key, "required", "nothing", "; ".join((declared.kind.expected, *causes))))
+                expected = "; ".join((declared.kind.expected, *causes))
+                self.problems.append(Problem(key, "required", "nothing", expected, is_missing=True))
 
-    def _store(self, declared: Declaration, source: str, raw: Any, read: Callable[[Any], object]) -> None:
-        """Parse `raw` with `read`, which is a method of the setting's kind. Keep the value, or add its problems."""
+    def _store(self, declared: Declaration, layer: Layer, source: str, raw: Any) -> None:
+        """Parse `raw`, which is a TOML value of a file, or else a text. Keep the value, or add its problems."""
+        read = declared.kind.read if layer is Layer.FILE else declared.kind.read_text
         try:
             self.values[declared.key] = read(raw)
-            self.sources[declared.key] = source
+            self.sources[declared.key], self.layers[declared.key] = source, layer
             self.misread[declared.key] = doubts.of_value(declared, source, raw, self.values[declared.key])
         except InvalidEntries as error:
             # Keep a table's valid entries, so that `config check` can go on to test them.
-            self.values[declared.key], self.sources[declared.key] = error.valid, source
+            self.values[declared.key] = error.valid
+            self.sources[declared.key], self.layers[declared.key] = source, layer
             self.problems += (Problem(declared.key, source, _short_repr(got), str(why)) for got, why in error.invalid)
             self.failed_keys.add(declared.key)
         except InvalidValue as error:

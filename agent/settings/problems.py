@@ -8,9 +8,10 @@ class Problem:
     """One mistake in the settings: its key and source, the value found, and what was expected."""
 
     key: str  # "" if it concerns no single setting, as with an unreadable file
-    source: str  # such as a file's path or "flag"; "required" for a setting that is missing
+    source: str  # such as a file's path or "flag"
     got: str
     expected: str
+    is_missing: bool = False  # no source has given this required setting
 
     def __str__(self) -> str:
         where = " ".join(filter(None, (self.key, f"({self.source})")))

@@ -79,6 +79,6 @@ def lacking(settings: Settings, needs: Sequence[str] = ()) -> Iterator[Problem]:
     if not settings.named:  # without `--cluster`, the settings are this machine's own, and a default is meant
         return
     for key in dict.fromkeys((*ALWAYS_NEEDED, *needs)):
-        if settings.origins[key] == "default":
+        if key not in settings.given:
             fix = f"the cluster's value, which is missing or unreadable in this version: add --set {key}=VALUE"
             yield Problem(key, "published", "nothing", fix)

@@ -21,7 +21,7 @@ from agent.model.quantities import read_duration
 from agent.model.settings.named_cluster import NamedCluster
 from agent.model.window import Window
 from agent.settings import kinds, pasted, spellings
-from agent.settings.declaration import Declaration, declarations, required, setting
+from agent.settings.declaration import Declaration, Layer, declarations, required, setting
 from agent.settings.problems import Doubt, Problem, SettingsError
 from agent.settings.table import Table
 
@@ -619,7 +619,7 @@ class AwsOptions:
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """A complete and valid set of settings. `origins` maps each key to the source of its value."""
+    """A complete and valid set of settings."""
 
     cluster: Cluster
     storage: Storage
@@ -640,6 +640,8 @@ class Settings:
     # How the settings were loaded. These fields are not sections, and do not count when settings are compared.
     origins: Mapping[str, str] = field(default_factory=lambda: MappingProxyType({}), compare=False, repr=False)
     """For each dotted key, the source of its value as messages name it, or "default" if no source gave one."""
+    given: Mapping[str, Layer] = field(default_factory=lambda: MappingProxyType({}), compare=False, repr=False)
+    """The dotted keys that some source has given, each with the kind of that source."""
     doubts: tuple[Doubt, ...] = field(default=(), compare=False, repr=False)
     """What is ignored, or was probably meant otherwise. `config`, `doctor` and the agent's log warn of each."""
     named: NamedCluster | None = field(default=None, compare=False, repr=False)
@@ -674,7 +676,7 @@ class Settings:
 
     def is_only_of_this_process(self, key: str) -> bool:
         """Return whether a flag or the environment has given this dotted key, so that no other process shares it."""
-        return self.origins[key].startswith(("flag", "environment"))
+        return self.given.get(key) in (Layer.FLAG, Layer.ENVIRONMENT)
 
     def toml(self, key: str) -> str:
         """Return the value of a dotted key as it is written in a config file."""

@@ -111,7 +111,7 @@ class Wiring:
         settings = self.settings
         # A named cluster has no folder here. And off an instance, the default folder may be that of another etcd, so
         # it counts there only if the operator has set it.
-        is_own = settings.named is None and (settings.origins["etcd.data_root"] != "default" or self.me is not OPERATOR)
+        is_own = settings.named is None and ("etcd.data_root" in settings.given or self.me is not OPERATOR)
         return settings.etcd.data_root if is_own else None
 
     def can_bump_revisions(self) -> bool:

@@ -3,6 +3,7 @@
 import dataclasses
 import json
 import tomllib
+from contextlib import chdir
 from datetime import timedelta
 from operator import attrgetter
 from pathlib import Path
@@ -13,7 +14,7 @@ from hypothesis import strategies as st
 
 from agent.model.policy import Policy
 from agent.settings import loading
-from agent.settings.declaration import ENVIRONMENT_PREFIX
+from agent.settings.declaration import ENVIRONMENT_PREFIX, Layer
 from agent.settings.kinds import Address, Duration, duration_text
 from agent.settings.policy import policy
 from agent.settings.printing import example
@@ -41,6 +42,16 @@ def test_later_sources_win(tmp_path: Path) -> None:
     assert settings.origins["log.level"] == str(path)
     assert settings.origins["cluster.name"] == f"environment {ENVIRONMENT_PREFIX}CLUSTER__NAME"
     assert settings.origins["storage.bucket"] == "flag"
+    assert settings.given == {"log.level": Layer.FILE, "cluster.name": Layer.ENVIRONMENT, "storage.bucket": Layer.FLAG}
+
+
+@pytest.mark.parametrize("name", ["environment.toml", "flags.toml"])
+def test_a_file_is_not_taken_for_another_source_by_its_name(name: str, tmp_path: Path) -> None:
+    (tmp_path / name).write_text('[log]\nlevel="debug"\n')
+    with chdir(tmp_path):
+        settings = loading.load(Path(name), flags=MINIMUM)
+    assert not settings.is_only_of_this_process("log.level")
+    assert settings.is_only_of_this_process("cluster.name")
 
 
 ARNS = tuple(f"arn:aws:elasticloadbalancing:eu-west-1:123456789012:targetgroup/{name}/0123abcd" for name in "ba")

@@ -113,7 +113,7 @@ def _read(settings: Settings, clients: Wiring, endpoints: Sequence[ClientUrl], t
 
 def _check_history(settings: Settings, facts: ClusterFacts, group_facts: group.GroupFacts) -> Iterator[Finding]:
     key = settings_comparison.RETENTION
-    chosen = None if settings.origins[key] == "default" else settings.etcd.auto_compaction_retention
+    chosen = settings.etcd.auto_compaction_retention if key in settings.given else None
     is_in_a_file = not settings.is_only_of_this_process(key)
     return settings_comparison.check_history(facts.members, chosen, group_facts.retentions, is_in_a_file=is_in_a_file)
 

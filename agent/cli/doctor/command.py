@@ -57,8 +57,7 @@ def _image_settings(args: argparse.Namespace) -> tuple[Settings, Sequence[Proble
     try:
         return load_settings(args), ()
     except SettingsError as error:
-        # A problem's `source` says where the wrong value came from. It is "required" if there was no value at all.
-        if any(problem.source != "required" for problem in error.problems):
+        if not all(problem.is_missing for problem in error.problems):
             raise
 
         # No check of an image reads those settings, so load again with their example values. For a required setting,

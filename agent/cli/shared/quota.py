@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from agent.settings.declaration import Layer
 from agent.settings.schema import Settings
 from agent.summary.values import Summary
 
@@ -13,8 +14,7 @@ def quota_in_force(summary: Summary | None, settings: Settings) -> int:
 
     Return the setting instead if no agent reports a quota, or if the operator has given it with `--set`.
     """
-    is_set_by_flag = settings.origins.get(QUOTA, "").startswith("flag")
-    if summary is None or is_set_by_flag:
+    if summary is None or settings.given.get(QUOTA) is Layer.FLAG:
         return settings.etcd.quota_backend_bytes
 
     # The summary also has rows for instances without a member.
