@@ -10,7 +10,7 @@ from __future__ import annotations
 import argparse
 from collections.abc import Collection, Sequence
 from contextlib import ExitStack, closing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 
 from agent.cli.recover.locks.databases import Databases
@@ -134,10 +134,11 @@ class ThisMachine:
         """Tell these agents to look for a new record, which they might otherwise read only after minutes."""
         announce_record(self.clients.settings, addresses, own_address=self.clients.me.private_ip)
 
-    def why_unreachable(self, fleet: Fleet) -> str:
-        """Return why this machine cannot ask the members, and where to run the command instead. "": it can."""
-        why = reachability.why_unreachable(self.clients, fleet) if is_outside(self.clients) else ""
-        return why and f"{why}. {reachability.run_it_there(self.clients, 'To ask the members, run')}"
+    def why_unreachable(self, fleet: Fleet) -> reachability.Unreachable | None:
+        """Return why this machine cannot ask the members, and where to run the command instead. None: it can."""
+        if not is_outside(self.clients) or not (found := reachability.why_unreachable(self.clients, fleet)):
+            return None
+        return replace(found, why=f"{found.why}. {reachability.run_it_there(self.clients, 'To ask the members, run')}")
 
     def elsewhere(self, report: RecoveryReport, source: Source | None) -> Elsewhere | None:
         """Return what a plan must know of a machine outside the fleet, or None on one of the fleet's instances.

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Collection, Sequence
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -30,7 +31,13 @@ from agent.wiring.place import may_be_an_instance
 if TYPE_CHECKING:
     from agent.wiring.clients import Wiring
 
-ANOTHER_NETWORK = "the route leads to another network"
+
+@dataclass(frozen=True, slots=True)
+class Unreachable:
+    """Why this machine cannot talk to any member."""
+
+    why: str
+    is_another_network: bool = False  # the addresses lead to other machines, whose answers say nothing of this cluster
 
 
 def require_members(clients: Wiring, what: str, also: Collection[ClientUrl] = (), *, logs_in: bool = True) -> None:
@@ -52,9 +59,9 @@ def reached_urls(clients: Wiring, what: str) -> list[ClientUrl]:
     return urls_of(clients.policy, fleet)
 
 
-def _refuse_if(why: str, clients: Wiring, what: str) -> None:
-    if why:
-        raise Refused(f"{what} needs the members, but {why}. {run_it_there(clients)}", UnknownReason.OURS)
+def _refuse_if(found: Unreachable | None, clients: Wiring, what: str) -> None:
+    if found:
+        raise Refused(f"{what} needs the members, but {found.why}. {run_it_there(clients)}", UnknownReason.OURS)
 
 
 def run_it_there(clients: Wiring, lead: str = "Run") -> str:
@@ -65,10 +72,12 @@ def run_it_there(clients: Wiring, lead: str = "Run") -> str:
     return f"{lead} it on an instance: {session_line(clients.settings)}"
 
 
-def why_unreachable(clients: Wiring, fleet: Fleet, also: Collection[ClientUrl] = (), *, logs_in: bool = True) -> str:
-    """Return why this machine cannot talk to any member, or "" if no such obstacle is found.
+def why_unreachable(
+    clients: Wiring, fleet: Fleet, also: Collection[ClientUrl] = (), *, logs_in: bool = True
+) -> Unreachable | None:
+    """Return why this machine cannot talk to any member, or None if no such obstacle is found.
 
-    "" does not mean that etcd runs. It is also the result if no instance is up, or if etcd's port refuses connections.
+    None does not mean that etcd runs. It is also the result if no instance is up, or etcd's port refuses connections.
     `also` are further URLs to try: those of unmanaged members, which are outside the fleet. With `logs_in=False`, only
     the route is checked, and no credentials.
     """
@@ -82,7 +91,9 @@ def why_unreachable(clients: Wiring, fleet: Fleet, also: Collection[ClientUrl] =
     open_urls = accepting([*members, *agents], settings.timing.etcd_status_timeout) if addresses else []
     if addresses and not open_urls:
         ports = f"{settings.etcd.client_port} or {settings.http.listen.port}"
-        return f"this machine has no route to the instances, or they are down: none answers on port {ports}"
+        return Unreachable(
+            f"this machine has no route to the instances, or they are down: none answers on port {ports}"
+        )
 
     # 2. If only agents accept connections, try etcd's port on one of their instances. A refusal means that etcd is
     # down there. Silence means that the packets are dropped on the way.
@@ -90,12 +101,11 @@ def why_unreachable(clients: Wiring, fleet: Fleet, also: Collection[ClientUrl] =
     if open_urls and not listening:
         agents_host, _ = host_and_port(open_urls[0])
         if listens(clients.policy.client_url(agents_host), settings) is None:
-            return (
-                f"port {settings.etcd.client_port} of the instances is closed to this machine, as by a security group"
-            )
+            port = settings.etcd.client_port
+            return Unreachable(f"port {port} of the instances is closed to this machine, as by a security group")
 
     # 3. Does etcd accept this machine's requests, and is it the right etcd?
-    return _why_unusable(clients, fleet, listening, also) if logs_in else ""
+    return _why_unusable(clients, fleet, listening, also) if logs_in else None
 
 
 def listens(url: ClientUrl, settings: Settings) -> bool | None:
@@ -113,8 +123,10 @@ def listens(url: ClientUrl, settings: Settings) -> bool | None:
     return True
 
 
-def _why_unusable(clients: Wiring, fleet: Fleet, urls: Sequence[ClientUrl], also: Collection[ClientUrl]) -> str:
-    """Return why the etcd at these open URLs is of no use to this machine, or "" if no such reason is found.
+def _why_unusable(
+    clients: Wiring, fleet: Fleet, urls: Sequence[ClientUrl], also: Collection[ClientUrl]
+) -> Unreachable | None:
+    """Return why the etcd at these open URLs is of no use to this machine, or None if no such reason is found.
 
     `also` are the URLs of unmanaged members.
     """
@@ -127,7 +139,7 @@ def _why_unusable(clients: Wiring, fleet: Fleet, urls: Sequence[ClientUrl], also
     voters = [url for url, status in statuses.items() if isinstance(status, MemberStatus) and not status.is_learner]
     if not voters:
         failures = (status for status in statuses.values() if isinstance(status, Unknown))
-        return next((failure.detail for failure in failures if failure.why is UnknownReason.OURS), "")
+        return next((Unreachable(failure.detail) for failure in failures if failure.why is UnknownReason.OURS), None)
 
     # 2. The route may lead to another network with the same private addresses, and so to another cluster's etcd. Then
     # no member is named after an instance of the fleet. Unmanaged members are not tested, because their cluster may
@@ -135,12 +147,13 @@ def _why_unusable(clients: Wiring, fleet: Fleet, urls: Sequence[ClientUrl], also
     for url in (voter for voter in voters if voter not in also):
         listed = try_read(partial(etcd.local_member_list, url))
         if not isinstance(listed, Unknown) and not any(fleet.mentions(member.name) for member in listed):
-            return f"the etcd at {url} has no member on this cluster's instances: {ANOTHER_NETWORK}"
+            why = f"the etcd at {url} has no member on this cluster's instances: the route leads to another network"
+            return Unreachable(why, is_another_network=True)
 
     # 3. The settings name a user, but this machine has no password. Only etcd knows whether it demands one, so make a
     # harmless request that needs the role root. `LockedOut` means that etcd accepts no login of this machine.
     if auth.user and auth.password_file is None:
         checked = try_read(partial(etcd.require_root, voters[0]))
-        return checked.detail if isinstance(checked, LockedOut) else ""
+        return Unreachable(checked.detail) if isinstance(checked, LockedOut) else None
 
-    return ""
+    return None

@@ -656,10 +656,10 @@ def _reach(clients: Wiring) -> tuple[Membership | None, Sequence[plan.Unchecked]
     if may_be_an_instance(clients.settings):
         return _membership(clients), (), ""
     fleet = clients.cloud.fleet()
-    if not (why := why_unreachable(clients, fleet)):
+    if not (found := why_unreachable(clients, fleet)):
         return require_one_quorum(clients.etcd, urls_of(clients.policy, fleet)), (), ""
     unchecked = [plan.Unchecked(instance.id, "not reached from here") for instance in fleet.up_with_agent]
-    return None, unchecked, f"no member was checked: {why}. {run_it_there(clients)}"
+    return None, unchecked, f"no member was checked: {found.why}. {run_it_there(clients)}"
 
 
 def _membership(clients: Wiring) -> Membership:

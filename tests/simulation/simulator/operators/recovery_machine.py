@@ -21,7 +21,7 @@ class RecoveryMachine(ThisMachine):
         super().__init__(args, clients or shell.tools, ExitStack())
         self.shell, self.sources, self.databases = shell, shell.sources(), LockDatabases
         self.ask_agent, self.announce = Status(shell).ask, Status(shell).announce
-        self.access, self.expiring, self.why_unreachable = Access, tuple, lambda _: ""
+        self.access, self.expiring, self.why_unreachable = Access, tuple, lambda _: None
         self.name_subject = self.read_replaced = self.elsewhere = lambda *_: None
 
     def replay(self, point: Point) -> ReplayedPoint:
