@@ -82,8 +82,7 @@ class AsOf(Site):
             other_handover=None if _is_the_same(handover, try_read(self.backups.clients.bucket.handover)) else handover,
             handover_number=bucket.last_handover_number(),
             unread_ledger=ledger.detail if isinstance(ledger, Unknown) else "",
-            hold="" if hold is None else str(hold),  # an unreadable hold counts too: `_release` overwrites it
-            is_hold_unread=isinstance(hold, Unknown),
+            hold=hold,  # an unreadable hold counts too: `_release` overwrites it
             lacks_records=head is None or (not isinstance(head, Unknown) and head.number < report.newest_record),
         )
         return replace(report, live=live)
@@ -116,7 +115,7 @@ class AsOf(Site):
         # could begin a recovery of their own, from forged backups.
         who = self.request.operator.name
         try:
-            if report.live.hold:
+            if report.live.hold is not None:
                 notes += self._release(report.live.hold, Hold(who, f"`recover` has begun generation {number}", now))
             if report.live.other_handover is not None:
                 # Agents read only the last entry about a handover. So append one that says that the previous
@@ -132,11 +131,11 @@ class AsOf(Site):
 
         return Written(notes)
 
-    def _release(self, expected: str, stamp: Hold) -> tuple[str, ...]:
+    def _release(self, expected: Hold | Unknown, stamp: Hold) -> tuple[str, ...]:
         """Release the hold, if it is the one that the plan was made with. Return notes for the operator.
 
-        `expected` is the text of that hold. `stamp` says who releases it, and why. A readable hold that someone has set
-        since then stays, and the only note says so.
+        `stamp` says who releases it, and why. A readable hold that someone has set since then stays, and the only note
+        says so.
 
         An interrupted `recover` can leave its next record inside the hold (`StoredHold.decided`), and `hold off` would
         write that record. This method drops it, because it may be forged.
@@ -147,8 +146,8 @@ class AsOf(Site):
             return ()
 
         # `change_hold` returns the hold that it has found. One that is not the expected one is still in force.
-        hold = change_hold(bucket, lambda stored: release if str(stored.hold) == expected else None).hold
-        return () if hold is None or str(hold) == expected else (f"{STARTS_LATER}: the cluster is {hold}",)
+        hold = change_hold(bucket, lambda stored: release if stored.hold == expected else None).hold
+        return () if hold is None or hold == expected else (f"{STARTS_LATER}: the cluster is {hold}",)
 
 
 def _is_the_same(now: Handover | Unknown | None, then: Handover | Unknown | None) -> bool:

@@ -163,4 +163,4 @@ def _describe_result(
     next_chunk = header if isinstance(header, ChunkHeader) else None
     is_damaged = header is not None and next_chunk is None
     warnings = gap_warnings(point, chunk, revision, next_chunk, replayer.listed, damaged=is_damaged)
-    return replace(reached, at=chunk.at, warnings=warnings)
+    return replace(reached, at=chunk.at, warnings=warnings, asked_time=point.time)

@@ -32,6 +32,7 @@ class Reached:
     warnings: tuple[str, ...] = ()
     keys: tuple[int, int] | None = None  # the number of keys then and now, which only `recover` counts; None: unknown
     is_before_rollback: bool = False  # `revision` may since stand for other data
+    asked_time: datetime | None = None  # the operator's point; None: that is a revision
 
     @property
     def option(self) -> str:

@@ -16,6 +16,7 @@ from agent.cli.recover.plan.better_data import Place, given_up
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of
 from agent.cli.recover.plan.result import RecoveryPlan
 from agent.cli.recover.plan.source import Source
+from agent.model.known import Unknown
 
 
 def concerns_of(plan: RecoveryPlan, facts: RecoveryReport, shown: RecoveryReport) -> Iterator[tuple[str, str]]:
@@ -38,10 +39,10 @@ def concerns_of(plan: RecoveryPlan, facts: RecoveryReport, shown: RecoveryReport
 
     # Only `--as-of` sets `facts.live`, the present state of the bucket, and it releases a hold there. A colleague may
     # have replaced the shown hold, so its text is the key. The text of a failed read can vary, and is no key.
-    if facts.live is not None and facts.live.is_hold_unread:
+    if facts.live is not None and isinstance(facts.live.hold, Unknown):
         yield "unread hold", f"the hold is {facts.live.hold}"
     elif facts.live is not None and facts.live.hold:
-        yield facts.live.hold, f"this hold would be released: {facts.live.hold}"
+        yield str(facts.live.hold), f"this hold would be released: {facts.live.hold}"
 
     # Data that the plan gives up. The key is its name, so that each further disk or backup is a new concern.
     for name in sorted(plan.left_out | _excluded_with_data(plan, facts)):

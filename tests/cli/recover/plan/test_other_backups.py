@@ -17,6 +17,7 @@ from agent.model.bucket.sites import Move
 from agent.model.bucket.snapshot import Replayed
 from agent.model.documents import MAX_UINT64
 from agent.model.etcd.members import LogEnd, UnmanagedMember
+from agent.model.hold import Hold
 from agent.model.known import Unknown, UnknownReason
 from tests.kit.examples.cluster import NOW, A, all_terminated, manifest, snapshot_name, status
 from tests.kit.examples.handover import adopted
@@ -148,14 +149,14 @@ def test_a_hold_that_was_set_during_the_prompt_is_a_new_concern():
         report = replace(LOST, live=replace(LIVE, **live))
         return {key for key, _ in concerns_of(planned(**live), report, LOST)}
 
-    unread = concerns(hold="unknown: request 1 was denied", is_hold_unread=True)
-    for shown in (concerns(), concerns(hold="held by alice"), unread):
-        assert concerns(hold="held by bob") - shown == {"held by bob"}
-    assert concerns(hold="unknown: request 2 was denied", is_hold_unread=True) == unread
+    unread = concerns(hold=Unknown(UnknownReason.DENIED, "request 1 was denied"))
+    for shown in (concerns(), concerns(hold=Hold("alice", "a test")), unread):
+        assert concerns(hold=Hold("bob", "a test")) - shown == {"held by bob: a test"}
+    assert concerns(hold=Unknown(UnknownReason.DENIED, "request 2 was denied")) == unread
 
 
 def test_what_would_stop_the_agents_is_named():
     report = replace(LOST, invalid={2: GARBAGE})
-    text = said(planned(report, hold="held by mallory", other_handover=CLOSED, unread_ledger="vol-1"))
+    text = said(planned(report, hold=Hold("mallory", "a test"), other_handover=CLOSED, unread_ledger="vol-1"))
     for each in ("released: held by mallory", "about a handover", "cannot be read (vol-1)", "record 2 is invalid"):
         assert each in text

@@ -62,13 +62,13 @@ def test_a_living_cluster_is_stopped_first() -> None:
 
 
 def test_a_state_from_before_a_rollback_is_neither_named_nor_compared_by_its_revision() -> None:
-    abandoned = Source.of_point(replace(POINT, asked="noon", revision=950, is_before_rollback=True))
+    abandoned = Source.of_point(replace(POINT, asked="noon", asked_time=NOW, revision=950, is_before_rollback=True))
     assert "LOST: every later write, including all since the rollback" in said(living(), abandoned)
     assert "`snapshot take --at 2026-01-01T11:57:00" in said(seeing_too(living(), log_archive=None), abandoned)
 
 
 def test_a_time_is_shown_beside_the_state_that_it_selects() -> None:
-    at_noon = said(living(), Source.of_point(replace(POINT, asked="noon")))
+    at_noon = said(living(), Source.of_point(replace(POINT, asked="noon", asked_time=NOW)))
     assert (
         "as of 2026-01-01 11:57:00 UTC (revision 820 of generation 1), the last state that was archived by noon"
         in at_noon
