@@ -96,16 +96,11 @@ def _save(args: argparse.Namespace) -> int:
     if (backups := backups_as_of(clients, args.as_of, args.at or args.source)) is not None:
         clients = backups.clients
 
-    # A replay's warnings go to standard error at once, and are kept for the JSON.
     doubts = () if backups is None else backups.doubts
-    warnings = list(doubts)
-
-    def keep_warning(line: str) -> None:
-        console.note(line)
-        warnings.append(line.removeprefix("warning: "))
+    states = States(clients)
 
     # 2. Get the state into a temporary file, measure it, and copy it to the target.
-    with _wanted(clients, args, States(clients, keep_warning), doubts) as (copy, lack):
+    with _wanted(clients, args, states, doubts) as (copy, lack):
         # Index all keys at the newest revision, to count them. Closing the index drops only its tables: its revision,
         # time and description are still used below.
         with copy.index(revision=None, wanted=lambda _: True) as index:
@@ -128,8 +123,10 @@ def _save(args: argparse.Namespace) -> int:
 
     # 3. Describe the result.
     etcd_line = minor_of(version)  # such as (3, 6); None: unknown
+    warnings = [*doubts, *states.warnings]  # for the JSON; they are on standard error already
     if lack is not None:
-        keep_warning(one_line(f"warning: {lack.why}"))
+        warnings.append(one_line(lack.why))
+        console.note(f"warning: {warnings[-1]}")
     if accounts.root_needs_a_certificate:
         warnings.append(NEEDS_A_CERTIFICATE.replace("\n", " "))
 

@@ -246,6 +246,7 @@ class States:
         """`warn` gets each warning of a replay, as a whole line."""
         self._clients = clients
         self._print_warning = warn
+        self.warnings: list[str] = []  # those of its replays, which it has printed
         self.snapshots = Snapshots(clients)
         self.chunks = clients.chunks  # the log archive
 
@@ -299,8 +300,9 @@ class States:
 
     def _finished(self, replay: Replay[ScratchDatabase], warnings: Iterable[str]) -> Replay[ScratchDatabase]:
         """Print a replay's warnings, and return it with the cluster's members, and without a write stop's alarm."""
-        for warning in warnings:
-            self._print_warning(one_line(f"warning: {warning}"))
+        for warning in map(one_line, warnings):
+            self._print_warning(f"warning: {warning}")
+            self.warnings.append(warning)
 
         # `recover` stops writes with a NOSPACE alarm, and the replay may include it. That alarm does not mean that the
         # database is full, but an etcd that is restored from a saved copy would reject writes. So drop it. It has a
