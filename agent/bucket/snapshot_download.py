@@ -29,7 +29,6 @@ import zstandard
 from agent.aws.read_ahead import ReadAhead
 from agent.bucket.snapshot_stream import OnBytes, Uploaded
 from agent.etcd.files.snapshot_digest import SECTOR, TRAILER_BYTES, SnapshotDigest
-from agent.model.bucket.restore_results import RESTORE_AN_OLDER
 from agent.model.faults import Refused, Unavailable, Unusable
 from agent.model.known import UnknownReason
 from agent.system import durable_files
@@ -37,12 +36,16 @@ from agent.system import durable_files
 PIECE_BYTES = 1 << 20
 ZSTD = b"\x28\xb5\x2f\xfd"  # the first bytes of each format
 GZIP = b"\x1f\x8b"
+RESTORE_AN_OLDER = "restore an older one (`etcd-asg-agent snapshot list`)"
 FILE_HINT = "copy the file again, or use another one"
 
 
-def refused(what: str, why: str, hint: str = RESTORE_AN_OLDER) -> Unusable:
-    """Return the error for an object that is permanently invalid."""
-    return Unusable(f"{what}: {why}; {hint}")
+class InvalidSnapshot(Unusable):
+    """The error for an object or a file that is permanently invalid."""
+
+    def __init__(self, what: str, why: str, hint: str = RESTORE_AN_OLDER) -> None:
+        super().__init__(f"{what}: {why}; {hint}")
+        self.fault = why
 
 
 def unpacked(source: ReadAhead | BufferedReader, what: str, hint: str = RESTORE_AN_OLDER) -> Iterator[bytes]:
@@ -79,7 +82,7 @@ def _refusing_corrupt_data(what: str, hint: str) -> Iterator[None]:
         # A lack of memory is no proof of bad data, and must not get the snapshot marked as bad.
         if "not enough memory" in str(error):
             raise Unavailable(UnknownReason.OURS, f"{what}: {error}") from error
-        raise refused(what, f"it cannot be unpacked ({error})", hint) from error
+        raise InvalidSnapshot(what, f"it cannot be unpacked ({error})", hint) from error
 
 
 def _pieces(plain: Any) -> Iterator[bytes]:
@@ -97,16 +100,16 @@ def verified(pieces: Iterator[bytes], wanted: Uploaded, what: str, on_bytes: OnB
         digest.update(piece)
         # Stop at once, so that data which unpacks to far too much cannot fill the disk.
         if digest.size_bytes > wanted.size_bytes:
-            raise refused(what, f"it unpacks to more than the {wanted.size_bytes} bytes of its manifest")
+            raise InvalidSnapshot(what, f"it unpacks to more than the {wanted.size_bytes} bytes of its manifest")
         yield piece
         on_bytes(digest.size_bytes)
 
     if digest.size_bytes != wanted.size_bytes:
-        raise refused(what, f"it unpacks to {digest.size_bytes} bytes; its manifest says {wanted.size_bytes}")
+        raise InvalidSnapshot(what, f"it unpacks to {digest.size_bytes} bytes; its manifest says {wanted.size_bytes}")
     if digest.sha256 != wanted.sha256:
-        raise refused(what, f"its sha256 is {digest.sha256}; its manifest says {wanted.sha256}")
+        raise InvalidSnapshot(what, f"its sha256 is {digest.sha256}; its manifest says {wanted.sha256}")
     if not (digest.has_trailer and digest.agrees):
-        raise refused(what, "etcd's trailing sha256 does not match the database")
+        raise InvalidSnapshot(what, "etcd's trailing sha256 does not match the database")
 
 
 def counted(pieces: Iterator[bytes], digest: SnapshotDigest, on_bytes: OnBytes) -> Iterator[bytes]:
@@ -125,7 +128,7 @@ def no_trailer(what: str) -> Callable[[int], Refused]:
     room for that copy. So the hint asks for room.
     """
     hint = "a member/snap/db file has no digest, so checking it needs twice its size in TMPDIR"
-    return lambda size: refused(
+    return lambda size: InvalidSnapshot(
         what, f"its {size} bytes do not end in etcd's digest (size % {SECTOR} must be {TRAILER_BYTES})", hint
     )
 

@@ -289,9 +289,9 @@ class SnapshotStore:
             source = self._source(key)
             size, etag = source.size_and_etag()
         except NotFound as error:
-            raise download.refused(what, "its data is missing") from error
+            raise download.InvalidSnapshot(what, "its data is missing") from error
         if size != wanted.stored_bytes:
-            raise download.refused(what, f"it has {size} bytes; its manifest says {wanted.stored_bytes}")
+            raise download.InvalidSnapshot(what, f"it has {size} bytes; its manifest says {wanted.stored_bytes}")
 
         with open_stream(source, size, etag, self._transfers.range_bytes, self._transfers.downloads) as stream:
             yield from download.verified(download.unpacked(stream, what), wanted, what, on_bytes)

@@ -37,6 +37,7 @@ from agent.archive.replay import Replayer
 from agent.archive.search import archive_end, reach_finder, valid_manifests
 from agent.archive.stages import Replay
 from agent.bucket.client import S3Bucket
+from agent.bucket.snapshot_download import InvalidSnapshot
 from agent.bucket.snapshot_store import SnapshotStore
 from agent.etcd.client import EtcdClient
 from agent.etcd.files import bolt
@@ -483,6 +484,8 @@ def _judging(*, fails: str = "", skips: str = "") -> Iterator[None]:
     try:
         with scratch.translate_copy_errors("the snapshot"):
             yield
+    except InvalidSnapshot as invalid:  # without its advice: a cluster that runs a test serves, and needs no restore
+        raise _Ended(RestoreTestResult.FAILED, f"{fails}the snapshot is unusable: {invalid.fault}") from invalid
     except Refused as refused:
         if refused.unknown.why not in NEEDS_REPAIR:
             raise _Ended(RestoreTestResult.FAILED, f"{fails}{refused}") from refused

@@ -212,6 +212,16 @@ def test_the_replay_ends_at_the_copy_of_the_member(rig: ArchiveRig) -> None:
     assert record_of(rig, manifest).detail.endswith(f"after the replay, {MATCH} 6 are as on m1")
 
 
+def test_a_snapshot_that_is_cut_short_fails_without_the_advice_to_restore(rig: ArchiveRig) -> None:
+    manifest = scheduled(rig)
+    client("s3").put_object(Bucket=REAL, Key=f"etcd/{rig.where.cluster}/{manifest.name.data_key}", Body=b"cut")
+    rig.run(RestoreTest(manifest.name))
+    key = f"etcd/{rig.where.cluster}/{rig.bucket.last_restore_test().key}"
+    stored = client("s3").get_object(Bucket=REAL, Key=key)["Body"].read().decode()  # a reader would correct it
+    assert '"the snapshot is unusable: it has 3 bytes; its manifest says' in stored
+    assert "restore an older" not in stored
+
+
 def test_chunks_that_only_an_older_snapshot_needs_may_have_expired(rig: ArchiveRig) -> None:
     old = scheduled(rig)
     rig.ship(old)

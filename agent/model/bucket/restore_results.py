@@ -1,4 +1,4 @@
-"""Says why a restore test did not pass, and keeps a snapshot's failure in force until a later test disproves it.
+"""Keeps a snapshot's failed restore test in force until a later test disproves it.
 
 A later test that passes is not always such a disproof. Once the cluster has overwritten a key and compacted its
 history, no test can see that the snapshot has a wrong value for that key. The snapshot is still wrong. So only a
@@ -9,26 +9,10 @@ In this file, a *record* is the stored result of one restore test, and not a gen
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
 from dataclasses import replace
 
-from agent.model.bucket.snapshot import RestoreTestRecord, RestoreTestResult
-
-CARRIED = "an earlier test of this snapshot failed, and this one could not compare all its keys: take a new snapshot"
-"""Begins the detail of a failure that is carried over from an earlier test. Stored records are recognised by it."""
-
-RESTORE_AN_OLDER = "restore an older one (`etcd-asg-agent snapshot list`)"
-"""The advice that ends the error about a damaged snapshot. `why_not_passed` cuts it off, because a cluster that runs a
-restore test still serves, and needs no restore."""
-
-
-def why_not_passed(record: RestoreTestRecord) -> str:
-    """Return the reason without the snapshot's URL and the advice for a restore, or "" if the test passed."""
-    if record.result is RestoreTestResult.PASSED:
-        return ""
-    reason = record.detail.replace(f"; {RESTORE_AN_OLDER}", "")
-    return re.sub(rf"s3://\S*{re.escape(record.name.data_key)}", "the snapshot is unusable", reason)
+from agent.model.bucket.snapshot import CARRIED, RestoreTestRecord, RestoreTestResult
 
 
 def with_earlier_failure(
@@ -55,8 +39,8 @@ def with_earlier_failure(
         return record
 
     # Add the prefix only once, or the detail would grow with each test.
-    detail = last.detail if last.detail.startswith(CARRIED) else f"{CARRIED}. That test said: {last.detail}"
-    return replace(record, result=RestoreTestResult.FAILED, detail=detail, instance_at_fault=False)
+    detail = last.detail if last.is_carried else f"{CARRIED}. That test said: {last.detail}"
+    return replace(record, result=RestoreTestResult.FAILED, detail=detail, instance_at_fault=False, is_carried=True)
 
 
 def _has_failed(record: RestoreTestRecord) -> bool:

@@ -482,6 +482,13 @@ class RestoreTestResult(StrEnum):
     SKIPPED = "skipped"  # not tried, for lack of disk space, of memory or of a new enough etcd
 
 
+CARRIED = "an earlier test of this snapshot failed, and this one could not compare all its keys: take a new snapshot"
+"""Begins the detail of a failure that is carried over. Only that marks it in the bucket, so it must not change."""
+
+_UNUSABLE_BY_0_7_0 = re.compile(r"s3://\S+: (.*?); restore an older one \(`etcd-asg-agent snapshot list`\)")
+"""0.7.0 stores the download's whole error. Its advice is wrong for a cluster that serves."""
+
+
 @dataclass(frozen=True, slots=True)
 class RestoreTestRecord:
     """`drills/…json`: the record of a restore test, which restores a snapshot and compares it with a member."""
@@ -494,6 +501,7 @@ class RestoreTestRecord:
     age_seconds: float = 0.0  # by S3's clock alone; not part of the document
     compared_keys: bool | None = None  # it compared some keys with a member or a fingerprint; None: an older agent's
     instance_at_fault: bool = False  # it failed because the instance cannot restore any snapshot
+    is_carried: bool = False  # the failure is that of an earlier test, which this one could not disprove
 
     @property
     def key(self) -> str:
@@ -521,12 +529,14 @@ class RestoreTestRecord:
         doc = Document(text)
         name = _name(doc)
         took = doc.integer("duration_milliseconds") / 1000
+        detail = _UNUSABLE_BY_0_7_0.sub(r"the snapshot is unusable: \1", clipped(doc.text("detail")))
         return cls(
             name,
             InstanceId(doc.text("instance")),
             doc.choice("result", RestoreTestResult),
-            clipped(doc.text("detail")),
+            detail,
             took,
             compared_keys=None if doc.lacks("compared_keys") else doc.flag("compared_keys"),
             instance_at_fault=not doc.lacks("instance_at_fault") and doc.flag("instance_at_fault"),
+            is_carried=detail.startswith(CARRIED),
         )

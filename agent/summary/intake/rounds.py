@@ -34,8 +34,7 @@ from agent.model.bucket.handover import UNMANAGED, Handover, applying_to, is_unm
 from agent.model.bucket.kept_volumes import Ledger
 from agent.model.bucket.log_archive import ShippingState
 from agent.model.bucket.member_instance import instance_of
-from agent.model.bucket.restore_results import why_not_passed
-from agent.model.bucket.snapshot import ListedSnapshot, RestoreTestRecord
+from agent.model.bucket.snapshot import ListedSnapshot, RestoreTestRecord, RestoreTestResult
 from agent.model.decision.actions import AlertOperator, Decision
 from agent.model.decision.names import external_name, runbook_entry
 from agent.model.etcd.cluster import Member, Membership, MemberStatus, quorum_of, voter_target
@@ -632,6 +631,6 @@ def restore_test_fact(record: RestoreTestRecord | None, now: datetime) -> LastRe
         at=at,
         compared_keys=record.compared_keys,
         snapshot=str(record.name),
-        reason=why_not_passed(record),
+        reason="" if record.result is RestoreTestResult.PASSED else record.detail,
         faulty_instance=record.instance if record.instance_at_fault else None,
     )

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from agent.model.bucket.restore_results import why_not_passed, with_earlier_failure
+from agent.model.bucket.restore_results import with_earlier_failure
 from agent.model.bucket.snapshot import RestoreTestRecord, RestoreTestResult
 from tests.kit.examples.cluster import A, B, snapshot_name
 
@@ -37,7 +37,8 @@ BROKEN_TOOL = replace(FAILURE, detail="no etcdutl", instance_at_fault=True)
 def test_only_a_complete_comparison_ends_a_failure(record, earlier, is_complete, is_carried) -> None:
     stored = with_earlier_failure(record, earlier, is_complete=is_complete)
     if is_carried:
-        assert stored == replace(record, result=RestoreTestResult.FAILED, detail=stored.detail, instance_at_fault=False)
+        failed = replace(record, result=RestoreTestResult.FAILED, instance_at_fault=False, is_carried=True)
+        assert stored == replace(failed, detail=stored.detail)
         assert stored.detail.endswith("a wrong value")
     else:
         assert stored == record
@@ -50,11 +51,11 @@ def test_a_stored_record_says_whether_its_instance_was_at_fault() -> None:
 
 def test_the_detail_does_not_grow_with_each_test() -> None:
     once = with_earlier_failure(BLIND, [FAILURE], is_complete=False)
-    assert with_earlier_failure(BLIND, [once], is_complete=False) == once
+    assert with_earlier_failure(BLIND, [RestoreTestRecord.from_json(once.to_json())], is_complete=False) == once
 
 
-def test_the_reason_of_a_failure_advises_no_restore() -> None:
+def test_a_failure_that_0_7_0_has_stored_advises_no_restore() -> None:
     url = f"s3://acme/etcd/prod/{FAILURE.name.data_key}"
     stored = f"{url}: it has 3 bytes; restore an older one (`etcd-asg-agent snapshot list`)"
-    assert why_not_passed(replace(FAILURE, detail=stored)) == "the snapshot is unusable: it has 3 bytes"
-    assert why_not_passed(PASS) == ""
+    read = RestoreTestRecord.from_json(replace(FAILURE, detail=stored).to_json())
+    assert read.detail == "the snapshot is unusable: it has 3 bytes"
