@@ -130,7 +130,7 @@ def of_generation(record: GenerationRecord) -> Entry:
     data = "empty"
     if snapshot is not None:
         name = snapshot.manifest.removesuffix(MANIFEST)
-        origin = f"the raft log of {snapshot.source}" if snapshot.is_rescued else name
+        origin = f"the raft log of {snapshot.source}" if snapshot.rescued_from else name
         if (given := _imported_from(record)) is not None:
             origin = f"{given}, imported as {name},"
         data = f"from {origin} at revision {snapshot.revision}"

@@ -27,6 +27,7 @@ from agent.lab.etcd.ledger import Ledger
 from agent.lab.machines import sweep
 from agent.lab.prerequisites import require_prerequisites
 from agent.lab.spec import LabError, LabSpec
+from agent.model.bucket.generation import RESCUE_OF
 from agent.system import temporary_folder
 
 TIMEOUT_S = 120.0
@@ -182,7 +183,7 @@ def _lose_the_majority(lab: Lab, timeline: Timeline, ledger: Ledger) -> Instance
     _wait(lab, "the record of generation 2", lambda lab: _record(lab) is not None)
     record = _record(lab)
     assert record is not None
-    survivor = lab.instance(record["seed"]["source"].removeprefix("survivor "))
+    survivor = lab.instance(record["seed"]["source"].removeprefix(RESCUE_OF))
     timeline.event(f"proven lost: all running agents reported, {len(dead)} of 5 voters are terminated", measured=True)
     timeline.event(
         f"the best remaining raft log, on {survivor.id}, is a verified snapshot in the bucket", measured=True

@@ -40,9 +40,9 @@ def check_best_source(
     with_entries = [report for report in intact if report.position and report.position.last_index]
     usable = _without_uncommitted_branches(with_entries)
 
-    # The record names a rescued member only in this text. `chosen` is None if the source is a stored snapshot.
-    source = "" if record.seed is None else record.seed.source
-    chosen = next((report for report in usable if source == f"survivor {report.instance}"), None)
+    # `chosen` is None if the source is a stored snapshot.
+    rescued_from = record.seed and record.seed.rescued_from
+    chosen = next((report for report in usable if report.instance == rescued_from), None)
 
     # Unusable data may have later writes than the source. The record must then name it in `passed_over`. That is
     # needless if the intact logs are a majority of the voters, because the longest of them has every committed write.

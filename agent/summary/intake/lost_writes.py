@@ -77,8 +77,7 @@ def archived_at(record: GenerationRecord) -> datetime | None:
     if record.seed is None or provenance.archive_index is None:
         return None
 
-    # A surviving member's rescue has the source "survivor i-0abc".
-    survivor = (provenance.reports or {}).get(record.seed.source.removeprefix("survivor "))
+    survivor = (provenance.reports or {}).get(record.seed.rescued_from or "")
     if survivor is None or survivor.position is None:
         return None
 

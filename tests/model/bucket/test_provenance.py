@@ -71,4 +71,4 @@ def test_a_rewritten_adoption_is_known_by_its_note():
 
 
 def test_only_a_survivors_snapshot_is_rescued():
-    assert [next_record(manifest(), each).seed.is_rescued for each in ("survivor i-a", "snapshot")] == [True, False]
+    assert [next_record(manifest(), each).seed.rescued_from for each in ("survivor i-a", "snapshot")] == ["i-a", None]
