@@ -669,7 +669,7 @@ def _wait_ready(folder: Path, daemon: subprocess.Popen[bytes]) -> dict[str, Any]
             return state
         if daemon.poll() is not None:
             lines = (folder / sweep.LOG).read_text().strip().splitlines() or ["its log is empty"]
-            raise LabError(f"the lab did not come up: {lines[-1].removeprefix('lab: ')}")
+            raise LabError(f"the lab did not come up: {lines[-1]}")
         time.sleep(0.02)
     raise LabError(f"the lab did not come up within {READY_WITHIN_S:g} s")
 

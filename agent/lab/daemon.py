@@ -488,7 +488,7 @@ def main() -> None:
         spec = LabSpec.from_json((args.folder / sweep.SPEC).read_text())
         block, listener = claim_block()
     except LabError as error:
-        sys.exit(f"lab: {error}")
+        sys.exit(str(error))
     if args.lifeline:
         threading.Thread(target=_watch_lifeline, args=(down,), daemon=True).start()
 
@@ -508,7 +508,7 @@ def _run(folder: Path, spec: LabSpec, block: Block, listener: socket.socket, dow
         gc.enable()
         down.wait()
     except LabError as error:
-        print(f"lab: {error}", file=sys.stderr, flush=True)
+        print(error, file=sys.stderr, flush=True)
     finally:
         cloud.close()
 

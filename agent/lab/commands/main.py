@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from agent.lab.addresses import PROBED_PORTS
+from agent.lab.etcd.members import NO_LEADER
 from agent.lab.prerequisites import require_prerequisites
 from agent.lab.refusals import help_text
 from agent.lab.spec import (
@@ -354,7 +355,7 @@ def _up(args: argparse.Namespace) -> int:
 def _await_cluster(lab: Lab) -> str:
     """Wait until every instance's member sees a leader. If that does not happen, return what to do."""
     deadline = time.monotonic() + FORMED_WITHIN_S
-    while waiting := [instance for instance in lab.instances() if instance.role() in ("", "no leader")]:
+    while waiting := [instance for instance in lab.instances() if instance.role() in ("", NO_LEADER)]:
         if exited := next((instance for instance in waiting if instance.agent_exit is not None), None):
             return f"The agent on {exited.id} exited with code {exited.agent_exit}: `lab logs {exited.id}` says why."
         if time.monotonic() > deadline and (
@@ -380,7 +381,7 @@ def _await_balancer(lab: Lab) -> str:
 def _await_old_cluster(lab: Lab) -> str:
     """Wait until every static member sees a leader. If that does not happen, return what to do."""
     deadline = time.monotonic() + FORMED_WITHIN_S
-    while waiting := [server for server in lab.servers().values() if server.role() in ("", "no leader")]:
+    while waiting := [server for server in lab.servers().values() if server.role() in ("", NO_LEADER)]:
         if time.monotonic() > deadline:
             return f"{waiting[0].name} sees no leader yet: `lab logs {waiting[0].name}` says why."
         time.sleep(0.2)

@@ -18,6 +18,7 @@ from typing import Any
 
 CLIENT_PORT = 2379
 METRICS_PORT = 2381
+NO_LEADER = "no leader"
 TIMEOUT_S = 2.0
 
 
@@ -112,9 +113,9 @@ class Status:
 
     @property
     def role(self) -> str:
-        """One of leader, voter and learner, or "no leader" if the member sees none."""
+        """One of leader, voter and learner, or `NO_LEADER` if the member sees none."""
         if self.leader == 0:
-            return "no leader"
+            return NO_LEADER
         if self.is_learner:
             return "learner"
         return "leader" if self.leader == self.member_id else "voter"
@@ -148,7 +149,7 @@ def role_in_metrics(address: str, timeout_s: float = TIMEOUT_S, port: int = METR
         return None
     finally:
         opened.close()
-    roles = {"is_leader 1": "leader", "has_leader 0": "no leader", "is_learner 1": "learner", "has_leader 1": "voter"}
+    roles = {"is_leader 1": "leader", "has_leader 0": NO_LEADER, "is_learner 1": "learner", "has_leader 1": "voter"}
     return next((role for sample, role in roles.items() if f"etcd_server_{sample}" in lines), None)
 
 
