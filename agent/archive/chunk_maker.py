@@ -17,11 +17,7 @@ A generation's first series needs no snapshot of its own. It begins at once with
 be replayed on the generation's start. If there is no such start, as in an adopted cluster, the series begins when the
 first snapshot begins, on the agent that takes it. The archive is then up to date as soon as that snapshot is stored.
 
-Throughout, `at` is the wall time for a chunk's header. These fields of `job` need a word:
-
-- `snapshot` is a stored snapshot of the generation, or the generation's start while it has none.
-- `begun` is the last snapshot that this agent began, stored or not.
-- `start` is where a series can begin: at `snapshot` unless that is a rescue or a replay, and else at `begun`.
+Throughout, `at` is the wall time for a chunk's header.
 """
 
 from __future__ import annotations

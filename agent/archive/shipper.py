@@ -5,11 +5,6 @@ if several agents write the same number, one succeeds, and the others become *st
 entries that its member has applied stay out of the archive. `chunk_maker.py` says what the next chunk has.
 
 Throughout, `job` is the `Assignment` from the last round. `now` is the monotonic time at which the step began.
-These fields of `job` need a word:
-
-- `is_current` says that the member answered a linearizable read in the last round, and so had every write.
-  `current_at` is the time of the last such read.
-- `turn` is the member's place among the voters, from 0. A standby with a later turn waits longer.
 """
 
 from __future__ import annotations
