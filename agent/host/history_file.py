@@ -10,7 +10,8 @@ import stat
 from collections.abc import Sequence
 from pathlib import Path
 
-from agent.model.change import MOST_KEPT, Change, changes_in
+from agent.model.arrivals import changes_in
+from agent.model.change import MOST_KEPT, Change
 from agent.model.documents import dump, load
 from agent.model.faults import CallError
 from agent.model.known import Unknown, UnknownReason

@@ -6,15 +6,15 @@ A subject has one of three forms:
 - a topic of the whole cluster, such as `leader` or `log archive`;
 - the word `problem`, a space and the label of a kind of problem, such as `problem disk-low`;
 - an instance ID, a space and an *aspect* of that instance, such as `i-0abc etcd` or `i-0abc exit`.
+
+The text is only for the operator. What code needs to know of a change is in its other fields.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from enum import StrEnum
-from typing import Any
 
 from agent.model.documents import Document
 from agent.model.limits import clipped
@@ -23,6 +23,7 @@ from agent.model.limits import clipped
 GENERATION = "generation"  # a generation was created
 REPLAY = "log archive"  # a recovery replayed the log archive
 UNUSED_DATA = "unused data"  # a recovery skipped a better source
+LEADER = "leader"  # another member leads
 HOLD = "hold"  # a hold was set or released
 SNAPSHOT = "snapshot"  # a snapshot was taken
 PROBLEM = "problem"  # with its label: a problem that degrades the cluster began or ended
@@ -31,6 +32,9 @@ IN_THE_RECORD = (GENERATION, REPLAY, UNUSED_DATA)
 """The subjects whose changes `history` reads from the generations' records. Agents do not upload these changes."""
 
 # Aspects of an instance
+ETCD = "etcd"  # its etcd was started or stopped, fell silent or answers again
+QUORUM = "quorum"  # its agent lost or regained sight of a quorum
+ROLE = "role"  # a member joined, left or moved. This subject has the member's ID in place of the instance's
 ALERT = "alert"  # its agent began or ceased to need an operator
 REMOVAL = "removal"  # its agent removed its own failed member
 REPLACEMENT = "replacement"  # an agent asked Auto Scaling to replace it
@@ -40,6 +44,8 @@ LAST_ERROR = "error"  # the last error of its etcd before such a removal or requ
 MOST_KEPT = 200  # the newest changes; older ones are dropped
 SUBJECT_LENGTH = 40  # in characters
 TEXT_LENGTH = 380  # in characters
+EVENT_TEXT_LENGTH = 180  # for a change with an event, whose further fields need room too
+VALUE_LENGTH = 60  # of each of those fields
 
 CAUSES = {
     # The keys are the values of `Cause.kind`.
@@ -71,12 +77,30 @@ class Setback(StrEnum):
 _SETBACKS = {setback.value: setback for setback in Setback}
 
 
-class Turn(StrEnum):
-    """What a change says of a problem. Its text begins with these words and a colon, so they must not change."""
+class Event(StrEnum):
+    """What a change says of its subject, if code needs to know that. The values are stored."""
 
-    BEGAN = "problem began"
-    RECURS = "problem keeps returning"  # it has begun again, and its further returns get no lines
-    ENDED = "problem ended"
+    # With the member's name in `Change.value`
+    LEADS = "leads"
+    IS_LEARNER = "is-learner"
+    IS_VOTER = "is-voter"
+    TOOK_OVER = "took-over"  # it has moved with its kept volume, and `Change.former` is its earlier name
+    LEFT = "left"
+
+    SILENT = "silent"  # while a quorum answered
+    ANSWERS = "answers"
+    NO_QUORUM = "no-quorum"
+    QUORUM = "quorum"
+    ALERTS = "alerts"  # `Change.value` is the alert's entry in the runbook
+    ALERT_ENDED = "alert-ended"
+
+
+class Turn(StrEnum):
+    """The events of a problem. The values are stored."""
+
+    BEGAN = "began"
+    RECURS = "recurs"  # it has begun again, and its further returns get no lines
+    ENDED = "ended"
 
 
 _TURNS = {turn.value: turn for turn in Turn}
@@ -89,6 +113,9 @@ class Change:
     at: datetime  # wall time
     subject: str  # what changed, such as `leader` or `i-0abc etcd`; all who record this change use the same subject
     text: str  # the words that the operator sees
+    event: str = ""  # an `Event`, a `Turn`, or one of a later release; "": the subject says all that code needs
+    value: str = ""  # the name that the event is about, if the subject lacks it
+    former: str = ""  # the name that `value` has replaced
 
     @property
     def setback(self) -> Setback | None:
@@ -98,7 +125,7 @@ class Change:
     @property
     def turn(self) -> Turn | None:
         """What this change says of the problem whose label is its `aspect`, or None if it is about no problem."""
-        return _TURNS.get(self.text.partition(":")[0]) if self.instance == PROBLEM else None
+        return _TURNS.get(self.event) if self.instance == PROBLEM else None
 
     @property
     def instance(self) -> str:
@@ -115,15 +142,28 @@ class Change:
         """Whether the text may quote etcd's log, and so a client's data. The bucket's copy omits such data."""
         return self.setback is not None or self.aspect in (LAST_ERROR, REPLACEMENT, REMOVAL)
 
+    @property
+    def names(self) -> set[str]:
+        """The IDs of the instances that this change is about. The set may have other words too."""
+        return {self.instance, self.value, self.former}
+
     def clipped(self) -> Change:
-        """Return the change with its subject and text cut to the limits of a stored list."""
-        return Change(self.at, clipped(self.subject, SUBJECT_LENGTH), clipped(self.text, TEXT_LENGTH))
+        """Return the change with its texts cut to the limits of a stored list."""
+        subject = clipped(self.subject, SUBJECT_LENGTH)
+        if not self.event:
+            return Change(self.at, subject, clipped(self.text, TEXT_LENGTH))
+
+        text = clipped(self.text, EVENT_TEXT_LENGTH)
+        event, value, former = (clipped(field, VALUE_LENGTH) for field in (self.event, self.value, self.former))
+        return replace(self, subject=subject, text=text, event=event, value=value, former=former)
 
     def to_document(self) -> dict[str, str]:
-        return {"at": self.at.isoformat(), "subject": self.subject, "text": self.text}
+        optional = {"event": self.event, "value": self.value, "former": self.former}
+        given = {key: field for key, field in optional.items() if field}
+        return {"at": self.at.isoformat(), "subject": self.subject, "text": self.text, **given}
 
-
-def changes_in(document: Mapping[str, Any]) -> tuple[Change, ...]:
-    """Return the changes in a stored list, or in an agent's `/history`. Raise ValueError if they are invalid."""
-    entries = Document(document).sequence("changes", Document.within)
-    return tuple(Change(entry.time("at"), entry.text("subject"), entry.text("text")) for entry in entries)
+    @classmethod
+    def from_document(cls, doc: Document) -> Change:
+        """Return the change in this JSON. Read stored changes with `arrivals.changes_in`, which decodes them first."""
+        event, value, former = ("" if doc.lacks(key) else doc.text(key) for key in ("event", "value", "former"))
+        return cls(doc.time("at"), doc.text("subject"), doc.text("text"), event, value, former)

@@ -1,6 +1,6 @@
 """Finds the changes of the cluster that `status` and `history` list, such as "i-0abc is the leader".
 
-A `Change` has a time, a subject and a text. It comes from one of four places:
+A `Change` has a time, a subject, a text, and an event if code reads it. It comes from one of four places:
 
 - the agent's own action in a round (`made_by`, `reasons_in`);
 - an object in the bucket (`of_generation`, `of_handover`);
@@ -8,7 +8,7 @@ A `Change` has a time, a subject and a text. It comes from one of four places:
 - the problems of a summary (`problem_history.py`).
 
 The agents share their changes in their views, so an agent may learn of one event several times. `merged` keeps one
-change for each event, and recognises the copies by their subject and text.
+change for each event, and recognises the copies by their subject, and their event or text.
 
 The *subject* says what has changed, such as `leader` or `i-0abc etcd`. In the second form, `Change.instance` is the ID
 and `Change.aspect` the word after it. A *setback* is a change that `problems/recurring.py` counts to find a repeating
@@ -19,22 +19,27 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 from agent.model.bucket.revival import Revival
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, SnapshotName
 from agent.model.change import (
     ALERT,
     CAUSES,
+    ETCD,
     GENERATION,
     HOLD,
     LAST_ERROR,
+    LEADER,
     MOST_KEPT,
+    QUORUM,
     REMOVAL,
     REPLACEMENT,
     REPLAY,
+    ROLE,
     UNUSED_DATA,
     Change,
+    Event,
     Turn,
 )
 from agent.model.decision import actions
@@ -55,7 +60,7 @@ MOST_PROBLEMS = 40
 """Of how many problems the last lines are kept and shared, however old they are. A forged view could name thousands."""
 
 SAME_WITHIN = timedelta(minutes=10)
-"""Agents notice a change at different times. Within this time, the same text on a subject is the same change."""
+"""Agents notice a change at different times. Within this time, the same news on a subject is the same change."""
 
 _ACTIONS: Mapping[type, str] = {
     actions.StartEtcd: "started etcd",
@@ -67,14 +72,6 @@ _ACTIONS: Mapping[type, str] = {
     ),
 }
 """The text for each action whose effect no comparison of two summaries would show. It follows the instance's ID."""
-
-# Several functions here recognise a change by these endings. Each follows an instance's ID.
-_LEFT = " is no longer a member"
-_TOOK_OVER = " took over the member of "  # another instance's ID follows
-_SILENT = " fell silent"
-_ANSWERS = " answers again"
-_NO_QUORUM = " sees no quorum"
-_QUORUM = " sees a quorum again"
 
 # ---- Merging and sharing
 
@@ -88,7 +85,7 @@ def merged(changes: Iterable[Change]) -> tuple[Change, ...]:
         # One agent may notice a silence before the instance's own agent restarts etcd, and another afterwards.
         # In "fell silent, started etcd, fell silent", the second silence is then the first again. So a silence is
         # compared with the last silence or answer, and not with whatever change came last.
-        is_of_silence = change.text.endswith((_SILENT, _ANSWERS))
+        is_of_silence = change.event in (Event.SILENT, Event.ANSWERS)
         previous = (last_silence if is_of_silence else last).get(change.subject)
         if previous is None or not _is_same(previous, change):
             kept.append(change)
@@ -123,9 +120,9 @@ def _is_same(earlier: Change, later: Change) -> bool:
     if later.setback is not None or later.aspect == LAST_ERROR:
         return earlier.at == later.at
 
-    # Another release may have another sentence for the same problem.
-    says_the_same = earlier.text == later.text if later.turn is None else earlier.turn is later.turn
-    return says_the_same and later.at - earlier.at <= SAME_WITHIN
+    # Another release may have another sentence for the same event.
+    has_same_event = bool(later.event) and (earlier.event, earlier.value) == (later.event, later.value)
+    return (has_same_event or earlier.text == later.text) and later.at - earlier.at <= SAME_WITHIN
 
 
 def bounded(history: Sequence[Change]) -> tuple[Change, ...]:
@@ -180,7 +177,7 @@ def made_by(round_: Round) -> Change | None:
 
     # The member's silences have this subject too. So in "started etcd, fell silent, started etcd", `merged` compares
     # the second start with the silence, and keeps both starts.
-    return Change(observed.wall, f"{observed.me.instance} etcd", f"{observed.me.instance} {text}")
+    return Change(observed.wall, f"{observed.me.instance} {ETCD}", f"{observed.me.instance} {text}")
 
 
 def _of_boot(claim: Revival, round_: Round) -> Change | None:
@@ -261,16 +258,15 @@ def memberships_in(changes: Iterable[Change]) -> dict[str, bool]:
     is_member: dict[str, bool] = {}
     last_names: dict[str, str] = {}  # by subject, and so by member
     for change in changes:
-        if change.aspect != "role":
+        if change.aspect != ROLE or not change.event:
             continue
 
         # A member counts only under its last name. Until its first start, the name may be its address.
-        name = change.text.partition(" ")[0]
-        former_name = change.text.partition(_TOOK_OVER)[2] or last_names.get(change.subject)
+        former_name = change.former or last_names.get(change.subject)
         if former_name is not None:
             is_member[former_name] = False
-        is_member[name] = not change.text.endswith(_LEFT)
-        last_names[change.subject] = name
+        is_member[change.value] = change.event != Event.LEFT
+        last_names[change.subject] = change.value
 
     return is_member
 
@@ -280,11 +276,13 @@ def shows_a_quorum(change: Change) -> bool:
 
     A silence is such a proof, because `_of_instance` yields one only between two summaries with a quorum.
     """
-    return change.subject == "leader" or change.aspect == "role" or change.text.endswith((_QUORUM, _ANSWERS, _SILENT))
+    return (
+        change.subject == LEADER or change.aspect == ROLE or change.event in (Event.QUORUM, Event.ANSWERS, Event.SILENT)
+    )
 
 
 def shows_no_quorum(change: Change) -> bool:
-    return change.aspect == "quorum" and change.text.endswith(_NO_QUORUM)
+    return change.event == Event.NO_QUORUM
 
 
 # ---- The changes that objects in the bucket show
@@ -326,68 +324,88 @@ def of_handover(last: LastHandover | None) -> Iterator[Change]:
         )
 
 
-# ---- The changes between two summaries. The private functions yield pairs of a subject and a text.
+# ---- The changes between two summaries
 
 
 def between(before: Summary, after: Summary) -> Iterator[Change]:
     """Yield what differs. A fact that is unknown in either summary has not changed."""
-    for subject, text in (*_of_cluster(before, after), *_of_members(before, after), *_of_volumes(before, after)):
-        yield Change(after.at, subject, text)
+    yield from _of_quorum(before, after)
+    yield from _of_cluster(before, after)
+    yield from _of_members(before, after)
+
+    earlier = {row.instance: row for row in before.members}
+    both_served = before.no_quorum_since is None and after.no_quorum_since is None
+    for row in after.members:
+        if row.instance in earlier:
+            yield from _of_instance(earlier[row.instance], row, after.at, both_served=both_served)
+            yield from _of_agent(earlier[row.instance], row, after.at)
+
+    yield from _of_volumes(before, after)
 
 
-def _of_cluster(before: Summary, after: Summary) -> Iterator[tuple[str, str]]:
-    """Yield the changes of the quorum, the leader and the holds."""
-    # An instance that is cut off also sees no quorum, so these texts name the instance that made the summaries. They
-    # are recorded only if that instance had a member.
-    had_a_member = any(row.member for row in before.members if row.instance == after.instance)
-    if had_a_member:
-        if before.health is not Health.NO_QUORUM and after.health is Health.NO_QUORUM:
-            yield f"{after.instance} quorum", f"{after.instance}{_NO_QUORUM}"
-        # The text says "again", so a quorum must have confirmed the member list before. A first quorum is no return.
-        if before.health is Health.NO_QUORUM and after.no_quorum_since is None and before.members_confirmed_at:
-            yield f"{after.instance} quorum", f"{after.instance}{_QUORUM}"
+def _of_quorum(before: Summary, after: Summary) -> Iterator[Change]:
+    """Yield that the instance which made the summaries has lost or regained a quorum, if it had a member.
 
-    if (leader := _leader(after)) not in (None, _leader(before)):
-        yield "leader", f"{leader} is the leader"
+    An instance that is cut off also sees no quorum, so these changes are about that instance, and not the cluster.
+    """
+    me = after.instance
+    if not any(row.member for row in before.members if row.instance == me):
+        return
+
+    subject = f"{me} {QUORUM}"
+    if before.health is not Health.NO_QUORUM and after.health is Health.NO_QUORUM:
+        yield Change(after.at, subject, f"{me} sees no quorum", Event.NO_QUORUM)
+    # The text says "again", so a quorum must have confirmed the member list before. A first quorum is no return.
+    if before.health is Health.NO_QUORUM and after.no_quorum_since is None and before.members_confirmed_at:
+        yield Change(after.at, subject, f"{me} sees a quorum again", Event.QUORUM)
+
+
+def _of_cluster(before: Summary, after: Summary) -> Iterator[Change]:
+    """Yield the changes of the leader and the holds."""
+    leader = _leader(after)
+    if leader is not None and leader != _leader(before):
+        yield Change(after.at, LEADER, f"{leader} is the leader", Event.LEADS, leader)
 
     if before.holds is not None and after.holds is not None:
         for hold in after.holds:
             if hold not in before.holds:
-                yield HOLD, of_hold(hold.who, hold.why)
+                yield Change(after.at, HOLD, of_hold(hold.who, hold.why))
         if before.holds and not after.holds:
-            yield HOLD, "the hold ended"
+            yield Change(after.at, HOLD, "the hold ended")
 
 
 def _leader(summary: Summary) -> str | None:
     return next((row.instance for row in summary.members if row.role is Role.LEADER), None)
 
 
-def _of_members(before: Summary, after: Summary) -> Iterator[tuple[str, str]]:
-    """Yield the subject and text of each change in the member list, then of each change on an instance."""
-    was = {row.member: row for row in before.members if row.member}
-    now = {row.member: row for row in after.members if row.member}
+def _of_members(before: Summary, after: Summary) -> Iterator[Change]:
+    """Yield each change in the member list."""
     # Compare only with a list that a quorum has confirmed. A list from a disk or the bucket may be outdated. And a
     # fleet that `stands_aside` for a handover lists no members, although they still exist.
-    if before.members_confirmed_at is not None and not after.stands_aside:
-        for member in sorted(was.keys() - now.keys()):
-            instance_has_rejoined = any(row.instance == was[member].instance for row in now.values())
-            if not instance_has_rejoined:  # otherwise the next loop reports its new member
-                yield f"{member} role", f"{was[member].instance}{_LEFT}"
-        for member, row in now.items():
-            if member not in was or _is_learner(was[member]) != _is_learner(row):
-                yield f"{member} role", f"{row.instance} is now a {'learner' if _is_learner(row) else 'voter'}"
-            elif was[member].started and was[member].instance != row.instance:  # it has moved with its kept volume
-                yield f"{member} role", f"{row.instance}{_TOOK_OVER}{was[member].instance}"
+    if before.members_confirmed_at is None or after.stands_aside:
+        return
 
-    earlier = {row.instance: row for row in before.members}
-    for row in after.members:
-        if row.instance in earlier:
-            both_served = before.no_quorum_since is None and after.no_quorum_since is None
-            for aspect, text in _of_instance(earlier[row.instance], row, both_served=both_served):
-                yield f"{row.instance} {aspect}", text
+    def of_role(row: Row, event: Event, words: str, former: str = "") -> Change:
+        return Change(after.at, f"{row.member} {ROLE}", f"{row.instance} {words}", event, row.instance, former)
+
+    was = {row.member: row for row in before.members if row.member}
+    now = {row.member: row for row in after.members if row.member}
+    for member in sorted(was.keys() - now.keys()):
+        instance_has_rejoined = any(row.instance == was[member].instance for row in now.values())
+        if not instance_has_rejoined:  # otherwise the next loop reports its new member
+            yield of_role(was[member], Event.LEFT, "is no longer a member")
+
+    for member, row in now.items():
+        has_new_role = member not in was or _is_learner(was[member]) != _is_learner(row)
+        if has_new_role and _is_learner(row):
+            yield of_role(row, Event.IS_LEARNER, "is now a learner")
+        elif has_new_role:
+            yield of_role(row, Event.IS_VOTER, "is now a voter")
+        elif was[member].started and (former := was[member].instance) != row.instance:  # a kept volume has moved
+            yield of_role(row, Event.TOOK_OVER, f"took over the member of {former}", former)
 
 
-def _of_volumes(before: Summary, after: Summary) -> Iterator[tuple[str, str]]:
+def _of_volumes(before: Summary, after: Summary) -> Iterator[Change]:
     """Yield each kept volume that was retired, or that has moved to another instance."""
     if not before.volumes or not after.volumes:
         return
@@ -396,17 +414,17 @@ def _of_volumes(before: Summary, after: Summary) -> Iterator[tuple[str, str]]:
     # Retired volumes are not listed. A volume that returns to its last instance has not moved.
     for was in before.volumes.listed:
         if was.volume not in now:
-            yield was.volume, f"{was.volume} is retired"
+            yield Change(after.at, was.volume, f"{was.volume} is retired")
         elif (instance := now[was.volume].instance) not in (None, was.instance or was.last_instance):
-            yield was.volume, f"{was.volume} is now on {instance}"
+            yield Change(after.at, was.volume, f"{was.volume} is now on {instance}")
 
 
 def _is_learner(row: Row) -> bool:
     return row.role is Role.LEARNER
 
 
-def _of_instance(was: Row, row: Row, *, both_served: bool) -> Iterator[tuple[str, str]]:
-    """Yield the aspect and text of each change on one instance. `both_served`: both summaries have a quorum."""
+def _of_instance(was: Row, row: Row, at: datetime, *, both_served: bool) -> Iterator[Change]:
+    """Yield each change of one instance and its etcd. `both_served`: both summaries have a quorum."""
     name = row.instance
 
     are_both_known = EtcdState.UNKNOWN not in (was.etcd, row.etcd)
@@ -414,39 +432,42 @@ def _of_instance(was: Row, row: Row, *, both_served: bool) -> Iterator[tuple[str
     # A silence counts only while a quorum answers. Otherwise a cut-off agent would report it of all the others.
     # A member that had never `started` is silent too, but its first answer is no return.
     if both_served and was.started and silence_changed:
-        yield "etcd", f"{name}{_SILENT}" if row.etcd is EtcdState.SILENT else f"{name}{_ANSWERS}"
+        if row.etcd is EtcdState.SILENT:
+            yield Change(at, f"{name} {ETCD}", f"{name} fell silent", Event.SILENT)
+        else:
+            yield Change(at, f"{name} {ETCD}", f"{name} answers again", Event.ANSWERS)
 
     if was.ec2 and row.ec2 and was.ec2 != row.ec2:
-        yield "ec2", f"EC2 reports {name} as {row.ec2}"
+        yield Change(at, f"{name} ec2", f"EC2 reports {name} as {row.ec2}")
     if was.etcd_version and row.etcd_version and was.etcd_version != row.etcd_version:
-        yield "version", f"{name} now runs etcd {row.etcd_version}"
+        yield Change(at, f"{name} version", f"{name} now runs etcd {row.etcd_version}")
     if was.differs_since is None and row.differs_since is not None:
-        yield "data", f"{name} has other data than the majority"
-
-    yield from _of_agent(was, row)
+        yield Change(at, f"{name} data", f"{name} has other data than the majority")
 
 
-def _of_agent(was: Row, row: Row) -> Iterator[tuple[str, str]]:
+def _of_agent(was: Row, row: Row, at: datetime) -> Iterator[Change]:
     """Yield that the instance's agent went down or came back, and any change in its operator alert."""
     name = row.instance
     was_down = was.agent is AgentState.DOWN
     # DOWN means that the agent's port refuses connections. It does so on a new instance too, until the agent starts.
     # So "is down" needs a member that answers, and "runs again" an instance that had a member.
     if not was_down and row.agent is AgentState.DOWN and row.etcd is EtcdState.ANSWERS:
-        yield "agent", f"the agent on {name} is down"
+        yield Change(at, f"{name} agent", f"the agent on {name} is down")
     if was_down and row.agent in (AgentState.STARTING, AgentState.RUNNING) and was.role is not Role.NONE:
-        yield "agent", f"the agent on {name} runs again"
+        yield Change(at, f"{name} agent", f"the agent on {name} runs again")
 
     # `activity` is None if the agent has shared no view. Its alert is then unknown, and has not changed.
     if was.activity is not None and row.activity is not None and alert_of(row) != alert_of(was):
-        yield ALERT, of_alert(name, alert_of(row))
+        yield of_alert(name, alert_of(row), at)
 
 
-def of_alert(instance: str, alert: str | None) -> str:
-    """Return the text for an agent that raises this alert, or with None for one that raises none any more."""
+def of_alert(instance: str, alert: str | None, at: datetime) -> Change:
+    """Return the change for an agent that raises this alert, or with None for one that raises none any more."""
+    subject = f"{instance} {ALERT}"
     if alert is None:
-        return f"{instance} no longer needs an operator"
-    return f"{instance} needs an operator: see `etcd-asg-agent runbook {alert}`"
+        return Change(at, subject, f"{instance} no longer needs an operator", Event.ALERT_ENDED)
+    text = f"{instance} needs an operator: see `etcd-asg-agent runbook {alert}`"
+    return Change(at, subject, text, Event.ALERTS, alert)
 
 
 def alert_of(row: Row) -> str | None:

@@ -15,10 +15,10 @@ So an agent that restarts, or takes another one's place, repeats no beginning, a
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 
-from agent.model.change import ALERT, PROBLEM, Change, Turn
+from agent.model.change import PROBLEM, Change, Turn
 from agent.model.decision.reasons import Reason
 from agent.summary.changes import SAME_WITHIN, alert_of, of_alert, shows_a_quorum, shows_no_quorum
 from agent.summary.problem_kinds import Kind
@@ -72,13 +72,14 @@ MOST_BEGINNINGS = 3
 RECURS_WITHIN = timedelta(hours=6)
 STAYS_AWAY_FOR = timedelta(hours=1)
 
+_WORDS = {Turn.BEGAN: "problem began", Turn.RECURS: "problem keeps returning", Turn.ENDED: "problem ended"}
 _TICK = timedelta(microseconds=1)
 _KINDS = {kind.label: kind for kind in Kind if kind.label is not None}
 
 
 def line(kind: Kind, turn: Turn, at: datetime) -> Change:
     """Return the change that records this turn of a problem."""
-    return Change(at, f"{PROBLEM} {kind.label}", f"{turn}: {kind.phrase}")
+    return Change(at, f"{PROBLEM} {kind.label}", f"{_WORDS[turn]}: {kind.phrase}", turn)
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,16 +186,15 @@ def _own_alert(summary: Summary, history: Sequence[Change], started_at: datetime
         return
 
     alert = alert_of(row)
-    subject = f"{me} {ALERT}"
-    text = of_alert(me, alert)
-    last = next((change for change in reversed(history) if change.subject == subject), None)
-    if last is not None and last.text == text:
+    present = of_alert(me, alert, summary.at)
+    last = next((change for change in reversed(history) if change.subject == present.subject), None)
+    if last is not None and (last.event, last.value) == (present.event, present.value):
         return
 
     if alert is not None:
-        yield Change(summary.at, subject, text)
+        yield present
     elif last is not None and summary.at - started_at >= FOUND_AGAIN_WITHIN:
-        yield Change(_after(last, started_at), subject, text)
+        yield replace(present, at=_after(last, started_at))
 
 
 def _began_at(problem: Problem, now: datetime) -> datetime:

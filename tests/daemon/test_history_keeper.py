@@ -10,7 +10,7 @@ import pytest
 
 from agent.daemon.history_keeper import HistoryKeeper
 from agent.daemon.threads import keeping_history
-from agent.model.change import Change
+from agent.model.change import Change, Turn
 from agent.model.containment import reraise
 from agent.system.clock import SystemClock
 from tests.cli import operators_machine
@@ -33,8 +33,8 @@ class Agent(SystemClock):
     def now(self) -> datetime:
         return self._now
 
-    def sees(self, text: str, subject: str = "leader") -> None:
-        self.changes += (Change(datetime.now(UTC), subject, text),)
+    def sees(self, text: str, subject: str = "leader", event: str = "") -> None:
+        self.changes += (Change(datetime.now(UTC), subject, text, event),)
 
     def after(self, seconds: float) -> None:
         self._now += timedelta(seconds=seconds)
@@ -105,16 +105,16 @@ def test_a_refused_upload_is_repeated_after_growing_pauses(desk, gateway) -> Non
 def test_the_end_of_a_problem_ends_the_pause_after_refused_uploads_once(desk, gateway) -> None:
     agent = Agent(desk)
     gateway.spoil(UPLOAD, 403, s3_error("AccessDenied"), times=9)
-    agent.sees("problem began: S3", "problem s3")
+    agent.sees("problem began: S3", "problem s3", Turn.BEGAN)
     for _ in range(8):
         agent.after(300)
 
-    agent.sees("problem ended: another", "problem another")
+    agent.sees("problem ended: another", "problem another", Turn.ENDED)
     for _ in range(10):
         agent.after(1)
     assert len(gateway.requests(UPLOAD)) == 9
 
-    agent.sees("problem ended: S3", "problem s3")
+    agent.sees("problem ended: S3", "problem s3", Turn.ENDED)
     agent.after(1)
     assert stored(desk) == [["problem began: S3", "problem ended: another", "problem ended: S3"]]
 

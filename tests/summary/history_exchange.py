@@ -16,6 +16,7 @@ from agent.decide.recovery.loss import judge_loss
 from agent.host import history_file
 from agent.model.bucket.generation import Cause, GenerationRecord
 from agent.model.bucket.recorded_changes import Batch, BatchName
+from agent.summary import changes
 from agent.summary.keeping import unsaved
 from agent.summary.values import AgentState
 from agent.summary.views import AgentAnswer, AgentView
@@ -23,6 +24,11 @@ from agent.telemetry.json_values import plain
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import A, B, C
 from tests.summary.scene import Scene
+
+try:
+    from agent.model.arrivals import decoded_view
+except ImportError:  # the last release reads the sentences wherever it needs them
+    decoded_view = dict
 
 
 def stored_by(scene, name):
@@ -56,7 +62,7 @@ def pass_on():
     scene = Scene()
     scene.passes(300)
     own_witnesses = scene.witnesses
-    answer = AgentAnswer(AgentState.RUNNING, msgspec.convert(given["view"], AgentView))
+    answer = AgentAnswer(AgentState.RUNNING, msgspec.convert(decoded_view(given["view"]), AgentView))
 
     def ask(address):
         return answer if address == ex.IPS[A] else own_witnesses.agent(address)
@@ -83,6 +89,21 @@ def read():
     }
 
 
+def understand():
+    """Return what this code concludes from each of the given changes, once it has read them from a file."""
+    with TemporaryDirectory() as root:
+        (Path(root) / history_file.NAME).write_text(sys.stdin.read())
+        stored = history_file.read(Path(root))
+    return [
+        {
+            "quorum": [changes.shows_a_quorum(change), changes.shows_no_quorum(change)],
+            "members": changes.memberships_in([change]),
+            "turn": change.turn and change.turn.name,
+        }
+        for change in stored
+    ]
+
+
 if __name__ == "__main__":
-    job = {"write": write, "pass-on": pass_on, "read": read}[sys.argv[1]]
+    job = {"write": write, "pass-on": pass_on, "read": read, "understand": understand}[sys.argv[1]]
     json.dump(job(), sys.stdout)

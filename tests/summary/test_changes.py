@@ -7,7 +7,8 @@ from datetime import timedelta
 
 import pytest
 
-from agent.model.change import Change
+from agent.model.arrivals import changes_in
+from agent.model.change import Change, Event, Turn
 from agent.model.decision import actions
 from agent.model.decision.actions import Action, Decision, Outcome, Result
 from agent.model.host.disk import EtcdStopped
@@ -15,6 +16,7 @@ from agent.summary.changes import between, merged, reasons_in
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import MEMBERS, NOW, B, C, D
 from tests.kit.examples.rounds import round_of
+from tests.summary.events import changes_of_each_event
 from tests.summary.scene import Scene
 
 CRASHED = EtcdStopped(1, "walpb: crc mismatch")
@@ -71,9 +73,10 @@ def test_a_member_that_runs_on_another_instance_has_moved(scene: Scene, had_star
 
 
 def test_a_silence_that_agents_notice_on_both_sides_of_a_restart_is_one() -> None:
-    texts = ["fell silent", "started etcd", "fell silent", "answers again", "fell silent", "started etcd"]
-    found = merged(Change(NOW + timedelta(seconds=n), "i-b etcd", f"i-b {text}") for n, text in enumerate(texts))
-    assert [each.text.removeprefix("i-b ") for each in found] == texts[:2] + texts[3:]
+    silent, started, answers = ("silent", Event.SILENT), ("started",), ("answers", Event.ANSWERS)
+    told = [silent, started, silent, answers, silent, started]
+    changes = [Change(NOW + timedelta(seconds=n), "i-b etcd", *fields) for n, fields in enumerate(told)]
+    assert list(merged(changes)) == changes[:2] + changes[3:]
 
 
 def test_a_request_that_is_repeated_has_the_last_error_once() -> None:
@@ -88,3 +91,10 @@ def test_a_request_that_is_repeated_has_the_last_error_once() -> None:
 
     after_another_error = [again[0], replace(again[1], text="another error")]
     assert after_another_error[1] in merged([*first, *after_another_error])
+
+
+def test_each_event_has_the_wording_by_which_it_outlasts_an_agent_of_the_last_release() -> None:
+    recorded = changes_of_each_event()
+    assert {change.event for change in recorded} == {*Event, *Turn}
+    passed_on = [Change(change.at, change.subject, change.text).to_document() for change in recorded]
+    assert list(changes_in({"changes": passed_on})) == recorded

@@ -82,7 +82,7 @@ def test_a_line_has_the_time_that_status_gives_and_nothing_of_the_problems_text(
 
     since = START - timedelta(seconds=70)
     text = "problem began: a database has reached its quota"
-    assert lines(since=since) == (Change(since, "problem database-full", text),)
+    assert lines(since=since) == (Change(since, "problem database-full", text, Turn.BEGAN),)
     assert lines(since=NOW - timedelta(days=2))[0].at == START, "that is the time of a cause"
     assert lines(degrades=False) == ()
 
@@ -258,14 +258,14 @@ def test_a_problem_that_returns_for_weeks_pushes_out_only_its_own_lines() -> Non
 
 
 def test_the_bounds_hold_for_any_number_of_forged_problems() -> None:
-    forged = [Change(NOW + timedelta(seconds=n), f"problem {n}", "problem began: x") for n in range(1000)]
+    forged = [Change(NOW + timedelta(seconds=n), f"problem {n}", "x", Turn.BEGAN) for n in range(1000)]
     assert len(changes.bounded(forged)) == MOST_KEPT
     assert len(changes.shared(forged)) == 2 * changes.MOST_PROBLEMS
 
 
 def test_another_releases_sentence_for_a_problem_is_no_second_beginning() -> None:
     first = line(Kind.DISK_LOW, Turn.BEGAN, NOW)
-    reworded = Change(NOW + timedelta(seconds=1), first.subject, "problem began: a disk is nearly full")
+    reworded = replace(first, at=NOW + timedelta(seconds=1), text="problem began: a disk is nearly full")
     assert changes.merged([first, reworded]) == (first,)
 
 

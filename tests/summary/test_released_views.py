@@ -12,6 +12,7 @@ from agent.telemetry.json_values import plain
 from tests.kit.examples import revivals
 from tests.kit.examples.cluster import A, D
 from tests.kit.releases import CHECKOUT, LAST_RELEASE
+from tests.summary.events import changes_of_each_event
 from tests.summary.history_exchange import stored_by
 from tests.summary.scene import Scene
 
@@ -99,3 +100,8 @@ def test_each_passes_on_and_reads_the_others_history(released, writer_is_release
         assert read["file"] == story
         assert read["upload"] == story
         assert read["loss"].endswith("had lost its quorum; i-b, i-c were terminated; members' data was left on i-a")
+
+
+def test_the_last_release_concludes_from_each_sentence_what_the_fields_say(released):
+    stored = {"changes": [change.to_document() for change in changes_of_each_event()]}
+    assert run(released, "understand", stored, HISTORY) == run(CHECKOUT, "understand", stored, HISTORY)

@@ -62,7 +62,7 @@ def _losses_seen(record: GenerationRecord, changes: Sequence[Change], served_at:
     reports = record.provenance.reports or {}
     while_serving = [change for change in changes if served_at is not None and change.at <= served_at]
     with_volume = (name for name, report in reports.items() if report.volume)
-    came_later = {name for name in with_volume if not any(name in change.text for change in while_serving)}
+    came_later = {name for name in with_volume if not any(name in change.names for change in while_serving)}
 
     # The agents' changes count only since the last sign of life. Earlier ones belong to an outage that has passed.
     # Without any sign of life the two cannot be told apart, so no change counts.

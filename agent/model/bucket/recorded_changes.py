@@ -10,10 +10,11 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 
-from agent.model.change import MOST_KEPT, TEXT_LENGTH, Change, changes_in
+from agent.model.arrivals import changes_in
+from agent.model.change import MOST_KEPT, TEXT_LENGTH, Change
 from agent.model.documents import YEARS, Document, dump
 from agent.model.limits import clipped
 
@@ -117,4 +118,4 @@ def for_viewers(change: Change) -> Change:
     short = change.clipped()
     if not change.may_quote_etcd:
         return short
-    return Change(short.at, short.subject, _MAY_BE_DATA.sub("…", short.text))
+    return replace(short, text=_MAY_BE_DATA.sub("…", short.text))

@@ -18,7 +18,7 @@ from agent.model.bucket.generation import Cause, Formed
 from agent.model.bucket.recorded_changes import Batch
 from agent.model.bucket.sites import OldSite
 from agent.model.bucket.snapshot import RestoreTestRecord, RestoreTestResult
-from agent.model.change import Change
+from agent.model.change import Change, Event
 from agent.model.ids import ClusterId, MemberId
 from tests.cli import operators_machine
 from tests.cli.operators_machine import Desk
@@ -202,7 +202,7 @@ def test_an_instance_shows_one_timeline_that_can_be_narrowed(machine: Machine) -
 def test_the_phases_follow_unless_their_generation_is_left_out(machine: Machine) -> None:
     assert json.loads(machine.run("--json")[1])["last_recovery"] is None
     machine.with_a_recovery()
-    history_file.write(machine.root, [Change(machine.lost_at, f"{B} quorum", f"{B} sees no quorum")])
+    history_file.write(machine.root, [Change(machine.lost_at, f"{B} quorum", "lost", Event.NO_QUORUM)])
     heading, *rows = machine.run()[1].partition("\n\n")[2].splitlines()
     assert heading == "began                    took  phase of the recovery into generation 2"
     assert [each[25:] for each in rows] == [

@@ -10,7 +10,7 @@ import pytest
 
 from agent.cli.history import timeline
 from agent.model.bucket.generation import Cause
-from agent.model.change import Change
+from agent.model.change import Change, Event
 from tests.kit.examples.cluster import NOW, A, B, C, D, manifest, next_record, record
 
 LOST = replace(record(A, B, C), created_at=NOW)
@@ -33,9 +33,9 @@ def fates(*changes: Change, **evidence: Any) -> str:
     return line(Cause("quorum-lost", proof(**evidence)), *changes).partition("; ")[2]
 
 
-def role(minute: int, text: str, member: str = "") -> Change:
+def role(minute: int, name: str, event: Event, former: str = "", member: str = "") -> Change:
     """Return a change of a role. Unless `member` is given, each instance has a member of its own."""
-    return Change(NOW + timedelta(minutes=minute), f"{member or text.split(maxsplit=1)[0]} role", text)
+    return Change(NOW + timedelta(minutes=minute), f"{member or name} role", "", event, name, former)
 
 
 @pytest.mark.parametrize(
@@ -63,27 +63,27 @@ def test_each_members_instance_is_named_with_what_the_record_says_of_it(evidence
 
 def test_the_agents_changes_correct_the_member_list_of_an_old_snapshot() -> None:
     changes = [
-        role(-5, "i-older is now a voter"),
-        role(10, "i-a is no longer a member"),
-        role(11, "i-d is now a learner"),
-        role(61, "i-b is no longer a member"),
-        role(61, "i-new is now a voter"),
+        role(-5, "i-older", Event.IS_VOTER),
+        role(10, A, Event.LEFT),
+        role(11, D, Event.IS_LEARNER),
+        role(61, B, Event.LEFT),
+        role(61, "i-new", Event.IS_VOTER),
     ]
     assert fates(*changes, ended=dict.fromkeys((A, B, C, D), TERMINATED)) == "i-b, i-c, i-d were terminated"
     assert fates(*changes, ended=dict.fromkeys((A, B, C), TERMINATED)) == "i-b, i-c were terminated; i-d did not report"
 
 
 @pytest.mark.parametrize(
-    ("texts", "said"),
+    ("events", "said"),
     [
-        (["10.0.0.4 is now a learner", "i-d is now a voter"], "i-a, i-b, i-c, i-d were terminated"),
-        (["i-d is now a learner", "10.0.0.4 is no longer a member"], "i-a, i-b, i-c were terminated"),
-        (["i-d took over the member of i-c"], "i-a, i-b, i-d were terminated"),
+        ([("10.0.0.4", Event.IS_LEARNER), (D, Event.IS_VOTER)], "i-a, i-b, i-c, i-d were terminated"),
+        ([(D, Event.IS_LEARNER), ("10.0.0.4", Event.LEFT)], "i-a, i-b, i-c were terminated"),
+        ([(D, Event.TOOK_OVER, C)], "i-a, i-b, i-d were terminated"),
     ],
     ids=["EC2 did not list it at first", "it ended before its first start", "a kept volume has moved"],
 )
-def test_a_member_counts_only_under_its_last_name(texts: list[str], said: str) -> None:
-    changes = [role(10 + minute, text, member="1f") for minute, text in enumerate(texts)]
+def test_a_member_counts_only_under_its_last_name(events: list[Any], said: str) -> None:
+    changes = [role(10 + minute, *event, member="1f") for minute, event in enumerate(events)]
     assert fates(*changes, ended=dict.fromkeys((A, B, C, D), TERMINATED)) == said
 
 

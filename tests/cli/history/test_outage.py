@@ -9,7 +9,7 @@ from typing import Any
 from agent.cli.history import phases, timeline
 from agent.cli.history.outage import Begin, begin_of
 from agent.model.bucket.generation import Cause, GenerationRecord
-from agent.model.change import Change
+from agent.model.change import Change, Event
 from tests.kit.examples.cluster import NOW, A, B, C, D, manifest, next_record
 
 
@@ -34,10 +34,10 @@ def recovered(kind: str = "quorum-lost", **changes: Any) -> GenerationRecord:
 
 
 def sees_no_quorum(instance: str, at: float) -> Change:
-    return Change(second(at), f"{instance} quorum", f"{instance} sees no quorum")
+    return Change(second(at), f"{instance} quorum", "", Event.NO_QUORUM)
 
 
-LEADS = Change(second(-5), "leader", "i-a is the leader")
+LEADS = Change(second(-5), "leader", "", Event.LEADS, A)
 
 
 def test_after_a_total_loss_the_outage_began_after_the_last_sign_of_life() -> None:

@@ -9,11 +9,11 @@ import pytest
 
 from agent.bucket.client import NUMBERED_FOLDER
 from agent.model.bucket.recorded_changes import COMMAND, FOLDER, Batch, BatchName, for_viewers
-from agent.model.change import MOST_KEPT, Change
+from agent.model.change import MOST_KEPT, Change, Event
 from agent.model.limits import DOCUMENT
 from tests.kit.examples.cluster import NOW, A
 
-MOVED = Change(NOW, "leader", "i-a is the leader")
+MOVED = Change(NOW, "leader", "i-a is the leader", Event.LEADS, A)
 NAME = BatchName(NOW, A, "n1")
 
 
@@ -52,9 +52,10 @@ def test_an_invalid_object_is_rejected(text: str) -> None:
         Batch.from_json(NAME, text)
 
 
-def test_the_largest_batch_fits_a_document() -> None:
+@pytest.mark.parametrize("fields", [2, 5], ids=["without an event", "with one"])
+def test_the_largest_batch_fits_a_document(fields: int) -> None:
     wide = "\U0001f600" * 5000
-    text = Batch((Change(NOW, wide, wide),) * (2 * MOST_KEPT), wide).to_json()
+    text = Batch((Change(NOW, *[wide] * fields),) * (2 * MOST_KEPT), wide).to_json()
     assert len(text) <= DOCUMENT.most
     assert len(Batch.from_json(NAME, text).changes) == MOST_KEPT
 

@@ -1,0 +1,56 @@
+"""What release 0.7.0 says only in a sentence arrives as fields."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from agent.model.arrivals import changes_in, decoded_summary, decoded_view
+from agent.model.change import Change, Event, Turn
+from tests.kit.examples.cluster import NOW, A, B
+
+OF_THE_RELEASE = [
+    Change(NOW, "leader", "i-a is the leader", Event.LEADS, A),
+    Change(NOW, "1f role", "10.0.0.4 is now a learner", Event.IS_LEARNER, "10.0.0.4"),
+    Change(NOW, "1f role", "i-a is now a voter", Event.IS_VOTER, A),
+    Change(NOW, "1f role", "i-b took over the member of i-a", Event.TOOK_OVER, B, A),
+    Change(NOW, "1f role", "i-b is no longer a member", Event.LEFT, B),
+    Change(NOW, "i-a etcd", "i-a fell silent", Event.SILENT),
+    Change(NOW, "i-a etcd", "i-a answers again", Event.ANSWERS),
+    Change(NOW, "i-a quorum", "i-a sees no quorum", Event.NO_QUORUM),
+    Change(NOW, "i-a quorum", "i-a sees a quorum again", Event.QUORUM),
+    Change(
+        NOW, "i-a alert", "i-a needs an operator: see `etcd-asg-agent runbook disk-full`", Event.ALERTS, "disk-full"
+    ),
+    Change(NOW, "i-a alert", "i-a no longer needs an operator", Event.ALERT_ENDED),
+    Change(NOW, "problem disk-low", "problem began: a disk is low", Turn.BEGAN),
+    Change(NOW, "problem disk-low", "problem keeps returning: a disk is low", Turn.RECURS),
+    Change(NOW, "problem disk-low", "problem ended: a disk is low", Turn.ENDED),
+    Change(NOW, "i-a etcd", "i-a started etcd"),
+    Change(NOW, "hold", "on hold by anna: i-a fell silent"),
+]
+
+
+@pytest.mark.parametrize("change", OF_THE_RELEASE, ids=lambda change: change.text)
+def test_a_sentence_gives_its_fields(change: Change) -> None:
+    sent = {"changes": [Change(change.at, change.subject, change.text).to_document()]}
+    assert changes_in(sent) == (change,)
+    assert decoded_view(sent) == {"changes": [change.to_document()]}
+    assert decoded_summary(sent) == {"changes": [change.to_document()]}
+
+
+def test_fields_count_whatever_the_sentence_says() -> None:
+    changes = tuple(replace(change, text="i-c fell silent") for change in OF_THE_RELEASE if change.event)
+    assert changes_in({"changes": [change.to_document() for change in changes]}) == changes
+
+
+def test_an_event_of_a_later_release_is_kept() -> None:
+    later = Change(NOW, "problem disk-low", "it has worsened", "worsened")
+    assert changes_in({"changes": [later.to_document()]}) == (later,)
+    assert later.turn is None
+
+
+@pytest.mark.parametrize("sent", [None, 7, {}, {"changes": "none"}, {"changes": [1, {"subject": 1, "text": None}]}])
+def test_another_shape_is_left_for_the_caller_to_reject(sent: object) -> None:
+    assert decoded_view(sent) == sent
