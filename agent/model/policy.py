@@ -90,6 +90,7 @@ class Policy:
 
     # TLS and authentication
     issues_certificates: bool = False  # tls.mode or tls.also is "ca": each agent issues its own certificates
+    plain_text_chosen: bool = False  # tls.mode is set to "off", and does not only have that as its default
     tls_also: str = ""  # during a change of tls.mode, the other mode
     login_user: str = ""  # auth.user; "": the agent has no password
     certificate_names: tuple[str, ...] = ()  # the DNS names in the issued certificates, for clients

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from agent.model.aws.fleet import Fleet, InstanceState
 from agent.model.aws.partial_listing import Unlisted
-from agent.model.bucket.generation import FiledReport, GenerationRecord, ReportedData
+from agent.model.bucket.generation import FiledReport, ReportedData
+from agent.model.decision.actions import CreateGeneration
 from agent.model.known import known_or
 from agent.model.memory import Memory
 from agent.model.observation import Observation
@@ -21,13 +22,16 @@ SIGN_OF_LIFE_SECONDS = 60
 
 
 def check_first(
-    record: GenerationRecord, reports: tuple[FiledReport, ...], observed: Observation, memory: Memory
+    action: CreateGeneration, reports: tuple[FiledReport, ...], observed: Observation, memory: Memory
 ) -> tuple[str, ...]:
     """Require that no snapshot, report, disk or running etcd shows a cluster, and that none could be overlooked.
 
-    `record` is the record that the agent is about to write. The caller, `check_create_generation`, has read in this
-    round that the bucket has none, and itself checks that the initial members have reported.
+    Also require TLS, unless the operator has chosen plain text. The caller, `check_create_generation`, has read in this
+    round that the bucket has no record, and itself checks that the initial members have reported.
     """
+    record = action.record
+    tls_modes = {filed.report.tls_mode for filed in reports if filed.report.instance in record.founders}
+
     # `fleet` is None if EC2 has never answered. Two conditions below then pass, and every report with data counts.
     # Only the rule refuses to form a cluster without any listing.
     fleet = known_or(observed.fleet, memory.ec2.fleet)
@@ -50,6 +54,7 @@ def check_first(
         # `listening` has the instances that accept a connection on etcd's client port. An unknown set fails too.
         no_etcd_runs_in_the_fleet=observed.listening == frozenset(),
         this_disk_has_no_data=~seen.has_data(observed),
+        the_cluster_has_tls_or_the_settings_turn_it_off="off" not in tls_modes or action.plain_text_chosen,
     )
 
 

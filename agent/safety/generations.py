@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.model.bucket.generation import GenerationRecord
+from agent.model.decision.actions import CreateGeneration
 from agent.model.known import Unknown
 from agent.model.memory import Memory
 from agent.model.observation import BucketSound, Observation
@@ -11,11 +11,12 @@ from agent.safety.recovery.next_generation import check_successor
 from agent.safety.truth import failing
 
 
-def check_create_generation(record: GenerationRecord, observed: Observation, memory: Memory) -> tuple[str, ...]:
+def check_create_generation(action: CreateGeneration, observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Require what every record needs, and then the conditions of a first generation or of a successor."""
     if isinstance(observed.reports, Unknown):
         return ("the reports are unknown",)
 
+    record = action.record
     reported = {filed.report.instance: filed.report.peer_url for filed in observed.reports}
     always = failing(
         the_bucket_honours_preconditions=isinstance(observed.bucket, BucketSound),
@@ -24,5 +25,5 @@ def check_create_generation(record: GenerationRecord, observed: Observation, mem
     )
 
     if observed.head is None:
-        return always + check_first(record, observed.reports, observed, memory)
+        return always + check_first(action, observed.reports, observed, memory)
     return always + check_successor(record, observed, memory)

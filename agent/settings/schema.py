@@ -439,7 +439,7 @@ class Tls:
     mode: str = setting(
         kinds.Choice(("off", "files", "ca")),
         "off",
-        "off: no TLS; files: you put certificates on each instance; ca: the agents issue certificates",
+        "off: no TLS; files: your own certificates; ca: the agents issue them; a new cluster forms only if this is set",
     )
     also: str = setting(
         kinds.Choice(("", "off", "files", "ca")),

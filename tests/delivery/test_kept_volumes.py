@@ -79,9 +79,9 @@ class Site:
         ours = (each for each in attachments if each["InstanceId"] == instance.id and each["State"] != "attaching")
         return next((each["VolumeId"] for each in ours), "")
 
-    def settings(self, instance: Instance, kept: bool = True) -> str:
+    def settings(self, instance: Instance, kept: bool = True, **more: dict[str, str]) -> str:
         sections = tomllib.loads((instance.folder / "config.toml").read_text())
-        return tomli_w.dumps(sections | {"etcd": QUICK["etcd"], "volumes": {"kept": kept}})
+        return tomli_w.dumps(sections | {"etcd": QUICK["etcd"], "volumes": {"kept": kept}} | more)
 
     def image(self, instance: Instance) -> Path:
         """Return a new root disk whose units reach the emulated AWS, and wait less."""
@@ -116,10 +116,10 @@ class Site:
         assert list(root.glob("var/lib/etcd/*")) == [], "nothing was put on the root disk"
 
     def run_user_data(
-        self, machine: Booted, instance: Instance, device: str = "kept", kept: bool = True, more: str = ""
+        self, machine: Booted, instance: Instance, device: str = "kept", kept: bool = True, **more: dict[str, str]
     ) -> None:
         variables = {
-            "config_toml": f"{self.settings(instance, kept)}\n{more}",
+            "config_toml": self.settings(instance, kept, **more),
             "account": ACCOUNT,
             "boot_script": "",
             "data_volume": device,
@@ -298,7 +298,7 @@ def test_the_keys_are_on_the_root_disk_and_roots_commands_use_them_but_follow_no
     way = (f"AWS_ENDPOINT_URL={site.lab.endpoint}", f"AWS_REGION={REGION}")
     way += (f"AWS_EC2_METADATA_SERVICE_ENDPOINT=http://{instance.address}:{IMDS_PORT}",)
     with site.machine(instance) as machine:
-        site.run_user_data(machine, instance, more='[tls]\nmode = "ca"\nkms_key_id = "alias/aws/ssm"\n')
+        site.run_user_data(machine, instance, tls={"mode": "ca", "kms_key_id": "alias/aws/ssm"})
         wait_serving(machine)
         assert machine.run("find", "/var/lib/etcd", "-name", "*.key").stdout == ""
         assert machine.run("find", "/var/lib/etcd-asg-agent-tls", "-name", "agent.key", "-user", "etcd").stdout

@@ -139,7 +139,7 @@ def test_each_reason_is_an_outage_or_a_members_fault_or_never_inhibited() -> Non
     of_data_or_setup = {
         *(Reason.UNSOUND_BUCKET, Reason.MALFORMED_RECORD, Reason.SHARED_BUCKET, Reason.BUCKET_BEHIND_DISK),
         *(Reason.RECORDS_MISSING, Reason.CLUSTER_ELSEWHERE, Reason.UNCOUNTED_CAPACITY, Reason.CORRUPTING_VERSION),
-        Reason.NO_AUTHORITY,
+        *(Reason.NO_AUTHORITY, Reason.NO_TLS_MODE),
     }
     outages = [reason for reason in Reason if page_of(alertname="EtcdAgentNeedsHuman", reason=reason) == "outage"]
     targets = (each["target_matchers"] for each in ALERTMANAGER["inhibit_rules"])

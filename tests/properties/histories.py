@@ -51,7 +51,7 @@ from tests.properties.raft import (
     replicate,
 )
 
-POLICY = Policy(cluster="prod")
+POLICY = Policy(cluster="prod", plain_text_chosen=True)
 EPOCH = datetime(2026, 1, 1, tzinfo=UTC)
 CLUSTER = ClusterId(0xC1)
 FORGOTTEN_AFTER = 3600  # seconds until EC2 no longer lists a terminated instance

@@ -80,7 +80,10 @@ def with_two_copies():
 
 
 ALLOWED: dict[str, tuple[do.Action, Example]] = {
-    "first generation": (do.CreateGeneration(told.record(A, B, C)), told.before_the_first_generation()),
+    "first generation": (
+        do.CreateGeneration(told.record(A, B, C), plain_text_chosen=True),
+        told.before_the_first_generation(),
+    ),
     "claim": (do.WriteClaim(FIRST_GENERATION, told.claim(A)), told.ready_to_claim()),
     "start as new": (do.StartEtcd(NEW), told.with_its_claim()),
     "restore": (do.BeginTask(RESTORE), told.ready_to_restore()),

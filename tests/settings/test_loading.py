@@ -142,10 +142,18 @@ def test_defaults_equal_those_of_the_policy() -> None:
         "maintenance_after": "after",
     }
     ours["issues_certificates"] = DECLARED["tls.mode"].default == "ca"
+    ours["plain_text_chosen"] = policy(loading.load(None, flags=MINIMUM)).plain_text_chosen
     for theirs in dataclasses.fields(Policy):
         name = renamed.get(theirs.name, theirs.name)
         if isinstance(theirs.default, timedelta | int):
             assert ours[name] == theirs.default, theirs.name
+
+
+@pytest.mark.parametrize(
+    ("given", "is_chosen"), [({}, False), ({"tls.mode": "off"}, True), ({"tls.mode": "ca"}, False)]
+)
+def test_plain_text_is_chosen_only_by_setting_the_mode(given: dict[str, str], is_chosen: bool) -> None:
+    assert policy(loading.load(None, flags={**MINIMUM, **given})).plain_text_chosen is is_chosen
 
 
 def test_a_setting_reaches_the_policy_field_of_the_same_name() -> None:

@@ -17,6 +17,7 @@ from agent.model.decision.reasons import Reason
 from agent.model.faults import Refused
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.known import NOT_ASKED, UnknownReason
+from agent.model.policy import Policy
 from tests.kit.selection import crash_points, only
 from tests.simulation.scenes.scenarios import (
     DEATHS,
@@ -404,3 +405,28 @@ def test_a_single_initial_member_whose_volume_moves_before_forming_forms_elsewhe
     assert not sim.formed()
     sim.move_volume(old, sim.launch())
     sim.run_until(lambda: sim.formed() and sim.whole(), within=240)
+
+
+def without_a_tls_mode(policy: Policy) -> Policy:
+    return replace(policy, plain_text_chosen=False)
+
+
+def test_no_first_cluster_forms_until_the_tls_mode_is_set(begin: Begin) -> None:
+    sim = begin(0, 3, tune=without_a_tls_mode)
+    sim.run(300)
+    assert not sim.lineages
+    sim.run_until(lambda: Reason.NO_TLS_MODE in map(alert_of, sim.agents.values()), within=30)
+
+    sim.tune = lambda policy: policy
+    lose(sim, *sim.live())
+    replace_the_lost(sim)
+    sim.run_until(sim.whole, within=300)
+
+
+def test_a_cluster_without_a_tls_mode_still_recovers(begin: Begin) -> None:
+    sim = backed_up(begin, 0)
+    sim.tune = without_a_tls_mode
+    lose(sim, *sim.live())
+    replace_the_lost(sim)
+    sim.run_until(sim.whole, within=600)
+    assert "generations/000002.json" in sim.objects

@@ -238,6 +238,7 @@ class Machine:
                 "client_port": ETCD_PORT,
                 "peer_port": PEER_PORT,
             },
+            "tls": {"mode": "off"},
             "http": {"listen": f"{url_host(self.address)}:{HTTP_PORT}"},
         }
         for name, values in (*self.user_settings.items(), *self.spec.settings.items()):

@@ -154,6 +154,7 @@ class CreateGeneration(ActionTraits):
     """Write a generation record, unless one with that number exists."""
 
     record: GenerationRecord
+    plain_text_chosen: bool = False  # for the first generation's safety check: the settings allow one without TLS
 
 
 @dataclass(frozen=True, slots=True)

@@ -53,6 +53,7 @@ class Reason(StrEnum):
     RECORDS_MISSING = "records-missing"  # snapshots or data exist, but no generation record
     CLUSTER_ELSEWHERE = "cluster-elsewhere"  # the bucket has no generation, but an etcd runs in the fleet
     UNCOUNTED_CAPACITY = "uncounted-capacity"  # a group's desired capacity is not a number of instances
+    NO_TLS_MODE = "no-tls-mode"  # the first cluster would have no TLS, and tls.mode is not set to "off"
     WRONG_CLUSTER_ID = "strange-cluster-id"  # the local etcd has another cluster ID than its generation
     OTHER_CLUSTER_ANSWERS = "strangers-answer"  # another cluster answers at the members' addresses
     WRONG_MEMBER_ID = "strange-member-id"  # another member's etcd answers at this instance's address

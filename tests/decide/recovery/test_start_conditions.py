@@ -71,6 +71,7 @@ HOW_RECOVER_KNOWS = {
     "no need: the alert is about a first cluster, a join, an upgrade or a running member": {
         Reason.CLUSTER_ELSEWHERE, Reason.UNCOUNTED_CAPACITY, Reason.SETTINGS_DIFFER, Reason.JOIN_FAILS,
         Reason.UNSAFE_VERSION, Reason.SHARED_BUCKET, Reason.OTHER_CLUSTER_ANSWERS, Reason.WRONG_MEMBER_ID,
+        Reason.NO_TLS_MODE,
     },
     "it cannot: only a start shows that": {Reason.UNFIT_INSTANCE, Reason.ETCD_CRASHES},
 }  # fmt: skip

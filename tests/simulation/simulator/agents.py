@@ -82,6 +82,7 @@ class Agent:
             dns=sim.names,
             client_scheme="http" if tls.mode == "off" else "https",
             issues_certificates=tls.uses("ca"),
+            plain_text_chosen=tls.mode == "off",
             tls_also=tls.also,
             login_user="root" if sim.auth.by_password else "",
             target_groups=tuple(sim.targets),

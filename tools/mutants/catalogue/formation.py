@@ -158,6 +158,13 @@ MUTANTS = (
         sets("check_first", "no_rule_expires_the_records", "True"),
     ),
     Mutant(
+        "plain-text-by-default",
+        "The settings lack tls.mode, and a cluster forms in which every client is an administrator.",
+        "test_no_first_cluster_forms_until_the_tls_mode_is_set",
+        returns("_check_tls_mode", "None"),
+        sets("check_first", "the_cluster_has_tls_or_the_settings_turn_it_off", "True"),
+    ),
+    Mutant(
         "no-group-is-a-capacity-of-one",
         "A group's tag is missing, and the first agent forms a cluster alone.",
         "test_groups_that_are_not_listed_are_no_desired_capacity",
