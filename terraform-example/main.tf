@@ -4,7 +4,8 @@
 #   terraform apply -var vpc_id=vpc-0abc -var 'subnets={"eu-west-1a"="subnet-0a","eu-west-1b"="subnet-0b","eu-west-1c"="subnet-0c"}' \
 #     -var image_id=ami-0abc -var 'client_cidr_blocks=["10.0.0.0/16"]'
 #
-# `apply` returns when every member serves, because the launching hook holds each instance until then.
+# `apply` returns when every member serves, because the launching hook holds each instance until then. Clients need a
+# certificate: the output first_client is the command that issues one.
 
 provider "aws" {
   region = var.region

@@ -1,5 +1,10 @@
+output "first_client" {
+  description = "The command that writes a client's certificate for a year into the folder app. Run it with an operator's credentials. Null unless the TLS mode is ca."
+  value       = module.etcd.first_client
+}
+
 output "etcdctl" {
-  description = "Commands to paste into a client's shell."
+  description = "Commands to paste into a client's shell, in the folder where you ran first_client."
   value       = module.etcd.etcdctl
 }
 

@@ -107,6 +107,7 @@ resource "aws_sns_topic_subscription" "email" {
 }
 
 output "endpoint" { value = module.etcd.endpoint }
+output "first_client" { value = module.etcd.first_client }
 output "groups" { value = module.etcd.groups }
 output "viewer_policy" { value = module.etcd.viewer_policy }
 output "operator_policy" { value = module.etcd.operator_policy }

@@ -320,15 +320,16 @@ run "operators_can_log_in" {
   }
 }
 
-run "tls" {
+run "mutual_tls_is_the_default" {
   command = apply
 
   module {
     source = "./modules/etcd-cluster"
   }
 
-  variables {
-    tls = "ca"
+  assert {
+    condition     = output.first_client == "etcd-asg-agent tls issue --cluster prod --region eu-west-1 --client app --life 365d --out app"
+    error_message = "the first client must take one command, and last a year"
   }
 
   assert {
@@ -391,10 +392,101 @@ run "plain_text_has_no_second_mode" {
   }
 
   variables {
+    tls      = "off"
     tls_also = "ca"
   }
 
   expect_failures = [aws_launch_template.this]
+}
+
+run "plain_text_is_written_too" {
+  command = apply
+
+  module {
+    source = "./modules/etcd-cluster"
+  }
+
+  variables {
+    tls = "off"
+  }
+
+  assert {
+    condition     = strcontains(output.config_toml, "[tls]\nmode = \"off\"\n") && startswith(output.endpoint, "http://") && output.first_client == null
+    error_message = "the agents form no cluster without a mode"
+  }
+
+  assert {
+    condition     = !strcontains(output.viewer_policy, "ssm:") && !strcontains(output.operator_policy, "Parameter") && strcontains(output.operator_policy, "$${aws:userid}")
+    error_message = "without an authority, no policy may name a parameter"
+  }
+
+  assert {
+    condition     = output.issuer_policy == null
+    error_message = "without an authority, there is nothing to issue from"
+  }
+}
+
+run "also_into_the_section_of_the_settings" {
+  command = apply
+
+  module {
+    source = "./modules/etcd-cluster"
+  }
+
+  variables {
+    tls      = "off"
+    settings = " [ 'tls' ] # ours\n# mode = \"ca\"\nlife = \"1d\""
+  }
+
+  assert {
+    condition     = strcontains(output.config_toml, "# ours\nmode = \"off\"\n") && !strcontains(output.config_toml, "[tls]")
+    error_message = "TOML allows each section only once"
+  }
+}
+
+run "a_mode_in_the_settings_stays" {
+  command = apply
+
+  module {
+    source = "./modules/etcd-cluster"
+  }
+
+  variables {
+    settings = "[tls]\nmode = \"files\""
+  }
+
+  assert {
+    condition     = length(split("[tls]", output.config_toml)) == 2 && length(split("mode", output.config_toml)) == 2 && startswith(output.endpoint, "https://") && length(aws_iam_role_policy.authority) == 0
+    error_message = "the default must not replace it"
+  }
+}
+
+run "a_second_section_for_tls_is_refused" {
+  command = plan
+
+  module {
+    source = "./modules/etcd-cluster"
+  }
+
+  variables {
+    settings = "[tls]\nlife = \"1d\""
+  }
+
+  expect_failures = [aws_launch_template.this]
+}
+
+run "an_adoption_must_name_its_mode" {
+  command = plan
+
+  module {
+    source = "./modules/etcd-cluster"
+  }
+
+  variables {
+    adopt = true
+  }
+
+  expect_failures = [aws_s3_bucket.this]
 }
 
 run "adopt" {
@@ -406,6 +498,7 @@ run "adopt" {
 
   variables {
     adopt = true
+    tls   = "off"
     unmanaged_members = {
       cidr_blocks        = ["10.0.0.0/16", "2001:db8::/48"]
       security_group_ids = ["sg-0old"]
@@ -464,16 +557,6 @@ run "found_by_name" {
   assert {
     condition     = length(aws_iam_role_policy.session_manager) == 0
     error_message = "no login unasked"
-  }
-
-  assert {
-    condition     = !strcontains(output.viewer_policy, "ssm:") && !strcontains(output.operator_policy, "Parameter") && strcontains(output.operator_policy, "$${aws:userid}")
-    error_message = "without an authority, no policy may name a parameter"
-  }
-
-  assert {
-    condition     = output.issuer_policy == null
-    error_message = "without an authority, there is nothing to issue from"
   }
 }
 
@@ -697,7 +780,7 @@ run "clients" {
   }
 
   assert {
-    condition     = aws_route53_record.this[0].name == "prod.example.internal" && output.endpoint == "http://prod.example.internal:2379"
+    condition     = aws_route53_record.this[0].name == "prod.example.internal" && output.endpoint == "https://prod.example.internal:2379"
     error_message = "clients get a name"
   }
 
@@ -811,6 +894,7 @@ run "a_site_that_is_not_needed_yet_has_no_instances_and_no_alarm_about_them" {
   variables {
     size  = 0
     adopt = true
+    tls   = "ca"
   }
 
   assert {
@@ -1542,7 +1626,7 @@ run "the_example" {
   command = apply
 
   assert {
-    condition     = strcontains(output.config_toml, "name = \"prod\"")
+    condition     = strcontains(output.config_toml, "name = \"prod\"") && strcontains(output.config_toml, "mode = \"ca\"") && output.first_client != null
     error_message = "the example must pass on what clients and operators need"
   }
 }

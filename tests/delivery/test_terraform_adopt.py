@@ -23,7 +23,7 @@ def test_apply_returns_while_the_group_waits_and_the_group_then_adopts(tmp_path:
     terraform, etcd = example_in(tmp_path), str(versions.default().etcd)
     with running_lab(strict_account(), tmp_path / "lab") as lab, ExitStack() as stack:
         old_cluster.start(lab, old_cluster.names(3), etcd)
-        variables = network_of(lab) | {"name": "prod", "load_balancer": False, "adopt": True}
+        variables = network_of(lab) | {"name": "prod", "load_balancer": False, "adopt": True, "tls": "off"}
         variables["unmanaged_members"] = {"cidr_blocks": ["127.0.0.0/8"]}
         (terraform.folder / "terraform.tfvars.json").write_text(json.dumps(variables))
         terraform("apply", "-input=false", "-no-color", "-auto-approve")

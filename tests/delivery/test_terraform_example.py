@@ -23,7 +23,7 @@ from tests.delivery.account import strict_account
 from tests.kit.lab.harness import running_lab, wait_until, wait_whole
 from tests.kit.lab.instance_role import denials
 from tests.kit.lab.recovery import end_hooks_of_the_terminated
-from tests.kit.terraform import Terraform, example_in, network_of
+from tests.kit.terraform import Terraform, TerraformFailed, example_in, network_of
 from tools.aws_check import prices
 
 pytestmark = [pytest.mark.delivery, pytest.mark.timeout(900)]
@@ -73,6 +73,7 @@ def applied(terraform: Terraform, lab: Lab) -> Iterator[Terraform]:
     """`apply` returns when every instance is in service. The launching hook completes only for a serving member."""
     variables = network_of(lab) | {
         "name": NAME,
+        "tls": "off",  # test_terraform_tls.py has the default
         "client_cidr_blocks": ["10.0.0.0/8", "2001:db8::/48"],
         "settings": '[timing]\nhead_interval = "2m"',
         "force_destroy": True,
@@ -160,6 +161,13 @@ def test_changed_timeouts_replace_no_group(applied: Terraform) -> None:
     found = {(each["type"], name) for each in changes for name in differing(each["change"])}
     assert ("aws_autoscaling_lifecycle_hook", "heartbeat_timeout") in found
     assert [each["address"] for each in changes if each["change"]["actions"] != ["update"]] == []
+
+
+def test_the_default_does_not_replace_a_mode_whose_line_was_removed(applied: Terraform) -> None:
+    unnamed = applied.folder / "unnamed.tfvars"
+    unnamed.write_text("tls = null\n")
+    with pytest.raises(TerraformFailed, match="This cluster was not created with"):
+        applied.plan(f"-var-file={unnamed}")
 
 
 def test_the_terminating_hook_goes_with_its_group(applied: Terraform) -> None:

@@ -32,7 +32,7 @@ def test_members_move_with_their_volumes_which_outlive_destroy(blocks: Blocks, t
     (deletes_volumes,) = blocks
     aws, terraform = aws_cli(), example_in(tmp_path)
     with running_lab(strict_account(), tmp_path / "lab") as lab:
-        variables = network_of(lab) | {"name": "prod", "data_volumes": "kept", "load_balancer": False}
+        variables = network_of(lab) | {"name": "prod", "data_volumes": "kept", "load_balancer": False, "tls": "off"}
         (terraform.folder / "terraform.tfvars.json").write_text(json.dumps(variables))
         terraform("apply", *UNASKED)
         members = {each.id for each in wait_whole(lab, 3)}

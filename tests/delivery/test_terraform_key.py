@@ -51,6 +51,9 @@ def test_backups_stay_readable_and_private_until_a_forced_destroy(
         apply_the_released_bucket(terraform, tmp_path / "released")
         bucket, key = f"prod-etcd-{ACCOUNT}", kms.describe_key(KeyId="alias/prod-etcd")["KeyMetadata"]["Arn"]
         s3.put_object(Bucket=bucket, Key="older", Body=b"x")
+        with pytest.raises(TerraformFailed, match='tls = "off"'):
+            terraform.plan()  # a plain destroy leaves as much, and the next apply brings that cluster back
+        choose(tls="off")
         another = kms.create_key()["KeyMetadata"]["Arn"]
         with pytest.raises(TerraformFailed, match="kms_key_arn cannot be changed"):
             terraform.plan(f"-var=kms_key_arn={another}")

@@ -101,21 +101,21 @@ def test_the_role_boots_no_cluster_of_the_same_name_in_another_region(action: st
 
 def test_with_an_authority_both_policies_equal_iam_policy(tmp_path: Path) -> None:
     assert AUTHORITY.read_text() == rendered_for_an_authority(), "python -m tools.render_policy writes it anew"
-    settings = settings_with(tmp_path, 'tls != "off"', "authority")
+    settings = settings_with(tmp_path, "writes_tls", "authority")
     assert settings.tls.mode == "ca"
     both = [json.loads(filled(each.read_text()))["Statement"] for each in (TEMPLATE, AUTHORITY)]
     assert sorted([*both[0], *both[1]], key=str) == sorted(role_with_see_launches(settings)["Statement"], key=str)
 
 
 def test_the_authority_as_the_other_mode_needs_the_same_policies(tmp_path: Path) -> None:
-    conditions = ('tls != "off"', 'tls_also != ""', "authority", "files")
+    conditions = ("writes_tls", 'tls_also != ""', "authority", "files")
     settings = settings_with(tmp_path, *conditions, tls="files", tls_also="ca")
     both = [json.loads(filled(each.read_text()))["Statement"] for each in (TEMPLATE, AUTHORITY)]
     assert sorted([*both[0], *both[1]], key=str) == sorted(role_with_see_launches(settings)["Statement"], key=str)
 
 
 def test_own_certificates_need_no_further_policy(tmp_path: Path) -> None:
-    settings = settings_with(tmp_path, 'tls != "off"', "files", tls="files")
+    settings = settings_with(tmp_path, "writes_tls", "files", tls="files")
     assert settings.tls.mode == "files"
     assert json.loads(filled(TEMPLATE.read_text())) == role_with_see_launches(settings)
 
@@ -129,7 +129,7 @@ def test_with_kept_volumes_both_policies_equal_iam_policy(tmp_path: Path) -> Non
 
 
 @pytest.mark.parametrize("holder", PEOPLE)
-@pytest.mark.parametrize("conditions", [(), ("kept",), ('tls != "off"', "authority")])
+@pytest.mark.parametrize("conditions", [(), ("kept",), ("writes_tls", "authority")])
 def test_a_persons_policy_equals_iam_policy(tmp_path, holder, conditions) -> None:
     assert PEOPLE[holder].read_text() == rendered_for(holder), "python -m tools.render_policy writes it anew"
     statements = json.loads(filled(PEOPLE[holder].read_text()))["Statement"]

@@ -59,6 +59,7 @@ def test_the_newest_outwaits_failed_launches_and_makes_a_cluster(tmp_path: Path)
     terraform = example_in(tmp_path, NEWEST)
     with running_lab(strict_account(), tmp_path / "lab") as lab:
         given = {"name": "prod", "size": 1, "one_group_per_zone": True, "check_account": True, "force_destroy": True}
+        given |= {"tls": "off"}  # a CA would outlast the destroy
         (terraform.folder / "terraform.tfvars.json").write_text(json.dumps(network_of(lab) | given))
         with pytest.raises(TerraformFailed, match="may run 32 vCPUs"):
             terraform("apply", *UNASKED, "-var=instance_type=m6i.8xlarge")

@@ -38,7 +38,7 @@ from tests.kit.terraform import (
 
 pytestmark = [pytest.mark.delivery, pytest.mark.timeout(1800)]
 
-VARIABLES = {"defaults": {}, "features": {"tls": "ca", "data_volumes": "kept", "one_group_per_zone": True}}
+VARIABLES = {"plain": {"tls": "off"}, "features": {"tls": "ca", "data_volumes": "kept", "one_group_per_zone": True}}
 
 
 @dataclass(frozen=True)
@@ -99,6 +99,7 @@ def test_the_last_release_keeps_its_instances_and_its_copy(tmp_path: Path) -> No
     spec = LabSpec(instances=0, etcd=str(versions.default().etcd), agent_command=("sleep", "infinity"))
     with running_lab(spec, tmp_path / "lab") as lab:
         given = network_of(lab) | {"name": "prod", "wait_for_capacity_timeout": "0", "load_balancer": False}
+        given |= {"tls": "ca"}
         old = with_a_copy(example_in(tmp_path / "old", OLDEST, tmp_path / "checkout" / EXAMPLE.name), lab, given)
         old("apply", "-input=false", "-no-color", "-auto-approve")
         new = with_a_copy(example_in(tmp_path / "new"), lab, given)

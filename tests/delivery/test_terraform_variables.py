@@ -1,11 +1,17 @@
-"""Each variable of the Terraform module can be set from the example: the same name, type and default."""
+"""Each variable of the Terraform module can be set from the example: the same name, type and default.
+
+A default that differs from the last release's has its upgrade step in the changelog.
+"""
 
 from __future__ import annotations
 
 import re
 from pathlib import Path
 
+import pytest
+
 from tests.kit.checkout import ROOT
+from tests.kit.releases import LAST_RELEASE
 
 EXAMPLE = ROOT / "terraform-example"
 MODULE = EXAMPLE / "modules" / "etcd-cluster"
@@ -38,3 +44,16 @@ def test_the_example_hands_each_of_them_over() -> None:
     passed = dict(re.findall(r"^  (\w+) += var\.(\w+)$", (EXAMPLE / "main.tf").read_text(), re.MULTILINE))
     passed.pop("region", None)
     assert passed == {name: name for name in variables(MODULE)}
+
+
+@pytest.mark.tier("push")
+def test_an_upgrade_step_names_the_line_that_keeps_each_changed_default(tmp_path: Path) -> None:
+    LAST_RELEASE.check_out(tmp_path, EXAMPLE.name)
+    changelog = (ROOT / "CHANGELOG.md").read_text()
+    steps = changelog.partition(f"### Upgrading from {LAST_RELEASE.name}\n")[2].partition("\n##")[0]
+
+    for module in (tmp_path / EXAMPLE.name / "modules").iterdir():
+        now = variables(EXAMPLE / "modules" / module.name)
+        for name, released in variables(module).items():
+            if "default" in released and now.get(name, {}).get("default") != released["default"]:
+                assert f"`{name} = {released['default']}`" in steps

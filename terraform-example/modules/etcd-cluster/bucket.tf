@@ -32,15 +32,30 @@ resource "aws_s3_bucket" "this" {
 
   bucket        = local.bucket_name
   force_destroy = var.force_destroy
-  tags          = var.tags
+
+  # The tag says with which TLS mode the cluster was created. It is on the bucket, which outlasts a destroy as the cluster
+  # does. `ignore_changes` keeps it off a bucket that an earlier module made, whose default was "off".
+  tags = merge(var.tags, { "etcd-asg-agent:first-tls" = local.tls_mode })
 
   # If `terraform destroy` cannot delete the bucket because it holds snapshots, their key must remain too.
   depends_on = [aws_kms_key.this]
 
   lifecycle {
+    ignore_changes = [tags["etcd-asg-agent:first-tls"]]
+
     precondition {
       condition     = terraform_data.founded_in.output == "${local.bucket_name}/${local.root}"
       error_message = "The cluster lives in ${terraform_data.founded_in.output}: bucket_name and prefix cannot be changed any more."
+    }
+
+    postcondition {
+      condition     = local.tls_is_named || try(self.tags["etcd-asg-agent:first-tls"], "off") == "ca"
+      error_message = "This cluster was not created with today's default, tls = \"ca\", and a sudden change of the mode would cut off its members and clients. If you have just removed a line for tls, put it back. Otherwise add this line to the module's arguments, or to the example's variables:\n\n  tls = \"${try(self.tags["etcd-asg-agent:first-tls"], "off")}\"\n\nTo turn TLS on afterwards, see docs/tasks/tls.md#change-the-mode."
+    }
+
+    postcondition {
+      condition     = local.tls_is_named || !var.adopt
+      error_message = "adopt = true needs a line for tls, because the mode must fit the cluster that is taken over. For an adoption, write tls = \"off\" or \"files\": docs/get-started/move-in.md. For a new second site, write the first site's mode."
     }
   }
 }

@@ -26,17 +26,17 @@ locals {
   }
 
   keeps_volumes = var.data_volumes == "kept"
-  has_authority = contains([var.tls, var.tls_also], "ca")
 
   config_toml = templatefile("${path.module}/config.toml.tftpl", {
     name        = var.name
     bucket      = local.bucket_name
     prefix      = local.prefix
     kms_key_arn = local.kms_key_arn
-    tls         = var.tls
+    writes_tls  = !local.settings_have_tls
+    tls         = local.tls
     tls_also    = var.tls_also
     authority   = local.has_authority
-    files       = contains([var.tls, var.tls_also], "files")
+    files       = contains([local.tls, var.tls_also], "files")
     names       = local.host == null ? "" : lower(local.host)
     kept        = local.keeps_volumes
     size_gib    = var.data_volume.size_gib
@@ -146,7 +146,12 @@ resource "aws_launch_template" "this" {
     }
 
     precondition {
-      condition     = var.tls_also == "" || !contains(["off", var.tls_also], var.tls)
+      condition     = local.tls == "off" || !local.settings_have_tls
+      error_message = "settings must not have a [tls] section, because the module writes it for tls = \"${local.tls}\"."
+    }
+
+    precondition {
+      condition     = var.tls_also == "" || !contains(["off", var.tls_also], local.tls)
       error_message = "tls_also needs tls = \"files\" or \"ca\", and must differ from it: docs/tasks/tls.md."
     }
 

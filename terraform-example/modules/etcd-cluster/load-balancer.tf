@@ -13,7 +13,7 @@ locals {
   has_drain      = can(regex("(?m)^[ \\t]*[\"']?drain[\"']?[ \\t]*=", var.settings))
   with_drain     = replace(var.settings, local.timing_section, "$1\n${local.drain}")
   drains         = var.load_balancer && !local.has_drain
-  settings = !local.drains ? var.settings : (
+  settings_with_drain = !local.drains ? var.settings : (
     local.with_drain != var.settings ? local.with_drain : trimspace("${var.settings}\n\n[timing]\n${local.drain}")
   )
 

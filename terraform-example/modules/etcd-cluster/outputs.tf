@@ -1,6 +1,14 @@
 locals {
   host     = try(aws_route53_record.this[0].name, aws_lb.this[0].dns_name, null)
-  endpoint = local.host == null ? null : "${var.tls == "off" ? "http" : "https"}://${local.host}:${local.client_port}"
+  endpoint = local.host == null ? null : "${local.tls_mode == "off" ? "http" : "https"}://${local.host}:${local.client_port}"
+
+  first_clients_files = local.tls == "ca" ? " ETCDCTL_CACERT=app/ca.crt ETCDCTL_CERT=app/app.crt ETCDCTL_KEY=app/app.key" : ""
+}
+
+# A year, as with kubeadm: with the command's default of 30 days, this client would fail unless a job renewed it.
+output "first_client" {
+  description = "The command that writes a client's certificate for a year into the folder app. Run it with an operator's credentials. Null unless the TLS mode is ca."
+  value       = local.tls == "ca" ? "etcd-asg-agent tls issue --cluster ${var.name} --region ${local.region} --client app --life 365d --out app" : null
 }
 
 output "endpoint" {
@@ -9,11 +17,11 @@ output "endpoint" {
 }
 
 output "etcdctl" {
-  description = "Commands to paste into a client's shell."
+  description = "Commands to paste into a client's shell, in the folder where you ran first_client."
   value = local.endpoint == null ? join(" ", [
     "aws ec2 describe-instances --filters Name=tag:etcd-cluster,Values=${var.name} Name=instance-state-name,Values=running",
     "--query 'Reservations[].Instances[].PrivateIpAddress' --output text # without a load balancer: each on port ${local.client_port}",
-  ]) : "export ETCDCTL_API=3 ETCDCTL_ENDPOINTS=${local.endpoint} && etcdctl endpoint status --write-out=table"
+  ]) : "export ETCDCTL_API=3 ETCDCTL_ENDPOINTS=${local.endpoint}${local.first_clients_files} && etcdctl endpoint status --write-out=table"
 }
 
 output "bucket" {

@@ -14,7 +14,7 @@ variable "vpc_id" {
 }
 
 variable "subnets" {
-  description = "Private subnets by availability zone: { \"eu-west-1a\" = \"subnet-0abc\", … }. They need a route to S3, EC2 and Auto Scaling, and with tls or tls_also = \"ca\" to SSM: docs/tasks/terraform.md."
+  description = "Private subnets by availability zone: { \"eu-west-1a\" = \"subnet-0abc\", … }. They need a route to S3, EC2 and Auto Scaling, and for the default TLS mode, ca, to SSM: docs/tasks/terraform.md."
   type        = map(string)
 
   validation {
@@ -139,12 +139,12 @@ variable "object_lock_days" {
 }
 
 variable "tls" {
-  description = "off; ca: the agents issue their own certificates from a CA in Parameter Store; or files: boot_script puts yours on each instance. With ca and files, clients need certificates too. Change it only through tls_also (docs/tasks/tls.md)."
+  description = "ca: the agents issue their own certificates from a CA in Parameter Store; files: boot_script puts yours on each instance; or off. With ca and files, clients need certificates too. Null: ca, but `plan` asks for the mode with adopt, or if the cluster was not created with ca. Change it only through tls_also (docs/tasks/tls.md)."
   type        = string
-  default     = "off"
+  default     = null
 
   validation {
-    condition     = contains(["off", "files", "ca"], var.tls)
+    condition     = var.tls == null ? true : contains(["off", "files", "ca"], var.tls)
     error_message = "tls must be off, files or ca."
   }
 }
@@ -178,7 +178,7 @@ variable "boot_script" {
 }
 
 variable "adopt" {
-  description = "Form no cluster: the instances wait for `etcd-asg-agent adopt`, and `apply` does not wait for them (docs/get-started/move-in.md). Set it before the first apply."
+  description = "Form no cluster: the instances wait for `etcd-asg-agent adopt`, and `apply` does not wait for them (docs/get-started/move-in.md). Set it before the first apply, and set tls too."
   type        = bool
   default     = false
 }
@@ -194,7 +194,7 @@ variable "unmanaged_members" {
 }
 
 variable "settings" {
-  description = "Additional agent settings, as TOML: whole sections other than cluster, discovery, storage, tls (unless var.tls is off) and volumes (see var.data_volumes)."
+  description = "Additional agent settings, as TOML: whole sections other than cluster, discovery, storage, tls (unless var.tls is off, or the section has the mode and var.tls is null) and volumes (see var.data_volumes)."
   type        = string
   default     = ""
 }
