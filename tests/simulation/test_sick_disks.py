@@ -7,6 +7,7 @@ from datetime import timedelta
 import pytest
 
 from agent.decide.clients.readiness import why_not_ready
+from agent.loop.planning import plan
 from agent.model.aws.dns import DnsNames, RecordType
 from agent.model.decision.actions import MoveLeader
 from tests.simulation.scenes.scenarios import a_follower, decision_of, is_gone, the_leader, whole
@@ -309,6 +310,17 @@ def test_a_probe_that_fails_is_named_and_nothing_changes(begin):
     sim.terminate_with_hook(leader.name)
     sim.run_until(lambda: "but which members work is unknown (timed out" in decision_of(leader).because, within=30)
     assert leader.name in sim.voters()
+
+
+def test_a_forecast_commits_no_probe(begin):
+    sim = at_rest(begin, idle=True)
+    leader = sim.leader_agent()
+    for each in followers(sim):
+        sim.hang_disk(each)
+    sim.terminate_with_hook(leader.name)
+    sim.run_until(lambda: "but which members work is unknown" in decision_of(leader).because, within=30)
+    forecast = plan(leader.clients, leader.last.observation.me, leader.memory, leader.policy)
+    assert forecast.decided.action.relies_on_voters()  # a probe would have failed, and made this a wait
 
 
 def test_two_stalled_voters_of_five_are_replaced_one_after_the_other(begin):

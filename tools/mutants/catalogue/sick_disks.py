@@ -74,4 +74,10 @@ MUTANTS = (
         never("replace_stalled_voter", "why_needed"),
         sets("check_mark_unhealthy", "the_other_voters_commit_without_it", "True"),
     ),
+    Mutant(
+        "a-forecast-probes",
+        "The command `plan` commits raft entries, although it promises to change nothing.",
+        "test_a_forecast_commits_no_probe",
+        always("_Planner._with_action_reads", "to_act"),
+    ),
 )
