@@ -41,6 +41,7 @@ from agent.aws.permissions import (
     permission_for_action,
 )
 from agent.model.aws.ebs import DeviceTaken, OverQuota, TokenSpent, VolumeBusy
+from agent.model.commands import advised
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.ids import InstanceId
 from agent.model.known import Denial, UnknownReason
@@ -462,14 +463,14 @@ def _about_the_ca_key(error: aws.ClientError, request: ApiCall) -> KeyRefused:
     elif request.by_a_person:
         fix = (
             "its key policy must name you (`tls_operators` in the Terraform module), and your own policy needs "
-            "UseAuthorityKey from `etcd-asg-agent iam-policy --for operator`"
+            f"UseAuthorityKey from {advised('iam-policy', '--for', 'operator')}"
         )
     elif DENIED_FOR.search(message):  # the message names KMS's denied action, so `_remedy` can advise its statement
         fix, denial = _remedy(error, request)
     else:
         fix = (
-            "add UseAuthorityKey from `etcd-asg-agent iam-policy --set tls.kms_key_id=KEY` to the instance role, and "
-            "check that the key exists and that its policy allows the role"
+            f"add UseAuthorityKey from {advised('iam-policy', '--set', 'tls.kms_key_id=KEY')} to the instance role, "
+            "and check that the key exists and that its policy allows the role"
         )
 
     return KeyRefused(f"{request} cannot use the CA's KMS key: {fix} ({_code_and_message(error)})", why, denial)
@@ -543,7 +544,7 @@ def _allow(request: ApiCall, statement: str) -> str:
         return f"add {statement} to the instance role"
     if request.least_person is None:  # no printed policy allows it
         return f"add {statement} to your own policy"
-    printed = f"`etcd-asg-agent iam-policy --for {request.least_person}`"
+    printed = advised("iam-policy", "--for", request.least_person)
     return f"your credentials need this cluster's policy, which its administrator prints with {printed}"
 
 
@@ -573,11 +574,11 @@ def _statement(error: aws.ClientError, request: ApiCall) -> tuple[str, str]:
             for permission in PERMISSIONS
             if permission.only is need.only and action in permission.actions
         ]
-        return f"{' and '.join(sids)} from `etcd-asg-agent iam-policy`", ""
+        return f"{' and '.join(sids)} from {advised('iam-policy')}", ""
     if need is not None and need.on is Resource.INSTANCES:  # without its grant, a start may succeed and boot nothing
-        return f"{need.sid} and GrantBootKeys from `etcd-asg-agent iam-policy`", ""
+        return f"{need.sid} and GrantBootKeys from {advised('iam-policy')}", ""
     if need is not None and need.on is Resource.METRICS:
-        return f"{need.sid} from `etcd-asg-agent iam-policy`", ""
+        return f"{need.sid} from {advised('iam-policy')}", ""
 
     # A statement for a foreign resource gets no `Sid`. It is added beside the printed statement of that `Sid`, and IAM
     # refuses a policy that has the same `Sid` twice.

@@ -29,6 +29,7 @@ import zstandard
 from agent.aws.read_ahead import ReadAhead
 from agent.bucket.snapshot_stream import OnBytes, Uploaded
 from agent.etcd.files.snapshot_digest import SECTOR, TRAILER_BYTES, SnapshotDigest
+from agent.model.commands import advised
 from agent.model.faults import Refused, Unavailable, Unusable
 from agent.model.known import UnknownReason
 from agent.system import durable_files
@@ -36,19 +37,19 @@ from agent.system import durable_files
 PIECE_BYTES = 1 << 20
 ZSTD = b"\x28\xb5\x2f\xfd"  # the first bytes of each format
 GZIP = b"\x1f\x8b"
-RESTORE_AN_OLDER = "restore an older one (`etcd-asg-agent snapshot list`)"
 FILE_HINT = "copy the file again, or use another one"
 
 
 class InvalidSnapshot(Unusable):
     """The error for an object or a file that is permanently invalid."""
 
-    def __init__(self, what: str, why: str, hint: str = RESTORE_AN_OLDER) -> None:
+    def __init__(self, what: str, why: str, hint: str = "") -> None:
+        hint = hint or f"restore an older one ({advised('snapshot', 'list')})"
         super().__init__(f"{what}: {why}; {hint}")
         self.fault = why
 
 
-def unpacked(source: ReadAhead | BufferedReader, what: str, hint: str = RESTORE_AN_OLDER) -> Iterator[bytes]:
+def unpacked(source: ReadAhead | BufferedReader, what: str, hint: str = "") -> Iterator[bytes]:
     """Decompress a zstd stream into pieces of at most 1 MiB. Raise `Unusable` if it is not valid zstd."""
     unpacker = zstandard.ZstdDecompressor()
     with (

@@ -25,6 +25,7 @@ from agent.cli.shared.exit_codes import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_USAG
 from agent.cli.shared.passwords import hiding_passwords
 from agent.cli.shared.recording import recording
 from agent.cli.shared.suggestions import SuggestingParser
+from agent.model.commands import Options, using
 from agent.model.faults import CallError
 from agent.settings.problems import SettingsError
 from agent.system.terminal import escaping
@@ -117,7 +118,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     with hiding_passwords(words):  # a command can raise a usage error too
         with escaping():
             args = parse(words, owns_process=argv is None)
-        with console.running(args), recording():
+        with console.running(args), using(_options_to_repeat(args)), recording():
             return _run(args)
 
 
@@ -178,6 +179,17 @@ def _command_first(argv: Sequence[str]) -> list[str]:
             words.append(rest.pop(0))
 
     return [*words, *options, *rest]
+
+
+def _options_to_repeat(args: argparse.Namespace) -> Options:
+    """Return the options that advised commands get."""
+    # `--config` or `--set` alone adds nothing, so that advice on an instance stays short.
+    if not any(getattr(args, name, None) for name in ("cluster", "profile", "region")):
+        return Options()
+
+    from agent.cli.shared.settings_arguments import same_cluster  # late, because `--help` needs no settings
+
+    return same_cluster(args)
 
 
 def _run(args: argparse.Namespace) -> int:

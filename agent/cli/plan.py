@@ -17,10 +17,18 @@ from typing import Any
 
 from agent.cli.shared import console
 from agent.cli.shared.planned_round import plan_round
-from agent.cli.shared.remote_cluster import as_observation, ask_agents, is_outside, read_aws, read_fleet, reader_of
+from agent.cli.shared.remote_cluster import (
+    as_observation,
+    ask_agents,
+    is_outside,
+    options_from_outside,
+    read_aws,
+    read_fleet,
+)
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.decide.shared.hold import current_hold
 from agent.model.bucket.catalogue import newest_first
+from agent.model.commands import using
 from agent.model.decision import plain_names
 from agent.model.hold import Hold
 from agent.model.known import NOT_ASKED, Unknown
@@ -30,7 +38,7 @@ from agent.model.round import Round
 from agent.model.units import duration, timestamp_in
 from agent.summary.assembly import summarise
 from agent.summary.display.agent_facts import reasons, unknown_facts
-from agent.summary.display.document import summary_in
+from agent.summary.display.document import hint_in, summary_in
 from agent.summary.evidence import Evidence
 from agent.summary.intake.rounds import Roster, facts_of, view_of
 from agent.summary.values import AgentState, Volumes
@@ -71,7 +79,8 @@ def show_plan(args: argparse.Namespace) -> int:
     settings = load_settings(args)
     clients = Wiring(settings)
     if is_outside(clients):
-        return _show_agents(clients, args)
+        with using(options_from_outside(args, settings)):
+            return _show_agents(clients, args)
 
     wiring = wire(settings)
     planned = plan_round(wiring)
@@ -90,7 +99,6 @@ def _show_agents(wiring: Wiring, args: argparse.Namespace) -> int:
     """Print the last round of each agent, for a machine that is no instance."""
     agents = ask_agents(wiring.settings, read_fleet(wiring), fresh=False, every=True)
     deciding = agents.deciding  # the status of the best informed agent, usually the leader's; None if none answers
-    reader = reader_of(args, wiring.settings)
     if deciding is None:
         raise agents.failure(wiring.settings, "plan")
 
@@ -110,11 +118,7 @@ def _show_agents(wiring: Wiring, args: argparse.Namespace) -> int:
         return 0
 
     for name, status in sorted(agents.statuses.items()):
-        # An agent words its advice for its own instance, and `reader.text` rewords it for this machine. It leaves the
-        # `quoted` texts alone: an operator wrote the hold's reason, so that must stay as it is.
-        quoted = [(status.get("hold") or {}).get("why", "")]
-        lines = (*labelled("instance", [name]), *_last_round_lines(status, verbose=args.verbose))
-        console.rows([*(reader.text(line, quoted) for line in lines), ""])
+        console.say(*labelled("instance", [name]), *_last_round_lines(status, verbose=args.verbose), "")
 
     console.say(*labelled("no answer", (f"{name}: {why.detail}" for name, why in agents.unanswered.items())))
     return 0
@@ -154,7 +158,7 @@ def _decision_lines(status: Mapping[str, Any]) -> Iterator[str]:
     `labelled` yields nothing for an empty list, so a label appears only if it has text.
     """
     decided = status["decided"]
-    hint = decided["details"].get("hint")
+    hint = hint_in(decided)
     entry = decided.get("runbook")
     yield from labelled("decision", [plain_names.activity(decided["action"])])
     for label, lines in reasons(decided["because"], status.get("recovery")):

@@ -23,11 +23,15 @@ Json = Mapping[str, Any]
 
 def decoded_view(view: Any) -> Any:
     """Return the JSON of an agent's `/view`, with the fields that its sentences imply."""
+    for path in ("activity.advice", "recovery.advice", "recovery.way_out"):
+        view = _decoded_at(view, path, _decoded_step)
     return _decoded_at(view, "changes", _decoded_change)
 
 
 def decoded_summary(summary: Any) -> Any:
     """Return the JSON of `summary` in an agent's `/status`, with the fields that its sentences imply."""
+    for path in ("advice", "problems.advice"):
+        summary = _decoded_at(summary, path, _decoded_step)
     return _decoded_at(summary, "changes", _decoded_change)
 
 
@@ -51,6 +55,30 @@ def _decoded_at(value: Any, path: str, decode: Callable[[Json], Json]) -> Any:
 
     key, _, rest = path.partition(".")
     return {**value, key: _decoded_at(value[key], rest, decode)} if key in value else value
+
+
+# ---- Advice, and an agent's reasons
+
+
+def _decoded_step(step: Json) -> Json:
+    what = str(step.get("what"))
+    implied = {
+        "as_operator": "it needs an operator's credentials" in what,
+        "forbids_termination": "terminate no member" in what,
+        "if_late": step.get("only_if") == "that does not happen",
+        "is_dated": step.get("do") == "wait" and re.search(r"\d\d:\d\d UTC", what) is not None,
+    }
+    return {**implied, **step}
+
+
+def without_blockers(because: str) -> str:
+    """Return a decision's reason without the recovery's blockers at its end. `/status` has those as values too."""
+    return because.partition("; recovery waits for ")[0]
+
+
+def awaited_at_start(body: str) -> str:
+    """Return what a starting agent waits for, by the text with which its `/view` answers 503. "": it does not say."""
+    return body.partition("; waiting for ")[2].strip()
 
 
 # ---- Changes

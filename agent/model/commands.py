@@ -9,6 +9,8 @@ only words. A constant cannot have them, so build a command where its message is
 
 from __future__ import annotations
 
+import json
+import re
 import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -60,6 +62,13 @@ def options_in_use() -> Options:
 def command_line(*words: object, options: Options | None = None) -> str:
     """Return the command as the operator must type it in a shell. By default it gets the options that are in use."""
     return shlex.join((options or options_in_use()).added_to([str(word) for word in words]))
+
+
+def aws_fields(**fields: str) -> str:
+    """Return one argument of the AWS CLI in its shorthand, such as `Key=a,Value=b`, which has its own quoting."""
+    is_plain = re.compile(r"[\w./:@+-]+").fullmatch
+    quoted = (value if is_plain(value) else json.dumps(value, ensure_ascii=False) for value in fields.values())
+    return ",".join(f"{name}={value}" for name, value in zip(fields, quoted, strict=True))
 
 
 def advised(*arguments: object) -> str:

@@ -11,6 +11,7 @@ from dataclasses import replace
 from datetime import timedelta
 
 from agent.model.aws.fleet import InstanceState
+from agent.model.commands import PROGRAM
 from agent.model.decision import advice
 from agent.model.decision.advice import AS_ADMINISTRATOR, Advice, Step
 from agent.model.hold import HOLD_TAG
@@ -21,17 +22,11 @@ from agent.summary.values import ActiveHold, AgentState, EtcdState, Row, Summary
 AGENTS = "the agents"
 GROUP = "the Auto Scaling group"
 
-LATE = "that does not happen"
-"""The condition of a step that replaces a wait once its time has passed. `problems/waits.py` makes that change."""
-
 BEYOND_REPAIR = "it is beyond repair"
 """The condition of a step that gives a member up."""
 
-TERMINATE_NONE = "terminate no member"
-"""Warns against any termination. `problems/terminations.py` looks for these words."""
-
 AS_OPERATOR = "it needs an operator's credentials"
-"""Ends the effect of a command that the instance role may not run. `display/briefing.py` looks for these words."""
+"""Part of the effect of a step that has `as_operator`."""
 
 END_STOP = advice.run(
     "etcd-asg-agent hold off",
@@ -56,7 +51,17 @@ def wait(who: str, what: str, policy: Policy, *instances: str, plus: timedelta =
 
 def if_late(step: Step) -> Step:
     """Return the step as one to take only if the problem's wait becomes overdue."""
-    return replace(step, only_if=LATE)
+    return replace(step, only_if="that does not happen", if_late=True)
+
+
+def before_any_termination(what: str, until: str, *instances: str) -> Step:
+    """Return the repair during which no member may be terminated. `problems/terminations.py` enforces that."""
+    return replace(advice.repair(f"{what}, and terminate no member {until}", *instances), forbids_termination=True)
+
+
+def remove_member(member: str | None) -> tuple[object, ...]:
+    """Return the words of the command that removes the member with this ID."""
+    return PROGRAM, "etcdctl", "member", "remove", member
 
 
 def cluster_holds(summary: Summary) -> list[ActiveHold]:

@@ -9,7 +9,6 @@ cannot disagree (`without_problems`).
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Sequence
 from datetime import datetime, timedelta
 from enum import StrEnum
@@ -17,6 +16,7 @@ from typing import NamedTuple
 
 from agent.model.aws.standing import Grade
 from agent.model.bucket.log_archive import ShippingState
+from agent.model.commands import advised
 from agent.model.etcd.cluster import quorum_of
 from agent.model.units import counted, duration, size, timestamp
 from agent.summary import values
@@ -36,9 +36,6 @@ MOST_NAMED = 3
 MOST_CLIENTS = 5
 """The most client certificates that get a line of their own."""
 
-_DENIED_BY_S3 = re.compile(r"\bs3:\w+ on .+ was denied")
-"""Matches the error that `aws/errors.py` words for such a request."""
-
 OLD_AFTER = timedelta(seconds=15)
 """A fact that is older than this is shown with its age."""
 
@@ -57,7 +54,7 @@ class Text(NamedTuple):
 
     text: str
     tone: Tone = Tone.PLAIN
-    is_script: bool = False  # it is to be pasted, so nothing may reword or wrap it
+    is_script: bool = False  # it is to be pasted, so it is not wrapped
     wraps: bool = True  # False: it stays in one piece however narrow the terminal is, as a row of a table must
     indent: int = 0  # the column in which it goes on after a wrap, if that is not below its first word
     todo: str = ""  # of a row that warns: the second line of a summary without problems; "": it points to the row
@@ -338,7 +335,7 @@ def volume_lines(volumes: values.Volumes, now: datetime) -> Iterator[Text]:
         tone = Tone.WARNING if volume.state is values.VolumeState.MOVING else Tone.PLAIN
         yield Text(f"{volume.volume} in {volume.zone}: {place(volume)}", tone)
     if volumes.retired:
-        yield Text(f"{volumes.retired} retired; `etcd-asg-agent volumes list` shows those that still cost money")
+        yield Text(f"{volumes.retired} retired; {advised('volumes', 'list')} shows those that still cost money")
     if age := _age(volumes.read_at, now):
         yield Text(age.strip())
 
@@ -394,7 +391,7 @@ def _finding(test: values.LastRestoreTest) -> str:
     """Return the words that follow a restore test's result."""
     if test.result == "passed":
         return "; it compared no keys" if test.compared_keys is False else ""
-    return f": {test.reason}" if test.reason else "; `etcd-asg-agent history` says why"
+    return f": {test.reason}" if test.reason else f"; {advised('history')} says why"
 
 
 def _copy(copy: values.Copy, summary: values.Summary) -> Text:
@@ -454,7 +451,7 @@ def _clients(certificates: values.ClientCertificates, summary: values.Summary) -
     """Yield a line for each certificate that is due or unreadable. If none is, one line names the first to expire."""
     now = summary.at
     if certificates.why_unknown:
-        text = f"certificates unknown{_because(certificates.why_unknown, summary)}"
+        text = f"certificates unknown{_because(certificates.why_unknown, summary, certificates.is_denied)}"
         yield Text(text, Tone.WARNING, todo="Wait: a read of the clients' records has failed, and the agent retries.")
 
     age = _age(certificates.read_at, now)
@@ -462,7 +459,7 @@ def _clients(certificates: values.ClientCertificates, summary: values.Summary) -
     for certificate in troubled[:MOST_CLIENTS]:
         yield Text(f"the certificate of {certificate.name} {expiry(certificate, now)}{age}", Tone.WARNING)
     if len(troubled) > MOST_CLIENTS:
-        yield Text(f"and {len(troubled) - MOST_CLIENTS:,} more: `etcd-asg-agent tls status` lists all", Tone.WARNING)
+        yield Text(f"and {len(troubled) - MOST_CLIENTS:,} more: {advised('tls', 'status')} lists all", Tone.WARNING)
     if certificates.listed and not troubled:
         first = certificates.listed[0]
         yield Text(
@@ -515,20 +512,19 @@ def _unsaved_writes(summary: values.Summary, seconds: int) -> str:
     return f"writes until {timestamp(summary.saved_until, summary.at)} are backed up; any later ones"
 
 
-def _because(why: str, summary: values.Summary) -> str:
+def _because(why: str, summary: values.Summary, is_denied_by_s3: bool = False) -> str:
     """Return the end of a row that gives this reason, or that points to a problem above the rows that states it."""
-    return ": see the error above" if is_stated(why, summary) else f": {why}"
+    return ": see the error above" if is_stated(why, summary, is_denied_by_s3) else f": {why}"
 
 
-def is_stated(why: str, summary: values.Summary) -> bool:
+def is_stated(why: str, summary: values.Summary, is_denied_by_s3: bool) -> bool:
     """Return whether a problem has this text, in its headline or in its detail.
 
     One policy denies many requests to the bucket, each with an error of its own. So any of those errors stands for all.
     """
-    stated = [problem.what for problem in summary.problems]
-    if _DENIED_BY_S3.search(why) and any(map(_DENIED_BY_S3.search, stated)):
+    if is_denied_by_s3 and any(map(Kind.BACKUPS_DENIED.matches, summary.problems)):
         return True
-    return bool(why) and any(why in what for what in stated)
+    return bool(why) and any(why in problem.what for problem in summary.problems)
 
 
 def _age(read_at: datetime | None, now: datetime) -> str:

@@ -6,6 +6,7 @@ import re
 import ssl
 from pathlib import Path
 
+from agent.model.commands import command_line
 from agent.model.limits import PEM_FILE
 from agent.system import bounded_reads
 
@@ -44,5 +45,5 @@ def require_no_passphrase(key: Path) -> None:
     """
     bounded_reads.checked(key, PEM_FILE)
     if ENCRYPTED_KEY.search(key.read_bytes()):
-        fix = f"use the output of `openssl pkey -in {key}` instead"
+        fix = f"use the output of `{command_line('openssl', 'pkey', '-in', key)}` instead"
         raise OSError(f"the key has a passphrase, which neither etcd nor the agent can enter: {fix}")

@@ -18,7 +18,7 @@ from agent.model.decision.actions import Action, Decision
 from agent.model.decision.names import external_name, runbook_entry
 from agent.model.decision.tasks import TaskEnded, TaskRunning, TaskState
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from agent.model.observation import Observation
+from agent.model.observation import FACTS, Observation
 from agent.model.round import Round
 from agent.telemetry.json_values import plain, without_secrets
 from agent.telemetry.recovery import verdict
@@ -37,7 +37,8 @@ def evidence(observed: Observation) -> dict[str, Any]:
         if not isinstance(value, Unknown) or value.why is not UnknownReason.NOT_ASKED
     }
     shown = {
-        name: {"unknown": plain(value)} if isinstance(value, Unknown) else plain(value) for name, value in asked.items()
+        name: {"unknown": plain(value), "service": FACTS.get(name)} if isinstance(value, Unknown) else plain(value)
+        for name, value in asked.items()
     }
     # Replace two fields. `now` is monotonic, so the wall time is shown in its place. `work` is the task runner's state,
     # which gets the task's external name.

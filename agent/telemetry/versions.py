@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from agent.model.commands import advised
 from agent.model.etcd.cluster import MemberStatus
 from agent.model.etcd.flags import unfit_flags
 from agent.model.etcd.versions import advice_on, is_newer_minor, minor_of
@@ -35,7 +36,7 @@ def _installed_notes(version: str, policy: Policy) -> Iterator[str]:
 def _running_notes(local: MemberStatus, round_: Round) -> Iterator[str]:
     """Yield notes on the running etcd. A learner lists no snapshots, so its remembered manifest may be stale."""
     if local.downgrade_to:
-        yield f"a downgrade to {local.downgrade_to} is under way: `etcd-asg-agent upgrade back` follows or cancels it"
+        yield f"a downgrade to {local.downgrade_to} is under way: {advised('upgrade', 'back')} follows or cancels it"
     if not local.is_learner:
         yield from _snapshot_notes(local.version, round_)
 

@@ -23,6 +23,7 @@ from urllib.parse import urlsplit
 
 from agent.etcd.channels import TlsFiles
 from agent.host.etcd_launch import ServerTls
+from agent.model.commands import PROGRAM, command_line
 from agent.model.documents import Document
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.host.certificates import UNKNOWN_AUTHORITY, Authorities, IssuedCertificates
@@ -48,7 +49,7 @@ OWN_PART = {BOTH_CLIENTS: "clients-ca.crt", BOTH_PEERS: "peers-ca.crt"}
 
 AUTHORITY_REPLACED = (
     "certificate authority {number} was replaced by another, so members would reject each other: restore the original, "
-    "or delete the new one and create one with an unused number: etcd-asg-agent tls init --number"
+    "or delete the new one and create one with an unused number: {init}"
 )
 
 
@@ -190,7 +191,8 @@ class InstanceCertificates:
         for number, subject in about.get("subjects", {}).items():
             stored = keys.get(int(number))
             if stored is not None and subject_of(stored.clients.certificate).hex() != subject:
-                raise Refused(AUTHORITY_REPLACED.format(number=number), UnknownReason.OURS)
+                init = command_line(PROGRAM, "tls", "init", "--number", "N")
+                raise Refused(AUTHORITY_REPLACED.format(number=number, init=init), UnknownReason.OURS)
 
     def _put_in_place(
         self, pairs: Mapping[str, Pair], keys: Mapping[int, Keys], authorities: Authorities, now: datetime

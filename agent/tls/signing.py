@@ -25,6 +25,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from agent.model.commands import advised
 from agent.model.faults import Refused
 from agent.model.host.certificates import BACKDATE
 from agent.model.known import UnknownReason
@@ -121,7 +122,7 @@ def why_expired(authority: Pair, now: datetime) -> str:
         return ""
     return (
         f"the certificate authority expired at {timestamp(until)}, so it can neither issue nor be rotated. If this "
-        "clock is right, replace it with `etcd-asg-agent tls init` (docs/operate.md#the-authority-has-expired)"
+        f"clock is right, replace it with {advised('tls', 'init')} (docs/operate.md#the-authority-has-expired)"
     )
 
 

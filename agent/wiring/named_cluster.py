@@ -9,6 +9,7 @@ Two kinds of owner occur: `Owner` is a cluster's name with its bucket and prefix
 from __future__ import annotations
 
 import os
+import shlex
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -67,7 +68,7 @@ def choose(given: str, tagged: Sequence[TaggedCluster], region: str) -> TaggedCl
 
     matching = [cluster for cluster in tagged if cluster.name == given]
     if len(matching) > 1:
-        ways = " or ".join(f"--cluster {cluster.url}" for cluster in matching)
+        ways = " or ".join(shlex.join(("--cluster", cluster.url)) for cluster in matching)
         raise Refused(f"{len(matching)} clusters in {region} are called {given}: say {ways}", UnknownReason.OURS)
     if not matching:
         names = sorted({cluster.name for cluster in tagged})

@@ -338,4 +338,4 @@ def test_a_denied_command_names_the_persons_policy(tagged, gateway, capsys, requ
     tagged.publish()
     gateway.spoil(request_, 403, b"<Error><Code>AccessDenied</Code><Message>Access Denied</Message></Error>")
     assert tagged.by_name(*words) == 1
-    assert f"`etcd-asg-agent iam-policy --cluster {tagged.cluster} --for {holder}`" in capsys.readouterr().err
+    assert f"`etcd-asg-agent iam-policy --for {holder} --cluster {tagged.cluster}`" in capsys.readouterr().err

@@ -18,8 +18,8 @@ import pytest
 from playwright.sync_api import Browser, Page
 
 from agent.lab.client import Instance, Lab
+from agent.model.commands import Options
 from agent.summary.display.briefing import briefings
-from agent.summary.display.remote_wording import Reader
 from agent.summary.values import Summary
 from tests.kit.lab import commands, recovery
 from tests.kit.lab.fixtures import MakeLab
@@ -102,7 +102,7 @@ def on_page(page: Page) -> Told:
 def in_json(s: dict[str, Any]) -> Told:
     members = [[r["instance"], r["zone"], r["ec2"], r["role"], str(r["etcd"] == "silent")] for r in s["members"]]
     voters = tuple((s["voters"] or {}).get(each, -1) for each in ("wanted", "present", "answering"))
-    first_step = next(briefings(msgspec.convert(s, Summary), Reader())).steps[0].sentence
+    first_step = next(briefings(msgspec.convert(s, Summary), Options())).steps[0].sentence
     return Told(timeless(s["verdict"]), timeless(first_step), members, voters, bool(s["holds"]))
 
 
@@ -236,7 +236,7 @@ def test_an_agent_needs_the_operator(fleet: Lab, browser: Browser) -> None:
     identity = cast.other.disk / "identity.json"
     aside = identity.rename(identity.with_suffix(".aside"))
     try:
-        verdict = f"Degraded: {cast.other.id} needs an operator: there is etcd data on this disk, but no identity"
+        verdict = f"Degraded: {cast.other.id} needs an operator: there is etcd data on the disk, but no identity"
         told = all_agree(fleet, browser, cast.one, "degraded", verdict, "needs-operator")
     finally:
         aside.rename(identity)

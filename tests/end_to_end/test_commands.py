@@ -248,7 +248,7 @@ def test_members_without_a_quorum_needs_neither_etcd_nor_the_bucket(make_lab: Ma
     wait_idle(lab)
     for each in lab.instances():
         lab.stop_agent(each.id)
-    for dead, source, answering in ((others, "this instance's etcd", 1), ([asker], "this instance's data", 0)):
+    for dead, source, answering in ((others, f"the etcd of {asker.id}", 1), ([asker], f"the data of {asker.id}", 0)):
         for each in dead:
             lab.kill_etcd(each.id)
         with lab.injecting(status=403):

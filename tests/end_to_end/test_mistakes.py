@@ -59,15 +59,23 @@ def test_tls_by_replacement_leaves_a_member_that_takes_writes(make_lab: MakeLab)
     assert writer.missing(survivor.address) == []
     with Writer(lab, (survivor.address,), pause_s=0.01) as later:
         wait_until(lambda: later.acknowledged, 30, "a write")
-    wait_alert(wait_new(lab, first, second, survivor), f'tls.mode is "ca" here and "off" on {survivor.id}')
+    wait_alert(wait_new(lab, first, second, survivor), f'tls.mode is "ca" in its settings and "off" on {survivor.id}')
 
 
 @pytest.mark.parametrize(
     ("before", "after", "said"),
     [
-        ({**CA, "http": {"tls": True}}, {"tls": {"mode": "off"}, "http": {"tls": False}}, '"off" here and "ca" on'),
-        ({}, {"etcd": {"client_port": 4001}}, "etcd.client_port is 4001 here and 2379 on"),
-        ({}, {"cluster": {"name": "new"}, "etcd": {"client_port": 4001}}, 'cluster.name is "new" here and "lab" on'),
+        (
+            {**CA, "http": {"tls": True}},
+            {"tls": {"mode": "off"}, "http": {"tls": False}},
+            '"off" in its settings and "ca" on',
+        ),
+        ({}, {"etcd": {"client_port": 4001}}, "etcd.client_port is 4001 in its settings and 2379 on"),
+        (
+            {},
+            {"cluster": {"name": "new"}, "etcd": {"client_port": 4001}},
+            'cluster.name is "new" in its settings and "lab" on',
+        ),
         ({}, {"etcd": {"extra": {"max-txn-ops": "many"}}}, 'invalid value "many"'),
     ],
     ids=["tls-off", "port", "name", "flag"],

@@ -221,7 +221,7 @@ def test_released_agents_serve_beside_the_first_step_and_bar_the_last(
     with Client(lab, "by/plain/") as plain:
         one, two, _ = lab.instances()
         versions.set_default(CHECKOUT)
-        assert_refused(lab, CA, 'tls.mode is "ca" here and "off"')
+        assert_refused(lab, CA, 'tls.mode is "ca" in its settings and "off"')
         refresh(lab, CA_AND_OFF, one)
         assert_refused(lab, CA, "uses plain text between members")
         versions.set_default(versions.released)

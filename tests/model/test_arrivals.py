@@ -6,8 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from agent.model.arrivals import changes_in, decoded_summary, decoded_view
+from agent.model.arrivals import awaited_at_start, changes_in, decoded_summary, decoded_view, without_blockers
 from agent.model.change import Change, Event, Turn
+from agent.summary.views import NO_VIEW_YET, WAITS_FOR
 from tests.kit.examples.cluster import NOW, A, B
 
 OF_THE_RELEASE = [
@@ -54,3 +55,31 @@ def test_an_event_of_a_later_release_is_kept() -> None:
 @pytest.mark.parametrize("sent", [None, 7, {}, {"changes": "none"}, {"changes": [1, {"subject": 1, "text": None}]}])
 def test_another_shape_is_left_for_the_caller_to_reject(sent: object) -> None:
     assert decoded_view(sent) == sent
+
+
+FLAGS = ("as_operator", "forbids_termination", "if_late", "is_dated")
+
+
+@pytest.mark.parametrize(
+    ("step", "flag"),
+    [
+        ({"do": "run", "what": "it says why; it needs an operator's credentials"}, "as_operator"),
+        ({"do": "repair", "what": "fix that cause, and terminate no member until then"}, "forbids_termination"),
+        ({"do": "terminate", "only_if": "that does not happen"}, "if_late"),
+        ({"do": "wait", "what": "terminate i-a when its hook times out (at about 12:15 UTC)"}, "is_dated"),
+        ({"do": "repair", "what": "check for lost writes before 12:15 UTC"}, None),
+        ({"do": "repair", "what": "terminate no member", "forbids_termination": False}, None),
+    ],
+)
+def test_a_step_without_its_flags_gets_those_that_its_words_imply(step, flag):
+    view = decoded_view({"activity": {"advice": [step]}, "recovery": {"advice": [step], "way_out": [step]}})
+    summary = decoded_summary({"advice": [step], "problems": [{"advice": [step]}]})
+    places = (view["activity"], view["recovery"], summary, summary["problems"][0])
+    for (decoded,) in (*(place["advice"] for place in places), view["recovery"]["way_out"]):
+        assert [name for name in FLAGS if decoded[name]] == ([flag] if flag else [])
+
+
+def test_the_ends_of_an_agents_reasons():
+    assert without_blockers("no quorum answers; recovery waits for i-a: it is silent") == "no quorum answers"
+    assert awaited_at_start(f"{NO_VIEW_YET}{WAITS_FOR}IMDS\n") == "IMDS"
+    assert awaited_at_start(NO_VIEW_YET) == ""

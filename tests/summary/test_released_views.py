@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from agent.model.arrivals import decoded_summary
 from agent.telemetry.json_values import plain
 from tests.kit.examples import revivals
 from tests.kit.examples.cluster import A, D
@@ -105,3 +106,26 @@ def test_each_passes_on_and_reads_the_others_history(released, writer_is_release
 def test_the_last_release_concludes_from_each_sentence_what_the_fields_say(released):
     stored = {"changes": [change.to_document() for change in changes_of_each_event()]}
     assert run(released, "understand", stored, HISTORY) == run(CHECKOUT, "understand", stored, HISTORY)
+
+
+def test_each_finds_the_flags_of_the_others_steps(released):
+    """The last release has no such fields. It looks for the same words as `decoded_summary`."""
+    flags = ("as_operator", "forbids_termination", "if_late", "is_dated")
+
+    def flagged(served, as_received):
+        del served["version"]
+        summaries = {incident: as_received(sent["summary"]) for incident, sent in served.items()}
+        steps = ((name, step) for name, each in summaries.items() for one in each["problems"] for step in one["advice"])
+        return {(incident, flag) for incident, step in steps for flag in flags if step[flag]}
+
+    def by_its_words(summary):
+        without_flags = json.loads(
+            json.dumps(summary), object_hook=lambda it: {key: it[key] for key in it.keys() - flags}
+        )
+        return decoded_summary(without_flags)
+
+    ours = run(CHECKOUT, "write")
+    by_fields = flagged(dict(ours), dict)
+    assert {flag for _, flag in by_fields} == set(flags)
+    assert flagged(dict(ours), by_its_words) == by_fields
+    assert flagged(run(released, "write"), decoded_summary) == by_fields

@@ -24,6 +24,7 @@ from agent.cli.shared.member_clients import METRICS_TIMEOUT
 from agent.cli.shared.traffic import Usage, calls_in, total, usage_of
 from agent.etcd.channels import TlsFiles
 from agent.etcd.metrics import metrics_page
+from agent.model.commands import advised
 from agent.model.etcd.cluster import Member, Membership
 from agent.model.etcd.credentials import ROOT, AgentAuth
 from agent.model.faults import try_read
@@ -46,11 +47,8 @@ UNSEEN_GATEWAY_CLIENTS = (
     "the metrics can miss a client of the HTTP gateway, such as Patroni. It is locked out unless it has {needs}"
 )
 
-# What a client of the gateway needs: without TLS, with the cluster's own CA, and with `tls.mode = "files"`.
+# What a client of the gateway needs: without TLS, and with `tls.mode = "files"`.
 LOGIN = "a user and a password"
-LOGIN_AND_CERTIFICATE = (
-    f"{LOGIN}, and a certificate without a common name (`etcd-asg-agent tls issue --no-common-name`)"
-)
 LOGIN_AND_OWN_CERTIFICATE = (
     f"{LOGIN}, and a certificate without a common name from your own CA. Such a certificate can act as the "
     "common name of tls.cert with no password, so first give tls.cert a name that is no user, and the agents a password"
@@ -123,7 +121,9 @@ def lockouts(facts: AuthFacts, usage: UsageByMember, tls_mode: str = "ca") -> It
     # writes as all writes minus the calls of Go clients. Those calls include reads, so the estimate may be too low.
     has_tls = any(url.startswith("https://") for member in facts.membership.members for url in member.client_urls)
     gateway = GATEWAY_CLIENTS if seen.other_requests or not all_read else UNSEEN_GATEWAY_CLIENTS
-    with_tls = LOGIN_AND_OWN_CERTIFICATE if tls_mode == "files" else LOGIN_AND_CERTIFICATE
+    with_tls = f"{LOGIN}, and a certificate without a common name ({advised('tls', 'issue', '--no-common-name')})"
+    if tls_mode == "files":
+        with_tls = LOGIN_AND_OWN_CERTIFICATE
     yield gateway.format(needs=with_tls if has_tls else LOGIN)
 
 

@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
+from agent.model.commands import advised
 from agent.model.etcd.cluster import Membership, MemberStatus
 from agent.model.etcd.credentials import ROOT, AgentAuth, Credentials, Users
 from agent.model.ids import MemberId
@@ -135,8 +136,8 @@ def _why_plain_text_blocks(credentials: Credentials, facts: AuthFacts) -> str:
 
 def _how_to_grant_root(user: str, users: Users) -> str:
     if user in users:
-        return f"its user {user!r} lacks the role root: grant it with `etcd-asg-agent etcdctl user grant-role`"
-    fix = "add it with `etcd-asg-agent etcdctl user add`, and grant it the role root"
+        return f"its user {user!r} lacks the role root: grant it with {advised('etcdctl', 'user', 'grant-role')}"
+    fix = f"add it with {advised('etcdctl', 'user', 'add')}, and grant it the role root"
     return f"its user {user!r} does not exist: {fix}"
 
 

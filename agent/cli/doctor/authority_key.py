@@ -18,6 +18,7 @@ from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.cli.doctor.known import known
 from agent.cli.doctor.remedies import remedy_for
 from agent.model.aws.kms import NAME_A_KEY, SSM_KEY, is_ssm_key
+from agent.model.commands import advised
 from agent.model.known import Unknown
 
 if TYPE_CHECKING:
@@ -26,7 +27,6 @@ if TYPE_CHECKING:
 
 CHECK = "tls-authority-key"
 EXPOSED = "any principal of the account that may read parameters can sign certificates, and so be root on etcd"
-ROTATE = "finish a rotation with `etcd-asg-agent tls rotate` (docs/tasks/ca.md#the-cas-kms-key)"
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,17 +80,21 @@ def check(kms_key_id: str, facts: KeyFacts | Unknown, *, by_a_person: bool) -> F
 
     # The setting alone shows this risk, also if it is empty. So report it even if the facts could not be read.
     if is_ssm_key(kms_key_id):
-        fix = f"set tls.kms_key_id to a key that only the role and the operators may use, then {ROTATE}"
+        fix = f"set tls.kms_key_id to a key that only the role and the operators may use, then {_rotate()}"
         what = "tls.kms_key_id names no key of your own, so a CA is created with AWS's key aws/ssm"
         return warning(CHECK, what, EXPOSED, fix)
     if isinstance(facts, Unknown):
         return unknown(CHECK, facts, f"with AWS's own key, {EXPOSED}", remedy_for(facts, "ssm"))
     if facts.with_ssm_key:
         what = f"CA {min(facts.with_ssm_key)} is still trusted, and is encrypted with AWS's key aws/ssm"
-        return warning(CHECK, what, EXPOSED, ROTATE)
+        return warning(CHECK, what, EXPOSED, _rotate())
     if facts.with_another:
         what = f"CA {min(facts.with_another)} is still trusted, and is not stored under the name {kms_key_id}"
         impact = "if it has another key, that key's users can sign certificates, and the agents still depend on it"
-        return warning(CHECK, what, impact, ROTATE)
+        return warning(CHECK, what, impact, _rotate())
 
     return ok(CHECK, f"no trusted CA has another key than {kms_key_id}; who may use that is not checked")
+
+
+def _rotate() -> str:
+    return f"finish a rotation with {advised('tls', 'rotate')} (docs/tasks/ca.md#the-cas-kms-key)"

@@ -20,6 +20,7 @@ from agent.cli.doctor.healing import as_finding
 from agent.cli.doctor.known import known
 from agent.cli.doctor.remedies import NO_ANSWER, remedy_for
 from agent.model.aws.healing import of_bucket_rules
+from agent.model.commands import command_line
 from agent.model.known import Unknown, UnknownReason
 from agent.model.units import counted
 
@@ -225,8 +226,8 @@ def _versioning(facts: BucketFacts) -> Iterator[Finding]:
                 ". Enable it while the cluster is healthy: for 15 minutes S3 may then answer 404 for new objects, "
                 "which can delay a recovery"
             )
-        yield warning(check, found, impact, f"aws s3api put-bucket-versioning --bucket {facts.bucket} "
-                      "--versioning-configuration Status=Enabled")  # fmt: skip
+        options = ("--bucket", facts.bucket, "--versioning-configuration", "Status=Enabled")
+        yield warning(check, found, impact, command_line("aws", "s3api", "put-bucket-versioning", *options))
     else:
         yield ok(check, f"{facts.bucket} keeps versions")
 
@@ -254,8 +255,8 @@ def _public_access(facts: BucketFacts) -> Iterator[Finding]:
     if disabled:
         found = f"{facts.bucket} does not block public access: {', '.join(disabled)} off (the account may block it)"
         wanted = ",".join(f"{block}=true" for block in PUBLIC_ACCESS_BLOCKS)
-        where = f"--bucket {facts.bucket} --public-access-block-configuration {wanted}"
-        fix = f"aws s3api put-public-access-block {where}"
+        options = ("--bucket", facts.bucket, "--public-access-block-configuration", wanted)
+        fix = command_line("aws", "s3api", "put-public-access-block", *options)
         yield warning(check, found, impact, fix)
     else:
         yield ok(check, f"{facts.bucket} blocks all public access")

@@ -26,6 +26,7 @@ from agent.cli.doctor.file_info import Account, FileInfo, entry
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.cli.doctor.known import known
 from agent.cli.doctor.machine import Machine
+from agent.model.commands import advised, command_line
 from agent.model.faults import Refused
 from agent.model.host.tls import warning_begins
 from agent.model.known import Unknown, UnknownReason
@@ -234,7 +235,7 @@ def check_change(also: str) -> Iterator[Finding]:
             if also == "off"
             else "certificates of both modes are accepted"
         )
-        fix = "finish the change of mode: `etcd-asg-agent tls status` names the next step"
+        fix = f"finish the change of mode: {advised('tls', 'status')} names the next step"
         yield warning("tls", f'tls.also is "{also}"', impact, fix)
 
 
@@ -284,11 +285,11 @@ def _key(pair: Pair, account: Account | None) -> Iterator[Finding]:
 
     if key.mode & stat.S_IRWXO:
         impact = "any local user can impersonate this member"
-        yield warning(check, f"{key} is world-readable", impact, f"chmod o= {key.path}")
+        yield warning(check, f"{key} is world-readable", impact, command_line("chmod", "o=", key.path))
     elif account is not None and key.owner_id != account.user_id and not key.mode & stat.S_IRWXG:
         # A key with any permission for its group passes, because the agent's user may be in that group.
         impact = f"the agent and etcd run as {account.name} and cannot read it"
-        yield failure(check, str(key), impact, f"chown {account.name} {key.path}")
+        yield failure(check, str(key), impact, command_line("chown", account.name, key.path))
     else:
         yield ok(check, str(key))
 

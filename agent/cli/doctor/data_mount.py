@@ -15,6 +15,7 @@ from agent.cli.doctor.disk import filesystem_mount
 from agent.cli.doctor.finding import Finding, ok, unknown, warning
 from agent.cli.doctor.known import known
 from agent.cli.doctor.units import SearchPaths, Unit, last_value
+from agent.model.commands import command_line
 from agent.model.known import Unknown
 from agent.settings.schema import Settings
 from agent.system.root_volume import MOUNTS, Mount
@@ -82,9 +83,10 @@ def check(facts: MountFacts | Unknown) -> Iterator[Finding]:
         return
 
     # The kernel's name of an NVMe disk can change at a reboot, so the line must not have that name.
-    line = f"UUID=… {mount.point} {mount.kind} noatime,nofail 0 0"
+    point = str(mount.point).replace(" ", r"\040")  # a space would end the field
+    line = f"UUID=… {point} {mount.kind} noatime,nofail 0 0"
     fix = (
-        f"add `{line}` to /etc/fstab, with the UUID that `blkid {mount.source}` prints, and run "
+        f"add `{line}` to /etc/fstab, with the UUID that `{command_line('blkid', mount.source)}` prints, and run "
         "`systemctl daemon-reload`. Let the user data do the same (docs/tasks/install.md)"
     )
     yield warning(

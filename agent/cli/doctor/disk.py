@@ -33,6 +33,7 @@ from agent.etcd.files.data_directory import written_by_etcd
 from agent.etcd.metrics import sync_histogram
 from agent.host import layout
 from agent.model.addresses import url_of
+from agent.model.commands import command_line
 from agent.model.faults import Refused
 from agent.model.host.disk import MIN_FREE_BYTES, EtcdRunning
 from agent.model.known import Unknown, UnknownReason
@@ -269,19 +270,19 @@ def _root(
 
     if account is not None and wrong_owner:
         impact = f"the agent and etcd run as {account.name} and may be denied access"
-        fix = f"chown -R {account.name}: {root.path}"
+        fix = command_line("chown", "-R", f"{account.name}:", root.path)
         yield failure(check, f"not owned by {account.name}: {_joined(wrong_owner)}", impact, fix)
     if closed:
         found = f"closed to its owner: {_joined(closed)}"
         impact = "etcd or the agent may be denied access"
-        yield failure(check, found, impact, f"chmod -R u+rwX {root.path}")
+        yield failure(check, found, impact, command_line("chmod", "-R", "u+rwX", root.path))
     # A link at data/, or a mount further down, stops no rename. But it moves to the quarantine with the old data.
     if other_device and not is_misplaced:
         impact = "after a rejoin or a recovery, the member's data is on the data root's own filesystem"
         yield failure(check, f"on a separate filesystem: {_joined(other_device)}", impact, layout.ONE_MOUNT)
     if open_to_others and not wrong_owner:  # under a wrong owner, closing it could lock the agent out
         impact = "other local users can look into it"
-        yield warning(check, f"{root} is open to others", impact, f"chmod go= {root.path}")
+        yield warning(check, f"{root} is open to others", impact, command_line("chmod", "go=", root.path))
     if not (wrong_owner or closed or other_device or open_to_others or is_misplaced):
         yield ok(check, str(root))
 
@@ -333,7 +334,12 @@ def _volume(facts: DiskFacts) -> Finding:
     root = facts.root
     impact = "logs and updates can fill or slow etcd's disk, and a data volume, if there is one, is not in use"
     if facts.on_root_volume is None:
-        return unknown(check, f"cannot tell which disk has {root}", impact, f"compare `findmnt -T {root}` with `lsblk`")
+        return unknown(
+            check,
+            f"cannot tell which disk has {root}",
+            impact,
+            f"compare `{command_line('findmnt', '-T', root)}` with `lsblk`",
+        )
     if not facts.on_root_volume:
         return ok(check, f"{root} is not on the root volume")
     if facts.is_root_volume_chosen:

@@ -12,6 +12,7 @@ from agent.cli.doctor.finding import Finding, ok, unknown, warning
 from agent.cli.doctor.known import known
 from agent.cli.doctor.machine import Machine
 from agent.etcd.client import EtcdClient
+from agent.model.commands import advised
 from agent.model.known import NOT_ASKED, Unknown
 from agent.settings.policy import policy
 from agent.settings.schema import Settings
@@ -63,10 +64,10 @@ def check(settings: Settings, authenticates: bool | Unknown) -> Iterator[Finding
         )
         yield warning(CHECK, 'etcd has no TLS: tls.mode is "off"', impact, fix)
     elif isinstance(authenticates, Unknown):
-        fix = "run doctor again when etcd serves here, or run `etcd-asg-agent auth status`"
+        fix = f"run doctor again when etcd serves here, or run {advised('auth', 'status')}"
         yield unknown(CHECK, authenticates, f"if authentication is off, {ADMINISTRATORS}", fix)
     elif not authenticates:
-        fix = "give each client a user (docs/tasks/auth.md), then run `etcd-asg-agent auth enable`"
+        fix = f"give each client a user (docs/tasks/auth.md), then run {advised('auth', 'enable')}"
         yield warning(CHECK, "TLS is on, but authentication is off", ADMINISTRATORS, fix)
     elif not settings.http.tls:
         found = "etcd has TLS and authentication, but the agent's port has no TLS"

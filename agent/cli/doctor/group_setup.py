@@ -6,7 +6,6 @@ and the running agent reports none. `hooks.py` has the lifecycle hooks, and `haz
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
@@ -20,6 +19,7 @@ from agent.model.aws.ebs import Owner
 from agent.model.aws.fleet import Group
 from agent.model.aws.hazards import ADVISED
 from agent.model.bucket.generation import GenerationRecord
+from agent.model.commands import aws_fields, command_line
 from agent.model.known import Unknown
 from agent.settings.schema import Settings
 
@@ -97,7 +97,7 @@ def check(settings: Settings, groups: Sequence[GroupSetup] | Unknown) -> Iterato
 
 
 def _as_administrator(*words: str) -> str:
-    return f"as an AWS administrator, run `aws autoscaling {shlex.join(words)}`"
+    return f"as an AWS administrator, run `{command_line('aws', 'autoscaling', *words)}`"
 
 
 def _update(group: GroupSetup, *options: str) -> str:
@@ -132,8 +132,10 @@ def _name_tags(group: GroupSetup, owner: Owner) -> Iterator[Finding]:
     if missing:
         found = f"group {group.name} lacks {' and '.join(f'the tag {key}={value}' for key, value in missing.items())}"
         impact = f"`--cluster {owner.cluster}` may not find this cluster from an operator's own machine"
-        on_group = f"ResourceType=auto-scaling-group,ResourceId={group.name}"
-        tags = (f"{on_group},Key={key},Value={value},PropagateAtLaunch=false" for key, value in missing.items())
+        on_group = {"ResourceType": "auto-scaling-group", "ResourceId": group.name}
+        tags = (
+            aws_fields(**on_group, Key=key, Value=value, PropagateAtLaunch="false") for key, value in missing.items()
+        )
         yield warning("name-tags", found, impact, _as_administrator("create-or-update-tags", "--tags", *tags))
 
 

@@ -12,6 +12,7 @@ from agent.cli.doctor.finding import Finding, ok, warning
 from agent.model.aws.fleet import Transition
 from agent.model.aws.healing import WITHOUT_HOOK, Need, command_to_put
 from agent.model.aws.prerequisites import GroupLaunch, Hook, Prerequisites
+from agent.model.commands import command_line
 from agent.model.known import Unknown
 
 CHECK = Need.HOOKS.value
@@ -54,5 +55,5 @@ def _missing(hook: Hook, group: GroupLaunch, named_hooks: tuple[str, ...]) -> Fi
         hook = Hook(f"etcd-{hook.name}", hook.transition, hook.timeout_s, hook.default_result)
         then = f", once autoscaling.hooks has {hook.name!r} on every instance and in the launch template"
 
-    fix = f"as an AWS administrator, run {command_to_put(hook, group)}{then}"
+    fix = f"as an AWS administrator, run `{command_line(*command_to_put(hook, group))}`{then}"
     return warning(CHECK, found, WITHOUT_HOOK[hook.transition], fix)

@@ -25,6 +25,7 @@ from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.cli.doctor.known import known
 from agent.cli.doctor.units import SearchPaths, Unit, has_systemd, last_value, texts, values
 from agent.cli.doctor.units import unit as load_unit
+from agent.model.commands import command_line
 from agent.model.known import Unknown
 from agent.settings.problems import Problem
 from agent.settings.schema import Settings
@@ -193,7 +194,9 @@ def _code(facts: Installation) -> Iterator[Finding]:
         yield unknown("code", facts.code, "other users may be able to change the agent's code", REINSTALL)
     elif facts.code.mode & WRITABLE_BY_OTHERS:
         impact = "a user with write access can run commands as the agent"
-        yield warning("code", f"{facts.code} is writable by others", impact, f"chmod -R go-w {facts.code.path}")
+        yield warning(
+            "code", f"{facts.code} is writable by others", impact, command_line("chmod", "-R", "go-w", facts.code.path)
+        )
     else:
         yield ok("code", str(facts.code))
 
@@ -213,10 +216,11 @@ def _settings_file(entry: FileInfo | Unknown | None) -> Iterator[Finding]:
         yield unknown(check, entry, "other users may be able to change the settings", "run doctor as root")
     elif entry.mode & WRITABLE_BY_OTHERS:
         impact = "a user with write access can choose the bucket, and the binary that runs as etcd"
-        yield warning(check, f"{entry} is writable by others", impact, f"chmod go-w {entry.path}")
+        yield warning(check, f"{entry} is writable by others", impact, command_line("chmod", "go-w", entry.path))
     elif not entry.mode & READABLE_BY_OTHERS:
         impact = "the agent is not root, and may not be able to read its settings"
-        fix = f"chmod a+r {entry.path} (settings contain no secrets), or make the units' user its owner"
+        readable = command_line("chmod", "a+r", entry.path)
+        fix = f"{readable} (settings contain no secrets), or make the units' user its owner"
         yield warning(check, str(entry), impact, fix)
     else:
         yield ok(check, str(entry))

@@ -26,6 +26,7 @@ from agent.cli.volumes.inventory import Item, Use
 from agent.cli.volumes.listing import read_inventory
 from agent.host import kept_volume
 from agent.model.aws.ebs import Attachment, EbsVolume, Owner
+from agent.model.commands import advised, aws_fields, command_line
 from agent.model.faults import Refused
 from agent.model.ids import VolumeId
 from agent.model.known import Unknown, UnknownReason
@@ -39,7 +40,6 @@ ATTACH_UNITS = ("etcd-kept-volume.service", "etcd-data-volume.service")
 HANDOVER_UNITS = ("etcd-volume-handover.path", "etcd-volume-handover.service")
 """The units that detach a terminating instance's volume for the next instance. This is not `adopt`'s handover."""
 
-LIST = "`etcd-asg-agent volumes list`"
 REPLACE = "terminate this instance while the others have a quorum"
 
 DEVICES = Path("/sys/dev/block")
@@ -158,7 +158,7 @@ def check_own(named: VolumeId, attached: Sequence[EbsVolume] | Unknown, me: Me, 
     attachment = None if volume is None else volume.attachment_to(me.instance)
     if volume is None or attachment is None:
         found = f"EC2 does not list {named} as attached to {me.instance}"
-        yield unknown(check, found, impact, f"EC2 may lag: run doctor again, or {LIST}")
+        yield unknown(check, found, impact, f"EC2 may lag: run doctor again, or {advised('volumes', 'list')}")
         return
 
     problems = list(_problems(volume, attachment, me, owner))
@@ -175,12 +175,13 @@ def _problems(volume: EbsVolume, attachment: Attachment, me: Me, owner: Owner) -
     check = "kept-volume"
     if attachment.deleted_with_instance:
         mapping = f'[{{"DeviceName":"{attachment.device}","Ebs":{{"DeleteOnTermination":false}}}}]'
-        fix = f"aws ec2 modify-instance-attribute --instance-id {me.instance} --block-device-mappings '{mapping}'"
+        options = ("--instance-id", me.instance, "--block-device-mappings", mapping)
+        fix = command_line("aws", "ec2", "modify-instance-attribute", *options)
         yield failure(check, f"{volume.id} has DeleteOnTermination", "its data is deleted with this instance", fix)
     if not owner.owns(volume):
-        tags = " ".join(f"Key={key},Value={value}" for key, value in owner.tags.items())
+        tags = (aws_fields(Key=key, Value=value) for key, value in owner.tags.items())
         impact = "this instance may not detach it, and the next one does not find it"
-        fix = f"aws ec2 create-tags --resources {volume.id} --tags {tags}"
+        fix = command_line("aws", "ec2", "create-tags", "--resources", volume.id, "--tags", *tags)
         yield failure(check, f"{volume.id} lacks the cluster's tags", impact, fix)
     if volume.multi_attach:
         impact = "two instances could mount it, so the next instance does not take it"
@@ -217,5 +218,5 @@ def check_places(items: Sequence[Item] | Unknown) -> Iterator[Finding]:
 
     if retired := [item for item in items if item.use is Use.RETIRED and item.volume is not None]:
         impact = f"they cost about {sum(item.dollars_a_month or 0 for item in retired):.2f} USD a month"
-        fix = f"{LIST} says why; `etcd-asg-agent volumes delete` deletes them"
+        fix = f"{advised('volumes', 'list')} says why; {advised('volumes', 'delete')} deletes them"
         yield warning("kept-retired", f"retired: {', '.join(item.id for item in retired)}", impact, fix)

@@ -10,7 +10,6 @@ archive. `costs.py` uses the same facts to estimate what the old versions cost.
 from __future__ import annotations
 
 import json
-import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
@@ -25,6 +24,7 @@ from agent.cli.doctor.finding import Finding, ok, unknown, warning
 from agent.cli.doctor.known import known
 from agent.cli.doctor.remedies import remedy_for
 from agent.model.bucket.snapshot import ListedSnapshot
+from agent.model.commands import command_line
 from agent.model.known import Unknown, UnknownReason, known_or
 
 CHECK = "bucket-old-versions"
@@ -171,8 +171,8 @@ def _fix(facts: VersionFacts, missing: Sequence[Mapping[str, Any]]) -> str:
     """
     if facts.rules:
         return f"add to the bucket's lifecycle rules, and keep those that it has: {_compact(missing)}"
-    rules = shlex.quote(_compact({"Rules": missing}))
-    return f"aws s3api put-bucket-lifecycle-configuration --bucket {facts.bucket} --lifecycle-configuration {rules}"
+    options = ("--bucket", facts.bucket, "--lifecycle-configuration", _compact({"Rules": missing}))
+    return command_line("aws", "s3api", "put-bucket-lifecycle-configuration", *options)
 
 
 def _compact(value: object) -> str:

@@ -34,6 +34,7 @@ from agent.cli.doctor.kept_volumes import named_volume
 from agent.cli.doctor.machine import Machine
 from agent.cli.doctor.remedies import remedy_for
 from agent.model.aws.ebs import RETIRED_TAG, EbsVolume, VolumeRefused
+from agent.model.commands import advised
 from agent.model.faults import CallError, Refused
 from agent.model.known import Unknown, UnknownReason, known_or
 from agent.wiring.iam_scope import iam_scope
@@ -401,4 +402,4 @@ def check(trials: Sequence[Trial]) -> Iterator[Finding]:
     if untried:
         found = f"cannot be tested without side effects, or before the agent's first start: {', '.join(untried)}"
         impact = "the agent's log names a missing statement only when it is needed"
-        yield unknown("permissions-untried", found, impact, "compare the role with `etcd-asg-agent iam-policy`")
+        yield unknown("permissions-untried", found, impact, f"compare the role with {advised('iam-policy')}")

@@ -21,6 +21,7 @@ from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.cli.doctor.installation import MIN_OPEN_FILES
 from agent.cli.doctor.known import known
 from agent.cli.doctor.machine import Machine
+from agent.model.commands import PROGRAM, command_line
 from agent.model.faults import Refused
 from agent.model.host.disk import EtcdProcess, EtcdRunning
 from agent.model.known import Unknown, UnknownReason
@@ -225,7 +226,7 @@ def _etcd_ports(facts: PortFacts, listeners: Mapping[int, Sequence[Listener]]) -
         closed = [f"{port} ({name})" for name, port in facts.ports.items() if port not in open_ports]
         found = f"etcd runs ({pid}) and does not listen on port {', '.join(closed)}"
         impact = "a member serves no clients until it has finished starting, which needs a quorum"
-        yield warning(check, found, impact, "etcd-asg-agent status; journalctl -u etcd")
+        yield warning(check, found, impact, f"{command_line(PROGRAM, 'status')}; journalctl -u etcd")
     else:
         summary = ", ".join(f"{port} ({name})" for name, port in facts.ports.items())
         yield ok(check, f"{summary}: {'etcd listens' if pid is not None else 'free'}")
@@ -239,7 +240,7 @@ def _agent_port(facts: PortFacts, listeners: Mapping[int, Sequence[Listener]]) -
         yield ok(check, f"{facts.agent_port} is free: no agent runs")
     elif isinstance(facts.agent, Unknown):
         impact = "if another program holds the port, the agent cannot start"
-        fix = "etcd-asg-agent status; stop the other program, or set http.listen"
+        fix = f"{command_line(PROGRAM, 'status')}; stop the other program, or set http.listen"
         what = (
             f"{holders[0]} listens on port {facts.agent_port}, and does not answer as an agent ({facts.agent.detail})"
         )

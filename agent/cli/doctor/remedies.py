@@ -2,26 +2,26 @@
 
 from __future__ import annotations
 
+from agent.model.commands import advised
 from agent.model.known import Unknown, UnknownReason
 
 NO_ANSWER = frozenset({UnknownReason.TIMEOUT, UnknownReason.UNREACHABLE})
 """The reasons that a missing route gives. Dropped packets time out, and a name without DNS is unreachable."""
 
-ADD_THE_STATEMENT = "add the statement to the instance role: `etcd-asg-agent iam-policy` prints all of them"
-
 _ENDPOINTS = {"cloudwatch": "monitoring", "elbv2": "elasticloadbalancing"}
 """The VPC endpoints whose name is not botocore's name of the service."""
 
 
-def remedy_for(failed: Unknown, *services: str, if_denied: str = ADD_THE_STATEMENT) -> str:
+def remedy_for(failed: Unknown, *services: str, if_denied: str = "") -> str:
     """Return the fix for a call that has failed.
 
     `services` are botocore's names of the services that were called, if the caller knows them. `if_denied` is the fix
-    for a permission that the instance role lacks.
+    for a permission that the instance role lacks. By default, that is to add its statement.
     """
     if failed.why in NO_ANSWER:
         return _route_to(services)
 
+    if_denied = if_denied or f"add the statement to the instance role: {advised('iam-policy')} prints all of them"
     match failed.why:
         case UnknownReason.DENIED if failed.denial and not failed.denial.role_can_help:
             return "change the policy that the finding names, or meet its condition (docs/how-it-works/security.md)"

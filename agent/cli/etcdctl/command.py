@@ -31,6 +31,7 @@ from agent.cli.shared.suggestions import SuggestingParser
 from agent.etcd.channels import TlsFiles
 from agent.etcd.etcdctl_login import with_complete_login
 from agent.host.etcd_binary import tool_beside
+from agent.model.commands import advised
 from agent.model.etcd.etcdctl_line import NAMES_A_USER, NAMES_ENDPOINTS, EtcdctlLine
 from agent.model.etcd.etcdctl_options import divided
 from agent.model.faults import Refused
@@ -82,7 +83,7 @@ def _etcdctl(parser: argparse.ArgumentParser, args: argparse.Namespace) -> NoRet
     """Complete the operator's command line with TLS files, endpoints and a login, and become etcdctl."""
     line = plan.line_of(args.passed_on, os.environ, as_json=args.json)
     if not args.passed_on:
-        parser.error("give etcdctl's arguments, such as `endpoint status`. `etcd-asg-agent etcdctl help` lists them")
+        parser.error(f"give etcdctl's arguments, such as `endpoint status`. {advised('etcdctl', 'help')} lists them")
     if args.member is not None and line.gives(*NAMES_ENDPOINTS, "cluster"):
         parser.error(
             "--member names the only endpoint: omit it, or etcdctl's --endpoints, --discovery-srv or --cluster"
@@ -150,7 +151,7 @@ def _readable_files(tls: TlsFiles | None, line: EtcdctlLine) -> dict[str, str]:
         try:
             os.close(os.open(path, os.O_RDONLY | os.O_NONBLOCK))
         except OSError as error:
-            fix = "run this as root" if isinstance(error, PermissionError) else "see `etcd-asg-agent status`"
+            fix = "run this as root" if isinstance(error, PermissionError) else f"see {advised('status')}"
             raise Refused(f"etcdctl needs {path} ({error.strerror}): {fix}", UnknownReason.OURS) from None
     return files
 

@@ -55,6 +55,7 @@ from agent.cli.snapshot.point_argument import (
     selector_argument,
 )
 from agent.model.bucket.log_archive import Point
+from agent.model.commands import PROGRAM, command_line
 from agent.model.faults import CallError, NothingChanged, Refused, Unavailable
 from agent.model.ids import ClientUrl
 from agent.model.known import UnknownReason
@@ -310,9 +311,8 @@ def _command(args: argparse.Namespace, source: str) -> str:
     given = [(name, value) for name, value in single.items() if value is not None]
     given += [(name, value) for name in ("prefix", "endpoint") for value in getattr(args, name)]
     words = [f"--{name}={quoted(os.fsencode(value))}" for name, value in given]
-    words += [quoted(os.fsencode(word)) for word in same_cluster(args)]
     flags = [flag for flag, is_given in (("--base64", args.base64), ("--overwrite", args.overwrite)) if is_given]
-    return " ".join(["etcd-asg-agent give-back", *words, *flags, source])
+    return " ".join([command_line(PROGRAM, "give-back", options=same_cluster(args)), *words, *flags, source])
 
 
 def _how_to_repeat(source: str, choice: Choice) -> str:

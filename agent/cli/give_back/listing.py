@@ -25,6 +25,7 @@ from agent.cli.snapshot.states import Copy
 from agent.etcd.files.key_requests import key_requests
 from agent.interfaces import ChunkStore
 from agent.model.bucket.log_archive import ChunkHeader
+from agent.model.commands import advised
 from agent.model.faults import CallError, Refused
 from agent.model.units import counted, timestamp
 from agent.system.quoting import abridged
@@ -39,10 +40,6 @@ NEAR_REVISIONS = 20
 WHAT_THE_COMMANDS_DO = (
     "Each command restores every key below the prefix that existed just before that deletion and is missing now, "
     "even one that was deleted later. It lists the keys, and asks."
-)
-ENDING = (
-    "Nothing was changed. If your deletion is not listed, name a time before it, as in --from 2h.",
-    "If it has just happened, run `etcd-asg-agent snapshot take`, and then this command again.",
 )
 
 
@@ -119,7 +116,11 @@ def list_deletions(past: Past, prefixes: Sequence[bytes], command: Callable[[str
             console.say(f"Not shown: {counted(len(deletions) - len(shown), 'deletion')} of no more keys than these.")
 
     nothing = f"No deletion below {' or '.join(map(abridged, prefixes))} was found."
-    console.say(WHAT_THE_COMMANDS_DO if listed else nothing, *ENDING)
+    console.say(
+        WHAT_THE_COMMANDS_DO if listed else nothing,
+        "Nothing was changed. If your deletion is not listed, name a time before it, as in --from 2h.",
+        f"If it has just happened, run {advised('snapshot', 'take')}, and then this command again.",
+    )
     if failure:
         raise Refused(f"the list may be incomplete: {failure}")
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import shlex
 
+from agent.model.commands import command_line
 from agent.model.faults import Refused
 from agent.model.known import UnknownReason
 
@@ -44,5 +45,5 @@ def refuse_other_format(source: str, beginning: bytes) -> None:
             file = shlex.quote(source)
             fetch = ""
             if source.startswith("s3://") and "FILE" in todo:  # the advised tools cannot read from S3
-                file, fetch = "backup", f"download it with `aws s3 cp {file} backup`, "
+                file, fetch = "backup", f"download it with `{command_line('aws', 's3', 'cp', source, 'backup')}`, "
             raise Refused(f"{source} is {what}: {fetch}{todo.replace('FILE', file)}", UnknownReason.MALFORMED)

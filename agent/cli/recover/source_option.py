@@ -34,6 +34,7 @@ from agent.etcd.files.empty_database import empty_snapshot
 from agent.model.bucket.catalogue import newest_readable
 from agent.model.bucket.log_archive import Point
 from agent.model.bucket.snapshot import BackupInspection, Manifest, SnapshotName
+from agent.model.commands import advised
 from agent.model.etcd.cluster import Membership
 from agent.model.faults import CallError, Refused
 from agent.system.temporary_folder import NoRoom
@@ -127,7 +128,7 @@ def _open_snapshot(text: str, here: ThisMachine, report: RecoveryReport) -> Open
 
     manifest = here.clients.bucket.manifest(name)
     if manifest is None:
-        raise Refused(f"{name} has no manifest, so it is not a snapshot: see `etcd-asg-agent snapshot list`")
+        raise Refused(f"{name} has no manifest, so it is not a snapshot: see {advised('snapshot', 'list')}")
     # A snapshot that is marked as bad is not refused: the plan warns, and it is verified before a record names it.
     is_bad = any(snapshot.bad for snapshot in report.listed if snapshot.name == name)
     source = replace(Source.of_snapshot(manifest), marked_bad=is_bad)

@@ -29,6 +29,7 @@ from agent.model.aws.lifecycle import LifecyclePhase, awaits_a_hook, phase_of
 from agent.model.aws.prerequisites import Prerequisites
 from agent.model.aws.scaling_activity import ScalingActivity
 from agent.model.aws.standing import Grade
+from agent.model.commands import command_line
 from agent.model.etcd.cluster import Member
 from agent.model.hold import Hold
 from agent.model.ids import InstanceId, VolumeId
@@ -220,7 +221,8 @@ def _hold(state: State) -> Iterator[str]:
 def _suspension(state: State) -> Iterator[str]:
     """Yield the advice to resume the group's process Launch, if that is suspended."""
     if any(group.name == state.group and not group.launches for group in state.fleet.groups):
-        resume = f"aws autoscaling resume-processes --auto-scaling-group-name {state.group} --scaling-processes Launch"
+        options = ("--auto-scaling-group-name", state.group, "--scaling-processes", "Launch")
+        resume = command_line("aws", "autoscaling", "resume-processes", *options)
         yield f"group {state.group} launches no successor until you run `{resume}`"
 
 

@@ -13,7 +13,6 @@ steps, and each poll finds from the agents' answers which of them applies:
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -29,6 +28,7 @@ from agent.cli.shared.waiting import wait_for
 from agent.decide.upkeep.certificates import HEALTHY_FOR
 from agent.interfaces import Clock
 from agent.model.bucket.restart_request import LAPSES_AFTER_SECONDS, RestartRequest
+from agent.model.commands import PROGRAM, Options, command_line
 from agent.model.faults import CallError, Refused
 from agent.model.ids import Nonce
 from agent.model.units import duration
@@ -70,7 +70,7 @@ class Turns:
     who: str  # the operator
     nonce: Nonce  # identifies this run's requests in the bucket
     timeout: timedelta  # for each member's turn
-    same_cluster: Sequence[str]  # the arguments that a printed command repeats
+    same_cluster: Options  # the options that a printed command repeats
     summary: Summary  # the one that was read last
 
     # The progress of the run
@@ -188,9 +188,8 @@ class Turns:
     def _how_to_go_on(self, remaining: Sequence[plan.Target]) -> str:
         """Return the end of a failure's message: what has restarted, and the command that restarts the rest."""
         done = ", ".join(target.instance for target in self.restarted) or "none"
-        command = shlex.join(
-            ("etcd-asg-agent", "restart", *(target.instance for target in remaining), *self.same_cluster)
-        )
+        names = (target.instance for target in remaining)
+        command = command_line(PROGRAM, "restart", *names, options=self.same_cluster)
         return f"Restarted: {done}. To go on, run `{command}`"
 
 

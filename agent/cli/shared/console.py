@@ -8,9 +8,8 @@
 | a coloured row of a screen        | `print_in`     | standard output; not used with `--json`         |
 | the JSON object                   | `result`       | standard output                                 |
 
-Control characters are escaped, and so is a line break within a line, so that foreign text cannot forge a line. If a
-sentence advises a command, that command gets the flags that chose the cluster (see `advice.py`). Each call flushes, so
-the two streams stay in order.
+Control characters are escaped, and so is a line break within a line, so that foreign text cannot forge a line. Nothing
+else is changed. Each call flushes, so the two streams stay in order.
 """
 
 from __future__ import annotations
@@ -28,7 +27,6 @@ from enum import IntEnum
 from functools import partial
 from typing import BinaryIO, TextIO
 
-from agent.cli.shared.advice import pasteable
 from agent.model.faults import CallError
 from agent.system.terminal import escaping, one_line, unfiltered
 
@@ -46,7 +44,7 @@ _run = ContextVar[_Run]("run")
 
 @contextmanager
 def running(args: argparse.Namespace) -> Iterator[None]:
-    """Set up the console for one command. Its arguments say whether `--json` is on, and which cluster it names."""
+    """Set up the console for one command. Its arguments say whether `--json` is on."""
     token = _run.set(_Run(args))
     try:
         with escaping():  # wraps `sys.stdout` and `sys.stderr`, so that all writes have control characters escaped
@@ -65,11 +63,11 @@ def _current() -> _Run:
 
 def say(*lines: str) -> None:
     """Print lines of a plan or a result."""
-    rows(map(_advised, lines))
+    rows(lines)
 
 
 def rows(lines: Iterable[str]) -> None:
-    """Print lines as the iterable yields them. Unlike `say`, add no flags to what looks like an advised command."""
+    """Print lines as the iterable yields them."""
     _write((f"{one_line(line)}\n" for line in lines), _text_stream())
 
 
@@ -81,12 +79,7 @@ def data(text: str) -> None:
 def note(*lines: str) -> None:
     """Print lines on standard error. It never fails: a closed terminal must not leave a change half done."""
     with suppress(OSError):
-        _write((f"{one_line(_advised(line))}\n" for line in lines), sys.stderr)
-
-
-def _advised(line: str) -> str:
-    """Return the line with the flags that chose the cluster added to each command that it advises."""
-    return pasteable(line, _current().args)
+        _write((f"{one_line(line)}\n" for line in lines), sys.stderr)
 
 
 def _text_stream() -> TextIO:

@@ -17,6 +17,7 @@ from pathlib import Path
 
 from agent.cli.shared import recording
 from agent.cli.shared.on_an_instance import session_line
+from agent.model.commands import Options
 from agent.model.faults import Refused
 from agent.model.known import UnknownReason
 from agent.model.settings.named_cluster import NamedCluster
@@ -74,12 +75,13 @@ def aws_options(args: argparse.Namespace) -> AwsOptions:
     return AwsOptions(getattr(args, "profile", None) or "", getattr(args, "region", None) or "")
 
 
-def same_cluster(args: argparse.Namespace) -> list[str]:
-    """Return the arguments that a printed command must repeat to reach the same cluster in the same way."""
+def same_cluster(args: argparse.Namespace) -> Options:
+    """Return the options that a printed command must repeat to reach the same cluster in the same way."""
     given = [(f"--{name}", getattr(args, name, None)) for name in ("cluster", "profile", "region")]
     if "config" in args:  # `clusters` reads no settings
         given += [("--config", _own_file(args)), *(("--set", setting) for setting in args.settings)]
-    return [str(word) for flag, value in given if value for word in (flag, value)]
+    own = tuple(str(word) for flag, value in given if value for word in (flag, value))
+    return Options(own, aws_options(args).arguments)
 
 
 def load_settings(args: argparse.Namespace, needs: Sequence[str] = (), as_of: datetime | None = None) -> Settings:

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from agent.model.bucket.catalogue import best_snapshot, newest_first, newest_unrecorded
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.snapshot import SUFFIXES, ListedSnapshot, SnapshotName
+from agent.model.commands import advised
 from agent.model.faults import Refused
 
 
@@ -45,14 +46,14 @@ def resolve_name(text: str, head: GenerationRecord | None, listed: Sequence[List
             )
         newest = latest(head, listed)
         if newest is None:
-            raise Refused("there is no valid snapshot: see `etcd-asg-agent snapshot list`")
+            raise Refused(f"there is no valid snapshot: see {advised('snapshot', 'list')}")
         return newest
 
     name = parse_name(text)
     if name is None:
         # The options also take a time or a revision. The callers handle those, so the message names all three forms.
-        raise Refused(f"{text!r} is not a snapshot name, a time or a revision: see `etcd-asg-agent snapshot list`")
+        raise Refused(f"{text!r} is not a snapshot name, a time or a revision: see {advised('snapshot', 'list')}")
     if name not in {snapshot.name for snapshot in listed}:
-        raise Refused(f"there is no {name} in the bucket: see `etcd-asg-agent snapshot list`")
+        raise Refused(f"there is no {name} in the bucket: see {advised('snapshot', 'list')}")
 
     return name

@@ -18,6 +18,7 @@ from agent.cli.shared.progress import progress
 from agent.cli.shared.recording import changed
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, Manifest, Origin
 from agent.model.change import SNAPSHOT
+from agent.model.commands import PROGRAM, advised, command_line
 from agent.model.etcd.cluster import Member, MemberStatus
 from agent.model.etcd.comparison import at_a_glance
 from agent.model.etcd.versions import Minor, minor_of
@@ -34,8 +35,6 @@ if TYPE_CHECKING:
     from agent.tasks.snapshot import SnapshotTasks
     from agent.wiring.clients import Wiring
     from agent.wiring.instance import InstanceWiring
-
-RESCUE_HINT = "the agents save the data of surviving members; `etcd-asg-agent plan` shows what they wait for"
 
 
 def local_voter(wiring: InstanceWiring) -> tuple[GenerationNumber, MemberStatus]:
@@ -58,7 +57,7 @@ def local_voter(wiring: InstanceWiring) -> tuple[GenerationNumber, MemberStatus]
     endpoint = wiring.policy.client_url(wiring.me.private_ip)
     status = clients.etcd.status(endpoint)
     if status.leader is None:
-        raise Refused(f"the local etcd has no leader: {RESCUE_HINT}")
+        raise Refused(f"the local etcd has no leader: {_rescue_hint()}")
     if status.is_learner:
         raise Refused("the local etcd is a learner and serves no snapshots: run this on a voter (see `members`)")
 
@@ -67,7 +66,7 @@ def local_voter(wiring: InstanceWiring) -> tuple[GenerationNumber, MemberStatus]
     try:
         clients.etcd.membership(endpoint)
     except Unavailable as trouble:
-        raise Unavailable(trouble.unknown.why, f"no quorum answers ({trouble}): {RESCUE_HINT}") from trouble
+        raise Unavailable(trouble.unknown.why, f"no quorum answers ({trouble}): {_rescue_hint()}") from trouble
 
     # Data with another cluster ID was restored by hand. It belongs to no generation, so it is stored as an import,
     # which no agent restores on its own. If the bucket has no cluster ID yet, the disk's generation is believed.
@@ -92,7 +91,7 @@ def remote_voter(clients: Wiring) -> RemoteVoter:
     try:
         membership = require_one_quorum(clients.etcd, urls)
     except Unavailable as trouble:
-        raise Unavailable(trouble.unknown.why, f"{trouble}: {RESCUE_HINT}") from trouble
+        raise Unavailable(trouble.unknown.why, f"{trouble}: {_rescue_hint()}") from trouble
 
     # Unlike `local_voter`, this has no identity file to read. Only the cluster ID can show the generation.
     head = clients.bucket.head()
@@ -148,7 +147,8 @@ def take(tasks: Tasks | SnapshotTasks, generation: GenerationNumber, expected_by
 
     _print_manifest(manifest, manifest.name.generation)
     if generation == IMPORTED_GENERATION:
-        console.say(f"This data has another cluster ID. To adopt it: etcd-asg-agent recover --from {manifest.name}")
+        command = command_line(PROGRAM, "recover", "--from", manifest.name)
+        console.say(f"This data has another cluster ID. To adopt it: {command}")
     return 0
 
 
@@ -165,9 +165,13 @@ def take_at(replayed: ReplayedPoint, *, as_json: bool) -> int:
 
     _print_manifest(manifest, reached.generation)
     console.say(f"     as of  {timestamp(reached.at)}, the time of its last chunk in the log archive")
-    command = f"etcd-asg-agent recover --from {manifest.name}"
+    command = command_line(PROGRAM, "recover", "--from", manifest.name)
     console.say(f"The cluster is unchanged. To return it to this state: {command}")
     return 0
+
+
+def _rescue_hint() -> str:
+    return f"the agents save the data of surviving members; {advised('plan')} shows what they wait for"
 
 
 def _print_manifest(manifest: Manifest, generation: GenerationNumber) -> None:

@@ -34,6 +34,7 @@ from agent.host.scratch import translate_copy_errors
 from agent.model.bucket.generation import FIRST_GENERATION
 from agent.model.bucket.log_archive import AtRevision, AtTime, ChunkHeader, Point, UnreadEnd
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest, SnapshotName
+from agent.model.commands import advised
 from agent.model.etcd.cluster import STOP_ALARM
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import GenerationNumber
@@ -63,7 +64,7 @@ def stored(clients: Wiring, selector: Selector) -> NamedSnapshot:
     _warn(*doubts, *clocks.of_backups(selector, None, listed, FIRST_GENERATION))
     if name is None:
         why = f"there is no valid snapshot up to {describe_point(selector)}"
-        raise Refused(f"{why}: {oldest_hint(listed)}. `etcd-asg-agent snapshot list` shows what there is")
+        raise Refused(f"{why}: {oldest_hint(listed)}. {advised('snapshot', 'list')} shows what there is")
 
     # After a rollback, a revision means the present history's.
     if isinstance(selector, AtRevision):

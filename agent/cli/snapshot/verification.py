@@ -18,6 +18,7 @@ from agent.cli.shared.progress import progress
 from agent.cli.shared.recording import changed
 from agent.cli.shared.snapshot_names import resolve_name
 from agent.model.bucket.snapshot import RestoreTestRecord, RestoreTestResult, SnapshotName
+from agent.model.commands import advised
 from agent.model.faults import CallError, Refused, Unavailable, try_read
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.known import Unknown, UnknownReason, known_or
@@ -134,7 +135,7 @@ def restore_test_here(clients: Wiring, which: str, *, is_copy: bool, as_json: bo
     name = resolve_name(which, bucket.head(), bucket.snapshots())
     manifest = bucket.manifest(name)
     if manifest is None:
-        raise Refused(f"{name} has no manifest, so it is not a snapshot: see `etcd-asg-agent snapshot list`")
+        raise Refused(f"{name} has no manifest, so it is not a snapshot: see {advised('snapshot', 'list')}")
 
     with room_for_etcd(clients, "`snapshot drill`") as folder:
         # Build the agent's own restore test, with the scratch folder in place of an instance's data root.

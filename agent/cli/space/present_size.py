@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from agent.cli.space.pace import Size
+from agent.model.commands import advised
 from agent.model.units import size
 from agent.summary.values import Summary
 
@@ -46,7 +47,7 @@ def compared(present: Present | None, then: Size, quota_bytes: int, *, was_chose
     `was_chosen` says that `--snapshot` has named it, so that the same command would not show a newer one.
     """
     again = "without --snapshot" if was_chosen else "again"
-    take = f"for the present, run `etcd-asg-agent snapshot take`, then this command {again}"
+    take = f"for the present, run {advised('snapshot', 'take')}, then this command {again}"
     if present is None:
         return ["unknown, because no agent here reports it; all below is as of the snapshot", take]
     found = f"the largest database has {size(present.size_bytes)}{', and is full' if present.is_full else ''}"

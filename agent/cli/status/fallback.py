@@ -12,12 +12,13 @@ from __future__ import annotations
 import argparse
 
 from agent.cli.shared.planned_round import plan_round, unlisted
-from agent.cli.shared.remote_cluster import is_outside, reader_of
+from agent.cli.shared.remote_cluster import is_outside, options_from_outside
 from agent.cli.status.remote import remote_status
 from agent.cli.status.screen import Layout, Shown, screen
 from agent.daemon.summary.clients import summary_clients
 from agent.daemon.summary.summariser import Summariser
 from agent.host import history_file
+from agent.model.commands import using
 from agent.model.faults import CallError, Unavailable
 from agent.model.known import known_or
 from agent.settings.schema import Settings
@@ -36,7 +37,7 @@ class Fallback:
 
     def __init__(self, settings: Settings, args: argparse.Namespace) -> None:
         self._wiring = Wiring(settings)
-        self._reader = reader_of(args, settings)  # rewords an agent's advice for a machine that is no instance
+        self._from_outside = options_from_outside(args, settings)
 
     def status(self, local_error: Unavailable | None, layout: Layout) -> Shown:
         """Return the status, with `trouble` set if the command is to fail.
@@ -46,7 +47,8 @@ class Fallback:
         """
         # Off an instance. For a named cluster, or if another agent has answered, the remote status is the result.
         if local_error is None or is_outside(self._wiring):
-            shown = remote_status(self._wiring, self._reader, layout)
+            with using(self._from_outside):
+                shown = remote_status(self._wiring, layout)
             if local_error is None:
                 return shown
             if (shown.document or {}).get("instance"):  # only an agent's status names an instance
@@ -89,10 +91,10 @@ def _read_directly(settings: Settings, local_error: Unavailable, layout: Layout)
     }
 
     # With `http.tls`, an agent without a certificate may run and yet be unable to answer. Then say so, instead of
-    # asking whether it runs. The problem's text names the instances that lack one.
+    # asking whether it runs.
     problems = () if summary is None else summary.problems
     lacks_certificate = any(
-        Kind.NO_CERTIFICATE.matches(problem) and wiring.me.instance in problem.what for problem in problems
+        Kind.NO_CERTIFICATE.matches(problem) and wiring.me.instance in problem.instances for problem in problems
     )
     trouble = CANNOT_SERVE_HTTPS if settings.http.tls and lacks_certificate else str(local_error)
     # The warning from `unlisted` says that members may be missing, if EC2 did not list the instances.

@@ -1,8 +1,8 @@
 """Makes the status on a machine that is no instance of the cluster, such as an operator's laptop.
 
 The command asks the cluster's agents, which may disagree. It shows the status of the "deciding" agent: the best
-informed one, where evidence of a quorum wins. If no agent answers, it shows what EC2 and the bucket know. In both cases
-a `Reader` then rewords the advice, so that it can be followed from this machine.
+informed one, where evidence of a quorum wins. If no agent answers, it shows what EC2 and the bucket know. The advised
+commands get the options in use, so that they work on this machine.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from agent.cli.status.screen import Layout, Shown, fact_lines, screen, table_lin
 from agent.model.aws.fleet import UP, Fleet
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.log_archive import ListedChunk
+from agent.model.commands import options_in_use
 from agent.model.decision.advice import Do
 from agent.model.ids import is_instance_id
 from agent.model.known import NOT_ASKED, Unknown, known_or
@@ -26,7 +27,7 @@ from agent.settings.schema import Settings
 from agent.summary import wording
 from agent.summary.display.agent_facts import unknown_facts
 from agent.summary.display.deciding_agent import Status, reaches_quorum
-from agent.summary.display.remote_wording import Reader
+from agent.summary.display.document import with_options
 from agent.summary.intake.rounds import MAX_INSTANCES
 from agent.summary.values import Summary
 from agent.summary.without_agents import AwsState
@@ -38,7 +39,7 @@ from agent.wiring.clients import Wiring
 ONLY_AGENTS_KNOW = "the members, their leader and versions, and what would be lost: only the agents know them"
 
 
-def remote_status(wiring: Wiring, reader: Reader, layout: Layout) -> Shown:
+def remote_status(wiring: Wiring, layout: Layout) -> Shown:
     """Return the status for a machine that is no instance. It has `trouble` only if nothing at all could be read."""
     sight = look(wiring, read_fleet(wiring))
     agents = sight.agents
@@ -51,12 +52,12 @@ def remote_status(wiring: Wiring, reader: Reader, layout: Layout) -> Shown:
         # With a quorum, the summary already shows the state of the agents that did not answer this command.
         unanswered = {} if reaches_quorum(status) else agents.unanswered
         document = {**status, "unanswered": plain(unanswered)}
-        lines = [*screen(status, reader, layout), *_unanswered(unanswered, agents.older)]
+        lines = [*screen(status, layout), *_unanswered(unanswered, agents.older)]
     else:
         assert summary is not None and state is not None  # noqa: PT018 - without an agent, `look` makes both from AWS
         document = _document(wiring.policy, summary, state, agents)
         lines = [
-            *verdict_lines(summary, reader),
+            *verdict_lines(summary, options_in_use()),
             *_instances(state, layout.width),
             *fact_lines(_facts(summary, state, document, wiring.policy)),
         ]
@@ -64,12 +65,9 @@ def remote_status(wiring: Wiring, reader: Reader, layout: Layout) -> Shown:
         if isinstance(state.observed.fleet, Unknown) and isinstance(state.observed.head, Unknown):
             trouble = f"neither EC2 nor the bucket could be read: {state.observed.head.cause}"
 
-    # 2. The advice was written for a reader on the instance. Reword it for this machine, in the JSON and in the lines.
-    # Two things stay as they are: commands that are to be pasted (`is_script`), and the operator's reason for a hold.
-    if "summary" in document:
-        document["summary"] = reader.summary(document["summary"])
-    hold_reasons = [hold.why for hold in summary.holds or ()] if summary else []
-    lines = [line if line.is_script else line._replace(text=reader.text(line.text, hold_reasons)) for line in lines]
+    # 2. A script may run the commands in the JSON, so they need the options too.
+    if summary is not None:
+        document["summary"] = with_options(document["summary"], options_in_use())
     return Shown(document, [*lines, *_log_in(summary, wiring.settings)], trouble)
 
 
@@ -80,10 +78,9 @@ def _unanswered(unanswered: dict[str, Unknown], older: Collection[str]) -> Itera
 
 
 def _log_in(summary: Summary | None, settings: Settings) -> Iterator[Text]:
-    """Yield the command that opens a session, for each instance on which the advice says to run something."""
-    # A step either is a command to run, or quotes one of the agent's commands in its text.
+    """Yield the command that opens a session, for each instance on which the advice says to run or repair something."""
     advice = summary.advice if summary else ()
-    steps = (step for step in advice if step.do is Do.RUN or "`etcd-asg-agent " in step.what)
+    steps = (step for step in advice if step.do in (Do.RUN, Do.REPAIR))
     names = dict.fromkeys(name for step in steps for name in step.instances if is_instance_id(name))
     return fact_lines(("log in", Text(session_line(settings, name), wraps=False)) for name in names)
 

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 from agent.cli.shared import console
 from agent.cli.shared.recording import changed
 from agent.model.bucket.client_record import SHORT_LIFE, ClientPlace, ClientRecord, machine_named
+from agent.model.commands import advised
 from agent.model.faults import Refused, try_read
 from agent.model.known import Unknown, UnknownReason, known_or
 from agent.model.units import counted, timestamp
@@ -32,8 +33,7 @@ RENEW = "Nothing renews this certificate. Schedule its renewal: docs/tasks/tls.m
 TOO_SHORT = "It lasts no more than a day, so it is not recorded: nothing renews it or warns of its expiry."
 NOT_RECORDED = (
     "warning: the certificate works, but its record could not be written, so nothing warns of its expiry, and a "
-    "warning about an earlier one stays. Recording needs S3, and the policy of `etcd-asg-agent iam-policy --for "
-    "issuer` or an operator's"
+    "warning about an earlier one stays. Recording needs S3, and the policy of {policy} or an operator's"
 )
 
 
@@ -63,7 +63,8 @@ def record_issue(store: ClientStore, place: ClientPlace, record: ClientRecord, l
 
     failure = try_read(partial(store.write, place, record))  # `try_read` turns a failed write into an Unknown too
     if isinstance(failure, Unknown):
-        console.note(f"{NOT_RECORDED}: {failure.detail}")
+        policy = advised("iam-policy", "--for", "issuer")
+        console.note(f"{NOT_RECORDED.format(policy=policy)}: {failure.detail}")
     else:
         console.record(recorded=True)
         console.say(f"Recorded as {place} (client/machine): `status` warns before it expires.")
@@ -96,7 +97,7 @@ def _warn_of_other_hostnames(store: ClientStore, new: ClientPlace) -> None:
             f"warning: this hostname adds a record, and {new.client} has {counted(len(others), 'other')}, such as that "
             f"of {others[0]}. Each pages before it expires, unless it is renewed under the same name. If this job's "
             "hostname changes, give it a fixed --machine, and delete each unused record with "
-            f"`etcd-asg-agent tls forget --client {new.client} --machine NAME`"
+            f"{advised('tls', 'forget', '--client', new.client, '--machine', 'NAME')}"
         )
 
 
@@ -124,5 +125,5 @@ def forget(store: ClientStore, client: str, machine: str | None) -> None:
 
 def _recorded(places: list[ClientPlace]) -> str:
     """Return the sentence that lists the recorded places, for the error about a place that has no record."""
-    more = "; `etcd-asg-agent tls status` lists all" if len(places) > MOST_NAMED else ""
+    more = f"; {advised('tls', 'status')} lists all" if len(places) > MOST_NAMED else ""
     return f"Recorded (client/machine): {', '.join(map(str, places[:MOST_NAMED])) or 'none'}{more}"

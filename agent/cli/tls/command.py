@@ -47,6 +47,7 @@ from agent.model.bucket.client_record import (
     with_shut_out,
 )
 from agent.model.bucket.handover import applying_to
+from agent.model.commands import PROGRAM, command_line
 from agent.model.etcd.cluster import Membership
 from agent.model.faults import NothingChanged, Refused, Unavailable, try_read
 from agent.model.host.certificates import Authorities, IssuedCertificates
@@ -565,7 +566,7 @@ def _replace_expired(clients: Wiring, existing: Authorities, wanted: int | None)
     newest = existing.trusted[-1]
     keys = store.keys(existing.trusted)
     if not _why_expired(keys[existing.issuer]):
-        message = f"there is a CA ({existing}): etcd-asg-agent tls rotate creates the next one"
+        message = f"there is a CA ({existing}): {command_line(PROGRAM, 'tls', 'rotate')} creates the next one"
         raise Refused(message, UnknownReason.OURS)
 
     # A rotation that had begun, or an interrupted run of this command, may have created a valid successor already.
@@ -642,7 +643,7 @@ def _read(store: AuthorityStore) -> tuple[Authorities, dict[int, Keys]]:
     """Return which CAs are trusted, and their keys by number. Raise Refused if Parameter Store has none."""
     authorities = store.authorities()
     if authorities is None:
-        hint = "start the first agent, or run etcd-asg-agent tls init"
+        hint = f"start the first agent, or run {command_line(PROGRAM, 'tls', 'init')}"
         raise Refused(f"there is no CA in Parameter Store: {hint}", UnknownReason.OURS)
     return authorities, store.keys(authorities.trusted)
 

@@ -33,6 +33,7 @@ from agent.cli.upgrade import plan
 from agent.decide.upgrade.checks import Problem
 from agent.model.bucket.catalogue import newest_snapshot
 from agent.model.bucket.snapshot import Manifest
+from agent.model.commands import advised
 from agent.model.decision.reasons import Blocker
 from agent.model.etcd.cluster import Member, Membership
 from agent.model.etcd.v2_data import FilesCheck
@@ -76,10 +77,7 @@ Downgrades the cluster by one minor version and keeps all data. It checks the
 cluster, enables etcd's downgrade, and waits while you roll out the older etcd,
 by an instance refresh or in place. It exits when it has verified a snapshot
 from the older version. You can interrupt it and run it again, on any instance."""
-_CUT_SHORT = (
-    "The downgrade may still be enabled. Run this command again to follow it, or cancel it with "
-    "`etcd-asg-agent upgrade back --cancel`."
-)
+_CUT_SHORT = "The downgrade may still be enabled. Run this command again to follow it, or cancel it with {cancel}."
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -268,7 +266,7 @@ def show_plan(cluster: plan.Running, target: str, *, as_json: bool) -> int:
         for name, version in versions.items():
             console.say(f"{name}  {_state_of(version)}")
         if downgrade_to:
-            back = "`etcd-asg-agent upgrade back`"
+            back = advised("upgrade", "back")
             console.say(f"a downgrade to {downgrade_to} is enabled: {back} follows or cancels it")
         newest_age = "none" if age_seconds is None else f"{duration(timedelta(seconds=age_seconds))} old"
         console.say(f"newest snapshot: {newest_age}", "")
@@ -294,7 +292,7 @@ def _plan_lines(cluster: plan.Running, target: str, steps: Sequence[plan.Step]) 
     yield f"From etcd {running} to {target} in {len(steps)} step{'s' if len(steps) > 1 else ''}:"
     for number, step in enumerate(steps, start=1):
         line = step.to.rpartition(".")[0]  # 3.6 of 3.6.17
-        first = f"run `etcd-asg-agent upgrade back --to {line}`, then " if step.back else ""
+        first = f"run {advised('upgrade', 'back', '--to', line)}, then " if step.back else ""
         yield f"{number}. {first}roll out etcd {step.to}{' or a later patch' if step.or_later else ''}"
         yield from _problem_lines(step)
 
@@ -333,7 +331,7 @@ class Downgrader:
         assert older is not None  # `_version` has checked the target
         if not plan.is_one_step_back(cluster, older):
             raise Refused(
-                f"etcd {target} is not one minor version back: see `etcd-asg-agent upgrade plan --to {target}`"
+                f"etcd {target} is not one minor version back: see {advised('upgrade', 'plan', '--to', target)}"
             )
 
         # A downgrade that has begun is followed whatever the cluster's health is. Only the target itself is checked.
@@ -358,7 +356,7 @@ class Downgrader:
         except Refused:
             raise
         except BaseException:
-            console.note(_CUT_SHORT)
+            console.note(_CUT_SHORT.format(cancel=advised("upgrade", "back", "--cancel")))
             raise
 
     def _follow(self, older: Minor, *, wait: bool) -> int:

@@ -17,6 +17,7 @@ from agent.decide.upgrade import checks
 from agent.decide.upgrade.checks import Problem, Statuses
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.snapshot import Manifest
+from agent.model.commands import advised
 from agent.model.decision.reasons import Blocker
 from agent.model.etcd import versions
 from agent.model.etcd.v2_data import REFUSED_FROM, FilesCheck
@@ -214,7 +215,7 @@ def _not_ready(cluster: Running, old: versions.Minor, line: versions.Minor) -> I
     # While a downgrade is enabled in etcd, the only step that may follow is the one to its target.
     if cluster.downgrade_to is not None and line != cluster.downgrade_to:
         fact = f"a downgrade to {versions.dotted(cluster.downgrade_to)} is under way"
-        yield Problem(Blocker.UPGRADE, fact, "finish it, or cancel it with `etcd-asg-agent upgrade back --cancel`")
+        yield Problem(Blocker.UPGRADE, fact, f"finish it, or cancel it with {advised('upgrade', 'back', '--cancel')}")
 
 
 # ---- the stage of a downgrade ----------------------------------------------------------------------------------------

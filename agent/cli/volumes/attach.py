@@ -30,6 +30,7 @@ from agent.model.aws.ebs import (
 )
 from agent.model.aws.fleet import Transition
 from agent.model.bucket.kept_volumes import entry_of
+from agent.model.commands import advised
 from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.ids import InstanceId, VolumeId
 from agent.model.known import Unknown, UnknownReason, known_or
@@ -286,14 +287,14 @@ class Attaching:
     def _pause_if_denied_or_raise(self, call: str, refusal: Refused) -> None:
         """Handle EC2's refusal of `call`: pause for a retry if it is a recent denial by IAM, else raise Refused."""
         if isinstance(refusal, OverQuota):
-            advice = "Raise the limit, or delete retired volumes (`etcd-asg-agent volumes list`)"
+            advice = f"Raise the limit, or delete retired volumes ({advised('volumes', 'list')})"
             message = f"a limit of AWS is reached, so etcd has no disk ({refusal}). {advice}"
             raise Refused(message, UnknownReason.OURS) from refusal
 
         # A new role's policy takes a moment to apply, so a denial is final only after `ec2_timeout`.
         since = self._denied_since.setdefault(call, self._clock.now())
         if refusal.unknown.why is not UnknownReason.DENIED or self._clock.now() - since >= self._me.ec2_timeout:
-            advice = "Check [volumes] in the settings, and compare the role with `etcd-asg-agent iam-policy`"
+            advice = f"Check [volumes] in the settings, and compare the role with {advised('iam-policy')}"
             raise Refused(f"EC2 refuses {call}, so etcd has no disk ({refusal}). {advice}") from refusal
         self._pause_after(refusal)
 

@@ -30,6 +30,7 @@ from agent.cli.shared.confirming import NOT_DELETED, Concern, confirmed, name_su
 from agent.cli.shared.recording import changed
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.volumes.new_volume import seconds, volume_id
+from agent.model.commands import advised
 from agent.model.faults import Refused
 from agent.model.ids import VolumeId
 from agent.model.known import UnknownReason
@@ -232,7 +233,7 @@ def _deletable(items: Sequence[Item], volume_ids: Sequence[VolumeId], consequenc
     for name in volume_ids:
         why = by_id[name].keep_because if name in by_id else "it is not a volume of this cluster"
         if why is not None:
-            raise Refused(f"{name} cannot be deleted: {why}; {consequence}. See `etcd-asg-agent volumes list`")
+            raise Refused(f"{name} cannot be deleted: {why}; {consequence}. See {advised('volumes', 'list')}")
     return [by_id[name] for name in volume_ids]
 
 

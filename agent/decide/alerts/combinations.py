@@ -32,8 +32,8 @@ def alert_on_refused_pair(s: Situation) -> Decision | None:
     pair = clash(of_tls(s.policy.tls_mode, s.policy.tls_also), of_handover(s.record, s.handover))
     if pair is None:
         return None
-    hint = f"cancel the instance refresh, and {pair.fix}; new settings need a restart of the agent here"
-    return do(AlertOperator(hint, Reason.SETTINGS_DIFFER), f"this instance cannot join: {pair.why}")
+    hint = f"cancel the instance refresh, and {pair.fix}; new settings need a restart of the agent"
+    return do(AlertOperator(hint, Reason.SETTINGS_DIFFER), f"the instance cannot join: {pair.why}")
 
 
 def alert_on_lockout(s: Situation) -> Decision | None:
@@ -45,4 +45,4 @@ def alert_on_lockout(s: Situation) -> Decision | None:
     if refusal is None or s.in_warm_pool:
         return None
     alert = AlertOperator(remedy_for_lockout(s.policy), Reason.LOCKED_OUT)
-    return do(alert, f"etcd's authentication locks this agent out ({refusal.detail})")
+    return do(alert, f"etcd's authentication locks the agent out ({refusal.detail})")

@@ -17,6 +17,7 @@ from agent.decide.shared.invalid_objects import INVALID_OBJECT_ADVICE, alert_if_
 from agent.decide.shared.missing_generation import MISSING_RECORDS_ADVICE, lacks_own_generation, why_not_to_start
 from agent.decide.situation import Situation, do
 from agent.model.bucket.generation import GenerationRecord
+from agent.model.commands import advised
 from agent.model.decision.actions import AlertOperator, Decision
 from agent.model.decision.advice import repair, run
 from agent.model.decision.reasons import Reason
@@ -58,7 +59,7 @@ def alert_on_missing_identity(s: Situation) -> Decision | None:
             "to keep this data, restore its identity.json; to start without it, move the directory away. "
             "Then restart the agent"
         )
-        why = "there is etcd data on this disk, but no identity.json that says which member it belongs to"
+        why = "there is etcd data on the disk, but no identity.json that says which member it belongs to"
         return do(AlertOperator(hint, Reason.DATA_WITHOUT_IDENTITY), why)
     return None
 
@@ -66,8 +67,8 @@ def alert_on_missing_identity(s: Situation) -> Decision | None:
 def alert_on_foreign_cluster(s: Situation) -> Decision | None:
     """Alert when the disk belongs to a cluster with another name."""
     if s.identity is not None and s.identity.cluster != s.policy.cluster:
-        why = f"the data here belongs to cluster {s.identity.cluster!r}, the settings name {s.policy.cluster!r}"
-        hint = "to keep this data, correct cluster.name; to start without it, give this instance an empty data_root"
+        why = f"the disk's data belongs to cluster {s.identity.cluster!r}, the settings name {s.policy.cluster!r}"
+        hint = "to keep this data, correct cluster.name; to start without it, give the instance an empty data_root"
         return do(AlertOperator(hint, Reason.FOREIGN_CLUSTER), why)
     return None
 
@@ -78,7 +79,7 @@ def alert_on_bucket_behind_disk(s: Situation) -> Decision | None:
         return None
 
     newest = "none" if s.record is None else s.record.generation
-    why = f"this disk belongs to generation {s.identity.generation}, the bucket's newest is {newest}"
+    why = f"the disk belongs to generation {s.identity.generation}, the bucket's newest is {newest}"
     # The earlier rule `restart_without_record` decides whether a stopped etcd starts. This only says why it has not.
     if s.holds_data and not s.running and (reason := why_not_to_start(s, s.identity)):
         why += f"; etcd stays down: {reason}"
@@ -98,17 +99,17 @@ def alert_on_wrong_cluster_id(s: Situation) -> Decision | None:
     if local.cluster_id == formed.cluster_id:
         return None
 
-    why = f"the local etcd has cluster ID {local.cluster_id}, generation {identity.generation} has {formed.cluster_id}"
+    why = f"its etcd has cluster ID {local.cluster_id}, generation {identity.generation} has {formed.cluster_id}"
     here = s.me.instance
     steps = (
-        repair(f"stop the writers, and save this data with `etcd-asg-agent snapshot take` on {here}", here),
+        repair(f"stop the writers, and save this data with {advised('snapshot', 'take')} on {here}", here),
         run(
             "etcd-asg-agent recover --from NAME",
             effect="NAME is that snapshot",
             only_if="you have taken that snapshot, and want this data, which you restored by hand",
             may_lose_writes=True,
         ),
-        repair("stop this etcd and keep its data directory", here, only_if="this data is not wanted"),
+        repair(f"stop etcd on {here}, and keep its data directory", here, only_if="this data is not wanted"),
     )
     return do(AlertOperator.advising(Reason.WRONG_CLUSTER_ID, *steps), why)
 

@@ -53,14 +53,14 @@ def check_copied_disk(s: Situation) -> Decision | None:
     # 1. The member answers although this etcd is stopped. So it runs on another instance, and this disk is a clone.
     entry = None if isinstance(membership, Unknown) else s.own_entry(membership)
     if entry is not None and s.observed.answers.answered(entry.id):
-        why = f"this disk is a clone: member {entry} runs on another instance"
+        why = f"the disk is a clone: member {entry} runs on another instance"
         return do(StampIdentity(replace(identity, stage=Stage.FENCED)), why)
 
     # 2. The original instance runs, and may go on writing. Once it is terminated, this disk would look like a moved
     #    one, although it may be outdated. So the identity file notes the doubt, which then outlasts a reboot.
     running = [instance.id for instance in s.recent_listing.up] if s.recent_listing else []
     if identity.instance in running and identity.maybe_copy_of != identity.instance:
-        why = f"this disk may be a clone: it was written on {identity.instance}, which still runs"
+        why = f"the disk may be a clone: it was written on {identity.instance}, which still runs"
         return do(StampIdentity(replace(identity, maybe_copy_of=identity.instance)), why)
 
     # 3. Every owner must be ruled out. `doubt` is the wait or the alert about the first that is not.
@@ -121,15 +121,16 @@ def _doubt_about(owner: InstanceId, s: Situation) -> Decision | None:
 
     # Only an operator can resolve the doubt. The advice's first step depends on whether the owner runs, is gone, or is
     # stopped.
+    is_a_clone = f"the disk of {s.me.instance} is a clone"
     first = repair(f"bring back {owner} and its agent", owner)
     if instance is None or not instance.live:
-        first = repair("find out whether this disk is a clone: the runbook has the steps for a volume that was moved")
+        first = repair(f"find out whether {is_a_clone}: the runbook has the steps for a volume that was moved")
     elif instance.state not in UP:
         first = start(owner)
 
-    only_if = "this disk is a clone, and its original does not return"
+    only_if = f"{is_a_clone}, and its original does not return"
     otherwise = terminate(s.me.instance, only_if=only_if, may_lose_writes=isinstance(s.observed.membership, Unknown))
-    why = f"this disk may be a clone: {owner} has or had the same member, and does not answer"
+    why = f"the disk may be a clone: {owner} has or had the same member, and does not answer"
     return do(AlertOperator.advising(Reason.COPIED_DISK, first, otherwise), why)
 
 

@@ -44,7 +44,7 @@ def alert_on_foreign_bucket(s: Situation) -> Decision | None:
         alert = AlertOperator.advising(Reason.FOREIGN_BUCKET, *after_a_move(s.policy))
         return do(alert, f"the cluster has moved to {move.to}")
 
-    why = f"the cluster in this bucket belongs to {s.observed.location}, and this instance runs in {s.me.location}"
+    why = f"the cluster in this bucket belongs to {s.observed.location}, and the instance runs in {s.me.location}"
 
     # One round in each minute files the report, and the other rounds alert. The round after a failed write alerts too,
     # so that a bucket that refuses the report cannot hide the alert. `FOREIGN` is a generation number that no proof of
@@ -55,7 +55,7 @@ def alert_on_foreign_bucket(s: Situation) -> Decision | None:
         return do(FileReport(FOREIGN, report), why)
 
     separate = repair("give this group its own storage.prefix: it then forms a new, empty cluster")
-    take_over = from_snapshot(only_if="that cluster is gone, and should move here")
+    take_over = from_snapshot(only_if=f"that cluster is gone, and should move to {s.me.location}")
     return do(AlertOperator.advising(Reason.FOREIGN_BUCKET, separate, take_over), why)
 
 
@@ -105,7 +105,7 @@ def alert_on_shared_bucket(s: Situation) -> Decision | None:
     foreign = [f"{report.instance} ({report.location})" for report in recent if report.location != s.me.location]
     if not foreign:
         return None
-    hint = f"give that group its own storage.prefix, and take this one out of its IAM policy, {AS_ADMINISTRATOR}"
+    hint = f"give that group its own storage.prefix, and take the shared one out of its IAM policy, {AS_ADMINISTRATOR}"
     why = f"instances of another account or region use this cluster's settings: {', '.join(foreign[:3])}"
     return do(AlertOperator(hint, Reason.SHARED_BUCKET), why)
 

@@ -67,7 +67,7 @@ def alert_on_skipped_tls_step(s: Situation) -> Decision | None:
         mend = repair(f"repair the certificates on {' and '.join(names)}", *names, only_if="no step was skipped")
         alert = AlertOperator.advising(Reason.SETTINGS_DIFFER, CORRECT_TLS_STEP, terminate(s.me.instance), mend)
         described = "; ".join(f"{member} {why}" for member, why in conflicts.items())
-        return do(alert, f"this instance cannot join: tls.mode is {here} here, and {described}")
+        return do(alert, f"the instance cannot join: its tls.mode is {here}, and {described}")
 
     # No conflict is known, but a silent member may hide one. An instance that already has a member, under its own name
     # or on a disk that has moved here, does not wait for silent members. Its own member is silent too, so two such
@@ -178,18 +178,18 @@ def alert_if_settings_differ(s: Situation) -> Decision | None:
 
     # One source is enough for the message. Taking the first by name keeps the text the same in each round.
     where, differences = min(compared.items())
-    both = "; ".join(f"{key} is {here} here and {there} {where}" for key, here, there in differences)
+    both = "; ".join(f"{key} is {own} in its settings and {other} {where}" for key, own, other in differences)
     # An etcd serves although this bucket has no record. So the bucket or the prefix may be wrong here, too.
     if s.observed.head is None:
-        hint = "correct these settings, storage.bucket and storage.prefix here and in the launch template"
+        hint = "correct these settings, storage.bucket and storage.prefix on the instance and in the launch template"
         why = f"there is no generation in the bucket, but an etcd runs on another instance: {both}"
         return do(AlertOperator(hint, Reason.CLUSTER_ELSEWHERE), why)
 
-    hint = "cancel the instance refresh, put the cluster's values into the launch template, and correct this instance"
+    hint = "cancel the instance refresh, put the cluster's values into the launch template, and correct the instance"
     if any(key == "tls.mode" for key, _, _ in differences):
         hint += "; the TLS mode changes in steps, through tls.also (docs/tasks/tls.md)"
 
-    return do(AlertOperator(hint, Reason.SETTINGS_DIFFER), f"this instance cannot reach its cluster: {both}")
+    return do(AlertOperator(hint, Reason.SETTINGS_DIFFER), f"the instance cannot reach its cluster: {both}")
 
 
 def _cluster_settings(s: Situation) -> dict[str, SharedSettings]:

@@ -158,7 +158,7 @@ def alert_on_crashes(s: Situation) -> Decision | None:
 
 
 NO_MEMBER_ID_ALERT = AlertOperator(
-    "move data/ and identity.json away from etcd.data_root: this instance then joins as a new member",
+    "move data/ and identity.json away from etcd.data_root: the instance then joins as a new member",
     Reason.UNNAMED_DATA,
 )
 
@@ -236,7 +236,7 @@ def _why_instance_is_unfit(s: Situation) -> str | None:
     broken = _why_data_is_broken(s)
     if broken is None or find_start_failure(s) is not None or not quarantined_recently(s):
         return None
-    return f"{broken}; this instance already rejoined as a new member within the last hour"
+    return f"{broken}; the instance already rejoined as a new member within the last hour"
 
 
 def quarantined_recently(s: Situation) -> bool:

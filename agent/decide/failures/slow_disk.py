@@ -88,7 +88,8 @@ def _move_lead_from_slow_disk(s: Situation, local: MemberStatus, others: list[Me
 
     here_ms = own_best // timedelta(milliseconds=1)
     there_ms = max(means_of[best]) // timedelta(milliseconds=1)
-    return do(MoveLeader(best.id), f"this disk is slow: a sync takes {here_ms} ms here, and {there_ms} ms on {best}")
+    why = f"this disk is slow: a sync takes {here_ms} ms on {s.me.instance}, and {there_ms} ms on {best}"
+    return do(MoveLeader(best.id), why)
 
 
 def _move_lead_from_stalled_leader(s: Situation, leader: Member, others: list[Member]) -> Decision | None:

@@ -33,5 +33,5 @@ def alert_on_failed_join(s: Situation) -> Decision | None:
         return None
 
     fix = V2_DATA_FIX if failed.exit.met_v2_data else "fix the cause that etcd's log shows"
-    hint = f"{fix}; then restart the agent here, or wait for its next try at {s.observed.timestamp(due)}"
+    hint = f"{fix}; then restart the agent, or wait for its next try at {s.observed.timestamp(due)}"
     return do(AlertOperator(hint, Reason.JOIN_FAILS), f"its learner kept crashing and was removed; {failed.exit.cause}")

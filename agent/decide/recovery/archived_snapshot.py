@@ -12,7 +12,6 @@ commands `recover` and `snapshot`.
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterable
 from dataclasses import replace
 
@@ -32,7 +31,7 @@ def find(name: SnapshotName | None, listed: Iterable[ListedSnapshot]) -> ListedS
 def await_s3_restore(snapshot: ListedSnapshot) -> Decision:
     """Alert the operator until a restore is requested for all of the snapshot's objects, then wait for S3."""
     unrequested = (archived for archived in snapshot.archived if not archived.restoring)
-    commands = [tuple(shlex.split(archived.restore_command)) for archived in unrequested]
+    commands = [archived.restore_words(archived.key) for archived in unrequested]
     if not commands:
         why = f"{snapshot.name} is in an archive, and S3 is restoring it: recovery then continues automatically"
         return wait(Blocker.RESTORE, why)

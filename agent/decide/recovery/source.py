@@ -101,7 +101,7 @@ def what_to_do_about(later: Iterable[ListedSnapshot]) -> Advice:
     """Return the advice for the `later` snapshots: their generation is newer than any record, so its record is lost."""
     # `--records` writes the lost record again. If no later snapshot is valid, the operator must name a source instead.
     is_sound = any(snapshot.sound for snapshot in later)
-    command = f"etcd-asg-agent recover {'--records' if is_sound else '--from SOURCE'}"
+    command = "etcd-asg-agent recover --records" if is_sound else "etcd-asg-agent recover --from SOURCE"
     return (
         repair("restore the later generation's record from the bucket's versions"),
         run(command, only_if="the record is gone for good", may_lose_writes=not is_sound),

@@ -30,6 +30,7 @@ from agent.model.bucket.generation import (
     Report,
 )
 from agent.model.bucket.snapshot import Manifest, Rescued
+from agent.model.commands import PROGRAM
 from agent.model.decision import actions
 from agent.model.decision.advice import AS_ADMINISTRATOR, Advice, repair, run
 from agent.model.decision.reasons import Blocker, Reason
@@ -38,8 +39,9 @@ from agent.model.observation import Observation
 
 FIND_A_SOURCE: Advice = (
     repair(
-        "look for data directories and backup files, with `etcd-asg-agent snapshot list`, "
-        "and with `etcd-asg-agent quarantine list` on every instance"
+        "look for data directories and backup files: on every instance with `etcd-asg-agent quarantine list`, "
+        "and in the bucket",
+        by_hand=(PROGRAM, "snapshot", "list"),
     ),
     run("etcd-asg-agent recover --from SOURCE", effect="name the newest", only_if="you find any", may_lose_writes=True),
     run("etcd-asg-agent recover --from empty", only_if="you find none", may_lose_writes=True),

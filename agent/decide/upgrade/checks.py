@@ -17,6 +17,7 @@ from agent.model.bucket.catalogue import newest_snapshot
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.rollback import is_current
 from agent.model.bucket.snapshot import Manifest
+from agent.model.commands import advised
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.etcd.cluster import MemberStatus
 from agent.model.etcd.flags import UnfitFlag, unfit_flags
@@ -88,7 +89,7 @@ def untested_line(version: str, in_use: Iterable[Minor]) -> Iterator[Problem]:
     lines = sorted(in_use)
     if is_step_to_untested(version, map(dotted, lines)):
         instead = dotted(lines[-1]) if lines else f"{dotted(LINES[0].minor)} to {dotted(LINES[-1].minor)}"
-        fix = f"{UPGRADE_THE_AGENT}, or install etcd {instead} here"
+        fix = f"{UPGRADE_THE_AGENT}, or install etcd {instead}"
         yield Problem(Reason.UPGRADE_PATH, too_new_for_the_agent(version), fix)
 
 
@@ -215,7 +216,7 @@ def snapshot_problems(
     - be recent, or contain the latest write;
     - have been taken by the minor version that runs now.
     """
-    fix = "the version changes only after a fresh snapshot: `etcd-asg-agent snapshot take` makes one"
+    fix = f"the version changes only after a fresh snapshot: {advised('snapshot', 'take')} makes one"
     manifest = observed.manifest
     listed = observed.snapshots
     # The newest snapshot counts as readable only if this round has read the manifest of that very snapshot.

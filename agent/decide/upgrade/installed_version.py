@@ -37,6 +37,7 @@ from itertools import chain
 from agent.decide.situation import Situation, do, wait
 from agent.decide.upgrade import checks
 from agent.decide.upgrade.checks import Problem, Statuses
+from agent.model.commands import advised
 from agent.model.decision.actions import AlertOperator, Decision
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.etcd.cluster import Membership, MemberStatus
@@ -276,7 +277,7 @@ def _older_member_problems(
 def _too_old(version: str, cluster_minor: Minor, suffix: str = "") -> Problem:
     needed = dotted(cluster_minor)
     fact = f"etcd {version} is installed, and the cluster's version is {needed}: it cannot be downgraded{suffix}"
-    fix = f"install etcd {needed} here; a downgrade begins with `etcd-asg-agent upgrade back`"
+    fix = f"install etcd {needed}; a downgrade begins with {advised('upgrade', 'back')}"
     return Problem(Reason.DOWNGRADE, fact, fix)
 
 

@@ -69,6 +69,7 @@ NO_AUTHORITY = AlertOperator.advising(
             "cannot connect until you have restarted every etcd, and given them new files"
         ),
         only_if="it is gone for good",
+        as_operator=True,
     ),
 )
 NO_AUTHORITY_IN_A_CHANGE = AlertOperator.advising(

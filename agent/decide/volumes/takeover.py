@@ -149,7 +149,9 @@ def remove_stuck_moved_member(s: Situation) -> Decision | None:
     if not (address_is_refused or version_is_refused):
         return None
 
-    return do(RemoveMember(entry.id), f"{entry} moved here, and could not start within timing.volume_wait")
+    return do(
+        RemoveMember(entry.id), f"{entry} moved to {s.me.instance}, and could not start within timing.volume_wait"
+    )
 
 
 def take_over_member(s: Situation) -> Decision | None:
@@ -162,7 +164,7 @@ def take_over_member(s: Situation) -> Decision | None:
     if identity is None or not s.holds_data or s.running or not is_from_elsewhere(s):
         return None
 
-    moved = f"this member moved here from {identity.instance} with {identity.volume}"
+    moved = f"this member moved from {identity.instance} to {s.me.instance} with {identity.volume}"
     membership = _own_quorum(s, identity)
     if membership is None:
         # While the member is parked, this rule decides every round, and the later rule `let_group_replace` would never

@@ -7,9 +7,10 @@ archive tiers of S3 Intelligent-Tiering, it moves the object itself back, and th
 from __future__ import annotations
 
 import json
-import shlex
 from collections.abc import Iterable
 from dataclasses import dataclass
+
+from agent.model.commands import command_line
 
 ARCHIVE_CLASSES = frozenset({"GLACIER", "DEEP_ARCHIVE"})
 TIERED = "INTELLIGENT_TIERING"
@@ -31,8 +32,7 @@ class Archived:
 
     @property
     def restore_command(self) -> str:
-        """The AWS CLI command that requests the fastest restore available for this tier."""
-        return self._command(shlex.quote(self.key))
+        return command_line(*self.restore_words(self.key))
 
     @property
     def restore_folder_command(self) -> str:
@@ -41,16 +41,18 @@ class Archived:
         It selects by class, because S3 refuses the restore of an object that can already be read.
         """
         kind = self.tier if self.tier in ARCHIVE_CLASSES else TIERED
-        where = f"--bucket {shlex.quote(self.bucket)} --prefix {shlex.quote(self.key.rpartition('/')[0] + '/')}"
+        where = ("--bucket", self.bucket, "--prefix", self.key.rpartition("/")[0] + "/")
+        listing = command_line("aws", "s3api", "list-objects-v2", *where)
         keys = f"""--query "Contents[?StorageClass=='{kind}'].[Key]" --output text"""
-        return f"aws s3api list-objects-v2 {where} {keys} | xargs -P 8 -I {{}} {self._command('{}')}"
+        restore = command_line(*self.restore_words("{}"))
+        return rf"{listing} {keys} | tr '\n' '\0' | xargs -0 -P 8 -I {{}} {restore}"  # plain xargs reads quotes
 
-    def _command(self, key: str) -> str:
-        """Return the command for one key, which is already quoted for the shell."""
+    def restore_words(self, key: str) -> tuple[str, ...]:
+        """Return the AWS CLI command that requests the fastest restore of a key that is available for this tier."""
         request: dict[str, object] = {"Days": COPY_FOR_DAYS} if self.tier in ARCHIVE_CLASSES else {}
         request["GlacierJobParameters"] = {"Tier": "Standard" if self.tier in DEEP_TIERS else "Expedited"}
-        wanted = shlex.quote(json.dumps(request, separators=(",", ":")))
-        return f"aws s3api restore-object --bucket {shlex.quote(self.bucket)} --key {key} --restore-request {wanted}"
+        wanted = json.dumps(request, separators=(",", ":"))
+        return ("aws", "s3api", "restore-object", "--bucket", self.bucket, "--key", key, "--restore-request", wanted)
 
 
 def restore_commands(archived: Iterable[Archived]) -> str:

@@ -15,6 +15,7 @@ from typing import Annotated
 
 from msgspec import Meta
 
+from agent.model.commands import PROGRAM, Options, options_in_use
 from agent.model.units import timestamp
 
 AS_ADMINISTRATOR = "as an AWS administrator"
@@ -53,7 +54,7 @@ class Step:
     """A phrase whose meaning depends on `do`:
     - WAIT: what `who` will do;
     - START: what happens unless the instances are started;
-    - REPAIR: the whole instruction;
+    - REPAIR: the whole instruction, which "with" and the command `by_hand` may follow;
     - TERMINATE, LAUNCH and RUN: the effect of the step.
     """
     instances: tuple[str, ...] = ()  # the instances concerned; a command runs on each, or on any if none is named
@@ -68,17 +69,28 @@ class Step:
     has_deadline: bool = False
     """Whether the step is about the deadline at which AWS deletes a member's disk with its instance. `status` shows
     such a step even when it leaves out others to save space."""
+    by_hand: tuple[str, ...] = ()  # TERMINATE, REPAIR: the words of a command that helps. No script runs it
+    as_operator: bool = False  # its command needs more than the instance role, as `what` says
+    forbids_termination: bool = False  # it says to terminate no member, so no other step may advise that
+    if_late: bool = False  # it takes the place of its problem's wait once that is overdue, as `only_if` says
+    is_dated: bool = False  # WAIT: `what` names the time of the awaited event
 
     def __str__(self) -> str:
         return self.sentence()
 
-    def sentence(self, *, names: str = "", command: str = "", now: datetime | None = None) -> str:
+    def as_typed(self, options: Options) -> tuple[str, ...]:
+        """Return the words of its command. One that runs on named instances needs no option to find the cluster."""
+        return self.command if self.command and self.instances else options.added_to(self.command or self.by_hand)
+
+    def sentence(
+        self, options: Options | None = None, *, names: str = "", command: str = "", now: datetime | None = None
+    ) -> str:
         """Return the step in words. If given, `names` and `command` are printed for its instances and its command.
 
         With `now`, a time of today is printed without its date.
         """
         names = names or " and ".join(self.instances)
-        command = command or f"`{shlex.join(self.command)}`"
+        command = command or f"`{shlex.join(self.as_typed(options or options_in_use()))}`"
         instruction = self._instruction(names, command)
 
         text = f"if {self.only_if}, {instruction}" if self.only_if else instruction
@@ -91,6 +103,8 @@ class Step:
     def _instruction(self, names: str, command: str) -> str:
         """Return the sentence's main clause for this kind of step, without a capital letter or a full stop."""
         effect = f": {self.what}" if self.what else ""
+        if self.do is Do.TERMINATE and self.by_hand:
+            effect = f": use {command} {WITH_OPERATORS_CREDENTIALS}; {self.what}"
         through_group = " through its Auto Scaling group" if self.by_group else ""
         where = f" on {names}" if self.instances else ""
         return {
@@ -99,7 +113,7 @@ class Step:
             Do.TERMINATE: f"terminate {names}{through_group}{effect}",
             Do.LAUNCH: f"launch an instance in {self.zone}, {AS_ADMINISTRATOR}{effect}",
             Do.RUN: f"run {command}{where}{effect}",
-            Do.REPAIR: self.what,
+            Do.REPAIR: f"{self.what} with {command}" if self.by_hand else self.what,
         }[self.do]
 
 
@@ -108,8 +122,8 @@ Advice = tuple[Step, ...]
 is true, the operator takes that step instead."""
 
 
-def in_words(advice: Advice) -> str:
-    return " ".join(map(str, advice))
+def in_words(advice: Advice, options: Options | None = None) -> str:
+    return " ".join(step.sentence(options) for step in advice)
 
 
 # The kinds of step
@@ -134,19 +148,27 @@ def terminate_hung(*instances: str, effect: str, only_if: str = "", may_lose_wri
     Auto Scaling would wait for a terminating hook that a hung instance cannot complete. EC2 would wait minutes for
     the operating system to shut down.
     """
-    command = f"aws ec2 terminate-instances --instance-ids {' '.join(instances)} --skip-os-shutdown"
-    how = f"use `{command}` {WITH_OPERATORS_CREDENTIALS}"
-    return terminate(*instances, effect=f"{how}; {effect}", only_if=only_if, may_lose_writes=may_lose_writes)
+    command = ("aws", "ec2", "terminate-instances", "--instance-ids", *instances, "--skip-os-shutdown")
+    return Step(Do.TERMINATE, effect, instances, only_if=only_if, may_lose_writes=may_lose_writes, by_hand=command)
 
 
 def launch(zone: str, effect: str = "") -> Step:
     return Step(Do.LAUNCH, effect, zone=zone)
 
 
-def run(command: str, *on: str, effect: str = "", only_if: str = "", may_lose_writes: bool = False) -> Step:
-    """Return the step that runs a command on the instances `on`. The command is split at spaces, even in quotes."""
-    words = tuple(command.split())
-    return Step(Do.RUN, what=effect, instances=on, command=words, only_if=only_if, may_lose_writes=may_lose_writes)
+def run(
+    command: str | tuple[object, ...],
+    *on: str,
+    effect: str = "",
+    only_if: str = "",
+    may_lose_writes: bool = False,
+    as_operator: bool = False,
+) -> Step:
+    """Return the step that runs a command on the instances `on`. Only a fixed command may be given as one text."""
+    words = tuple(command.split() if isinstance(command, str) else map(str, command))
+    return Step(
+        Do.RUN, effect, on, command=words, only_if=only_if, may_lose_writes=may_lose_writes, as_operator=as_operator
+    )
 
 
 def exclusion(names: Iterable[str], effect: str = "", only_if: str = "", on: Iterable[str] = ()) -> Step:
@@ -154,13 +176,13 @@ def exclusion(names: Iterable[str], effect: str = "", only_if: str = "", on: Ite
 
     `on` are the instances on which to run the command.
     """
-    options = " ".join(f"--exclude {name}" for name in names)
-    return run(f"etcd-asg-agent recover {options}", *on, effect=effect, only_if=only_if, may_lose_writes=True)
+    options = (word for name in names for word in ("--exclude", name))
+    return run((PROGRAM, "recover", *options), *on, effect=effect, only_if=only_if, may_lose_writes=True)
 
 
-def repair(what: str, *instances: str, only_if: str = "") -> Step:
+def repair(what: str, *instances: str, only_if: str = "", by_hand: tuple[object, ...] = ()) -> Step:
     """Return the step whose whole instruction is `what`. The sentence does not add the `instances` to it."""
-    return Step(Do.REPAIR, what.rstrip("."), instances, only_if=only_if)
+    return Step(Do.REPAIR, what.rstrip("."), instances, only_if=only_if, by_hand=tuple(map(str, by_hand)))
 
 
 def stop_excluded(*instances: str, only_if: str = "", is_held: bool = False) -> Step:

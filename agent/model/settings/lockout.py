@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from agent.model.commands import advised
 from agent.model.faults import Unavailable
 from agent.model.known import Unknown, UnknownReason
 from agent.model.policy import Policy
@@ -31,9 +32,9 @@ def remedy_for_lockout(policy: Policy) -> str:
             "auth.password_file (mode 0600), also in the launch template; the agent needs no restart"
         )
     if pair := clash({Feature.AUTH_WITHOUT_PASSWORD}, of_tls(policy.tls_mode, policy.tls_also)):
-        return f"{pair}; new settings need a restart of the agent here, and belong in the launch template too"
+        return f"{pair}; new settings need a restart of the agent, and belong in the launch template too"
     return (
         "give the user that its certificate names the role root "
-        "(`etcd-asg-agent etcdctl --user root user grant-role NAME root`), "
+        f"({advised('etcdctl', '--user', 'root', 'user', 'grant-role', 'NAME', 'root')}), "
         "or set auth.user and auth.password_file, also in the launch template, and restart the agent"
     )

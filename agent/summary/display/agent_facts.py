@@ -13,22 +13,30 @@ decision of an agent that has nothing to do, and during an incident the hazards 
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from agent.model.arrivals import without_blockers
 from agent.model.aws.hazards import needs_an_administrator
+from agent.model.commands import advised, command_line
 from agent.model.decision import plain_names
 from agent.model.decision.advice import Do
 from agent.model.etcd.cluster import quorum_of
 from agent.model.known import UnknownReason, cause_in_words
 from agent.model.units import counted, size, timestamp_in
-from agent.summary.display.document import summary_in
+from agent.summary.display.document import hint_in, summary_in
 from agent.summary.problem_kinds import Kind
 from agent.summary.values import HandoverPhase, Health, Summary
 from agent.summary.wording import Text, is_stated
 
 _NO_ACTION = "Rest"
 """The name of the action `NoAction` in `/status`."""
+
+_DENIED_BY_S3 = ("s3", UnknownReason.DENIED)
+
+_LAST_RULE = "rest"
+"""The rule that applies if no other does. It needs no action only while a quorum answers."""
 
 
 def agent_facts(status: Mapping[str, Any], *, verbose: bool = False) -> Iterator[tuple[str, Text]]:
@@ -91,8 +99,8 @@ def _decision(
     decision = status.get("decision") or {}
     has_no_quorum = summary is not None and summary.health is Health.NO_QUORUM
     # The round that notices a lost quorum is slow, because its calls time out. Until it ends, the last decision still
-    # says "a quorum answers" (`decide/no_action.py`), which would contradict the verdict.
-    if has_no_quorum and decision.get("because", "").startswith("a quorum answers"):
+    # is that of a cluster with a quorum, which would contradict the verdict.
+    if has_no_quorum and (decision.get("rule"), decision.get("action")) == (_LAST_RULE, _NO_ACTION):
         yield "decision", ["none since the quorum was lost"]
         return
 
@@ -101,7 +109,7 @@ def _decision(
     because = decision.get("because", waiting)
 
     # Only an alert has a hint. If the summary states that alert as a problem, do not repeat its reason and its hint.
-    hint = (decision.get("details") or {}).get("hint")
+    hint = hint_in(decision)
     is_in_summary = bool(hint and summary and _covers(summary, because, decision.get("runbook") or ""))
     for label, lines in reasons(because, recovery):
         if not is_in_summary or label != "because":
@@ -140,15 +148,15 @@ def unknown_facts(
     causes = {
         plain_names.fact(name): cause_in_words(read["why"], read["detail"])
         for name, read in failed_reads.items()
-        if stated is None or not is_stated(read["detail"], stated)
+        if stated is None
+        or not is_stated(read["detail"], stated, (observation[name].get("service"), read["why"]) == _DENIED_BY_S3)
     }
     return [f"{fact}: {cause}" for fact, cause in causes.items() if fact not in blockers]
 
 
 def reasons(because: str, recovery: Mapping[str, Any] | None) -> Iterator[tuple[str, list[str]]]:
     """Yield a decision's reason, with the recovery blockers at its end moved to lines of their own."""
-    # `decide/recovery/outage.py` appends the blockers with these words.
-    yield "because", [because.partition("; recovery waits for ")[0]]
+    yield "because", [without_blockers(because)]
     if recovery is not None:
         yield "loss", ["proven: the cluster can never have a leader again"] if recovery["proven_lost"] else []
         yield "recovery waits", [f"{blocker['who']}: {blocker['why']}" for blocker in recovery["blockers"]]
@@ -168,7 +176,7 @@ def _hazards(hazards: Mapping[str, Any], incident: Summary | None) -> Iterator[t
         yield from (("hazard", line) for line in _hazard(hazard))
     if left_out := len(found) - len(shown):
         count = counted(left_out, "hazard has", "hazards have")
-        yield "other hazards", Text(f"{count} no bearing on this incident: see `etcd-asg-agent status -v`")
+        yield "other hazards", Text(f"{count} no bearing on this incident: see {advised('status', '-v')}")
 
     # An unread setting matters if a hazard could: the agent then cannot warn that the group may terminate the members.
     if incident is None or _lacks_voters(incident):
@@ -199,7 +207,7 @@ def _hazard(hazard: Mapping[str, Any]) -> Iterator[Text]:
     who = "an AWS administrator" if needs_an_administrator(hazard["command"]) else "an operator"
     yield Text(hazard["fact"])
     yield Text(f"so:  {hazard['consequence']}", indent=len("so:  "))
-    yield Text(f"fix: {hazard['command']}", wraps=False)
+    yield Text(f"fix: {command_line(*shlex.split(hazard['command']))}", wraps=False)
     yield Text(f"     it needs the credentials of {who}")
 
 

@@ -21,7 +21,6 @@ from agent.model.units import duration, timestamp
 from agent.summary import wording
 from agent.summary.display.deciding_agent import Status
 from agent.summary.display.document import summary_in, why_no_summary
-from agent.summary.display.remote_wording import Reader
 from agent.summary.values import Health, Summary, Voters
 from agent.summary.without_agents import AwsState
 from agent.summary.wording import Tone
@@ -92,8 +91,7 @@ def _of(cluster: str, url: str, summary: Summary) -> Overview:
     detail = ""
     if summary.problems:
         first = summary.problems[0]
-        # The text was written for the agent's own instance. `Reader` turns "this instance" into "that instance".
-        detail = Reader().text(f"{first.headline}{wording.since(first.since, summary.at)}")
+        detail = f"{first.headline}{wording.since(first.since, summary.at)}"
 
     return Overview(
         cluster=cluster,

@@ -75,7 +75,7 @@ DENIED_ENTRY = f"unknown-{UnknownReason.DENIED}"
 # The fixes that are advised.
 ALLOW = "allow that call; the agent then goes on by itself"
 CORRECT = "correct that; the agent keeps trying. If you change a setting, restart the agent"
-_REPORT_THE_BUG = "this is a bug in the agent: keep its log and this disk, and follow the runbook"
+_REPORT_THE_BUG = "this is a bug in the agent: keep its log and its disk, and follow the runbook"
 FIXES_OF_BLOCKED_RESTART = {
     Blocker.UPGRADE: "take that step, or install the etcd that ran last; the agent then starts it",
     Blocker.SAFETY_CHECK: _REPORT_THE_BUG,

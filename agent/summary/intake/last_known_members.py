@@ -61,10 +61,15 @@ def _lists(observed: Observation) -> Iterator[LastKnownMembers]:
     # The local etcd's own list needs no quorum. `survey` is what the agent has read from etcd's files.
     if isinstance(observed.local, MemberStatus) and not isinstance(observed.own_list, Unknown):
         yield LastKnownMembers(
-            "this instance's etcd", observed.local.cluster_id, observed.local.committed_index, observed.own_list
+            f"the etcd of {observed.me.instance}",
+            observed.local.cluster_id,
+            observed.local.committed_index,
+            observed.own_list,
         )
     if isinstance(data := observed.survey, DataInspection):
-        yield LastKnownMembers("this instance's data", data.cluster_id, data.position.committed_index, data.members)
+        yield LastKnownMembers(
+            f"the data of {observed.me.instance}", data.cluster_id, data.position.committed_index, data.members
+        )
 
     for filed in known_or(observed.reports, ()):
         report = filed.report

@@ -10,7 +10,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import timedelta
+from functools import partial
 
+from agent.model.commands import PROGRAM
 from agent.model.decision.advice import repair, run
 from agent.model.known import UnknownReason
 from agent.model.units import time_argument
@@ -25,7 +27,7 @@ NO_SNAPSHOT_FOR = timedelta(minutes=30)
 SNAPSHOT_OLD_AFTER = timedelta(hours=1)
 """These two times are those of the alerts EtcdNoSnapshot and EtcdSnapshotOld."""
 
-RESTORE_ACCESS = f"restore the access to the bucket, and {steps.TERMINATE_NONE} until then"
+_restore_access = partial(steps.before_any_termination, "restore the access to the bucket", "until then")
 
 
 def denial(summary: Summary, evidence: Evidence) -> Problem | None:
@@ -37,12 +39,12 @@ def denial(summary: Summary, evidence: Evidence) -> Problem | None:
     errors = {view.instance: view.cause.what for view in evidence.views if view.cause and view.cause.stops_snapshots}
     if archive is not None and archive.has_lost_access:
         problem = Kind.BACKUPS_DENIED.problem("S3 denies the backups", archive.why, since=archive.behind_since)
-        problem = problem.advising(repair(RESTORE_ACCESS))
+        problem = problem.advising(_restore_access())
     elif errors:
         # No cluster is meant to do without snapshots, so their denial counts also if none has ever been stored. The
         # step names the instances, so that `doctor` reports the denial there.
         problem = Kind.BACKUPS_DENIED.problem("S3 denies the snapshots", next(iter(errors.values())))
-        problem = problem.advising(repair(RESTORE_ACCESS, *errors))
+        problem = problem.advising(_restore_access(*errors))
     else:
         return None
 
@@ -67,10 +69,11 @@ def of_snapshots(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
 
     # `later` names a snapshot of a generation that has no record here yet.
     if snapshots.later is not None:
-        what = f"{snapshots.later} is of a later generation, so the agents would not recover this one"
+        running = f"generation {head.number}" if head is not None and head.number else "the running cluster"
+        what = f"{snapshots.later} is of a later generation, so the agents would not recover {running}"
         move = repair("move it out of snapshots/", only_if="it is another cluster's")
-        restore = f"etcd-asg-agent recover --from {snapshots.later}"
-        replaces = run(restore, only_if="its generation is to replace this one", may_lose_writes=True)
+        restore = (PROGRAM, "recover", "--from", snapshots.later)
+        replaces = run(restore, only_if=f"its generation is to replace {running}", may_lose_writes=True)
         yield Kind.STRAY_SNAPSHOT.problem(what).advising(move, replaces)
 
     # Ages count up to `read_at`, the time of the listing, because a snapshot may have been stored since.
@@ -98,9 +101,10 @@ def of_vanished(summary: Summary) -> Iterator[Problem]:
     if vanished is not None:
         what = "backups that retention keeps were deleted, overwritten or marked as bad"
         look = run(
-            f"etcd-asg-agent snapshot list --as-of {time_argument(vanished.whole_at)}",
+            (PROGRAM, "snapshot", "list", "--as-of", time_argument(vanished.whole_at)),
             effect=f"it shows the backups before that; {steps.AS_OPERATOR} and a versioned bucket, whose old versions "
             "expire within days",
+            as_operator=True,
         )
         yield Kind.BACKUPS_VANISHED.problem(what, f"one is {vanished.example}", degrades=False).advising(look)
 

@@ -14,8 +14,9 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
 from agent.model.bucket.client_record import ClientPlace, ClientRecord, ClientRecords
+from agent.model.commands import PROGRAM
 from agent.model.decision.advice import Step, repair, run
-from agent.model.known import Unknown
+from agent.model.known import Unknown, UnknownReason
 from agent.model.units import counted
 from agent.summary.problem_kinds import Kind
 from agent.summary.steps import AS_OPERATOR
@@ -34,11 +35,15 @@ class ClientReads:
     read_at: datetime | None = None  # when the read of `records` began
     why_unknown: str = "not read yet"  # "": the last read succeeded
     failing_since: datetime | None = None  # None: no read has failed since `read_at`
+    is_denied: bool = False  # S3 has denied the last read
 
     def after(self, found: ClientRecords | Unknown, began_at: datetime) -> ClientReads:
         """Return the state after a read. A failed read keeps the earlier records, so a warning does not vanish."""
         if isinstance(found, Unknown):
-            return replace(self, why_unknown=found.cause, failing_since=self.failing_since or began_at)
+            since = self.failing_since or began_at
+            return replace(
+                self, why_unknown=found.cause, failing_since=since, is_denied=found.why is UnknownReason.DENIED
+            )
         return ClientReads(found, began_at, "")
 
     def judged(self, now: datetime) -> ClientCertificates:
@@ -49,7 +54,9 @@ class ClientReads:
         """
         certificates = [_judged(place, record, now) for place, record in sorted((self.records or {}).items())]
         certificates.sort(key=lambda certificate: (certificate.expires_at is None, certificate.ends_at(now) or now))
-        return ClientCertificates(self.read_at, tuple(certificates), self.why_unknown, self.failing_since)
+        return ClientCertificates(
+            self.read_at, tuple(certificates), self.why_unknown, self.failing_since, self.is_denied
+        )
 
 
 def of_one_read(found: ClientRecords | Unknown, now: datetime) -> ClientCertificates:
@@ -103,5 +110,5 @@ def _others(certificates: list[ClientCertificate], state: str) -> str:
 
 def _forget(certificate: ClientCertificate) -> Step:
     """Return the step for a certificate that is no longer used. Its record would otherwise warn for ever."""
-    command = f"etcd-asg-agent tls forget --client={certificate.client} --machine={certificate.machine}"
-    return run(command, only_if="it is no longer in use", effect=AS_OPERATOR)
+    command = (PROGRAM, "tls", "forget", f"--client={certificate.client}", f"--machine={certificate.machine}")
+    return run(command, only_if="it is no longer in use", effect=AS_OPERATOR, as_operator=True)

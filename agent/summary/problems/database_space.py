@@ -19,6 +19,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from agent.decide.upkeep.maintenance import HINT, ROOM, is_safe_to_defragment
+from agent.model.commands import PROGRAM
 from agent.model.decision.advice import Advice, Step, repair, run
 from agent.model.decision.reasons import Reason
 from agent.model.etcd.cluster import MemberStatus
@@ -33,8 +34,8 @@ from agent.summary.values import EtcdState, Problem, Role, Row, Summary
 NEARLY_FULL = 0.9
 """The share of its quota from which a database degrades the cluster. It is independent of `ROOM`."""
 
-_ETCDCTL = "etcd-asg-agent etcdctl"
-_DISARM = f"{_ETCDCTL} alarm disarm"
+_ETCDCTL = (PROGRAM, "etcdctl")
+_DISARM = (*_ETCDCTL, "alarm", "disarm")
 _RAISE_QUOTA = "raise etcd.quota_backend_bytes, then restart the agents and etcd"
 
 
@@ -69,7 +70,8 @@ def of_full(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     elif any(kind != "NOSPACE" for row in summary.members for kind in row.alarms):
         by_hand = (repair("resolve the other alarm first: disarming would end that too"),)
     elif unmeasured:
-        by_hand = (repair(f"check that the database on {' and '.join(unmeasured)} has room, then run `{_DISARM}`"),)
+        check = f"check that the database on {' and '.join(unmeasured)} has room, then disarm the alarm"
+        by_hand = (repair(check, by_hand=_DISARM),)
     else:
         what = "the database has room again, but its alarm NOSPACE still stands"
         by_hand = (run(_DISARM, effect="it disarms the alarm, and etcd accepts writes again"),)
@@ -81,9 +83,7 @@ def of_full(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     for name, alert in alerts.items():
         if alert.advice and (too_large or unmeasured):
             advice = alert.advice if name in recent else unconfirmed(alert.advice, name)
-            # `decide/upkeep/maintenance.py` words the reason as "… the database is full …; <why no room is made>".
-            why_no_room = alert.because.partition("; ")[2]
-            yield _of_alarm(summary, what, why_no_room).advising(*advice)
+            yield _of_alarm(summary, what, alert.because).advising(*advice)
             return
 
     # 3. If the agents will make room, advise to wait for them. An alert says that they will not.
@@ -172,7 +172,7 @@ def _to_shrink_data(evidence: Evidence) -> Advice:
         run("etcd-asg-agent space", effect=shows),
         repair("delete any keys that you do not need. Then run `status` again, and the compaction that it prints"),
         run(
-            f"{_ETCDCTL} compact --physical --command-timeout 10m {revision}",
+            (*_ETCDCTL, "compact", "--physical", "--command-timeout", "10m", revision),
             effect="it drops old revisions, so a watcher that lags must read its keys again",
             only_if="no keys are left to delete",
         ),
@@ -186,4 +186,4 @@ def _defragment(voters: Sequence[Row], summary: Summary) -> Step:
     if not all(row.works for row in summary.members if row.votes):
         return repair("defragment one member at a time, once every voter works")
     effect = f"it frees the unused space on {voters[0].instance}. Then run `status` again"
-    return run(f"{_ETCDCTL} defrag --member {voters[0].member}", effect=effect)
+    return run((*_ETCDCTL, "defrag", "--member", voters[0].member), effect=effect)

@@ -12,11 +12,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
+from agent.model.commands import PROGRAM, advised
 from agent.model.decision.advice import Advice, repair, run
 from agent.model.etcd.comparison import difference_in_words
 from agent.summary import steps
 from agent.summary.evidence import Evidence
 from agent.summary.problem_kinds import Kind
+from agent.summary.steps import remove_member
 from agent.summary.values import Problem, Role, Row, Summary
 
 
@@ -60,17 +62,18 @@ def of_differing_copies(evidence: Evidence) -> Iterator[Problem]:
         problem = Kind.DIFFERING_COPY.problem(what, f"it is in {folders}, and ends with {ends_with}", degrades=False)
 
         check = "check what its clients have read and written, and copy that folder if you may need it"
-        names = " ".join(view.differing_copies)
-        delete = f"then delete it on {view.instance} with `etcd-asg-agent quarantine delete {names}`"
+        delete = f"then delete it on {view.instance} with {advised('quarantine', 'delete', *view.differing_copies)}"
         yield problem.advising(repair(f"{check}; {delete}", view.instance))
 
 
 def _replace(row: Row, summary: Summary) -> Advice:
     """Return the steps that replace this member with a new one on the same instance."""
     name = row.instance
-    remove = f"etcd-asg-agent etcdctl member remove {row.member}"
+    remove = remove_member(row.member)
     if row.unmanaged:
-        return (repair(f"remove it with `{remove}`, and let it join again with an empty data directory", name),)
+        return (
+            repair("let it join again with an empty data directory, after you have removed it", name, by_hand=remove),
+        )
 
     advice = [run(remove, effect=f"the agent on {name} then quarantines the data, and joins again with a new copy")]
     # A member that joins gets a copy of the leader's data. So a leader with wrong data gives up its leadership first,
@@ -78,7 +81,7 @@ def _replace(row: Row, summary: Summary) -> Advice:
     successor = next(iter(steps.a_working_voter(summary)), None)
     if row.role is Role.LEADER and successor is not None:
         effect = "a leader copies its data to each member that joins"
-        advice.insert(0, run(f"etcd-asg-agent switchover --to {successor}", effect=effect))
+        advice.insert(0, run((PROGRAM, "switchover", "--to", successor), effect=effect))
 
     # No member joins during a hold, so each hold must end first.
     return *map(steps.release, steps.cluster_holds(summary)), *advice

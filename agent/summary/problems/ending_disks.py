@@ -273,8 +273,9 @@ def _heartbeat(machine: Machine, only_if: str) -> Step:
     hook = machine.hook
     options = ("--auto-scaling-group-name", str(machine.group), "--instance-id", name, "--lifecycle-hook-name")
     if hook is None:
-        command = " ".join((*HEARTBEAT, *options, "HOOK"))
-        return Step(Do.REPAIR, f"run `{command}`; {AS_OPERATOR}", (name,), only_if=only_if, has_deadline=True)
-
-    effect = f"each call gives {duration(timedelta(seconds=hook.timeout_seconds))}; {AS_OPERATOR}"
-    return Step(Do.RUN, effect, command=(*HEARTBEAT, *options, hook.name), only_if=only_if, has_deadline=True)
+        command = (*HEARTBEAT, *options, "HOOK")
+        step = Step(Do.REPAIR, "send a heartbeat as an operator", (name,), by_hand=command)
+    else:
+        effect = f"each call gives {duration(timedelta(seconds=hook.timeout_seconds))}; {AS_OPERATOR}"
+        step = Step(Do.RUN, effect, command=(*HEARTBEAT, *options, hook.name))
+    return replace(step, only_if=only_if, has_deadline=True, as_operator=True)

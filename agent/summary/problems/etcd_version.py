@@ -25,6 +25,6 @@ def of_untested_etcd(summary: Summary) -> Iterator[Problem]:
     names = sorted(untested)
     where = names[0] if len(names) == 1 else counted(len(names), "member")
     versions = " and ".join(sorted(set(untested.values())))
-    what = f"etcd {versions} on {where} is newer than this agent supports"
+    what = f"etcd {versions} on {where} is newer than the agent supports"
     step = repair("upgrade the agent to a release that supports this etcd: see docs/tasks/upgrade.md", *names)
     yield Kind.UNTESTED_ETCD.problem(what, WHAT_IS_UNTESTED, degrades=False).advising(step)

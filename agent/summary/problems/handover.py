@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from agent.model.bucket.generation import ADOPTED
 from agent.model.bucket.handover import Direction, Phase
+from agent.model.commands import PROGRAM
 from agent.model.decision.actions import Wait
 from agent.model.decision.advice import Advice, repair, run
 from agent.model.decision.names import runbook_entry
@@ -20,21 +21,21 @@ from agent.summary.problem_kinds import Kind
 from agent.summary.values import HandoverPhase, OpenHandover, Problem, Snapshots
 from agent.summary.views import AgentView, Facts
 
-_ADOPT = "etcd-asg-agent adopt"
-_RELEASE = "etcd-asg-agent release"
+_ADOPT = (PROGRAM, "adopt")
+_RELEASE = (PROGRAM, "release")
 _DELETE = repair("delete the group when you like: its agents take no more backups")
 
 
-def _go_on(command: str) -> Advice:
+def _go_on(command: tuple[str, ...]) -> Advice:
     """Return the advice to repeat a command, in case it was interrupted. The summary cannot see if it still runs."""
-    return (run(command, only_if=f"`{command.partition(' ')[2]}` no longer runs"),)
+    return (run(command, only_if=f"`{' '.join(command[1:])}` no longer runs"),)
 
 
 _STEPS: dict[tuple[Direction, HandoverPhase], tuple[str, Advice]] = {
     (Direction.ADOPT, HandoverPhase.AWAITED): (
         "the group waits for a cluster to adopt or to restore",
         (
-            run(f"{_ADOPT} URL --dry-run", only_if="the group is to take over a running etcd that has no agents"),
+            run((*_ADOPT, "URL", "--dry-run"), only_if="the group is to take over a running etcd that has no agents"),
             repair("leave it waiting until `recover` gives it its data", only_if="it is a second site"),
         ),
     ),
@@ -44,22 +45,25 @@ _STEPS: dict[tuple[Direction, HandoverPhase], tuple[str, Advice]] = {
     ),
     (Direction.ADOPT, HandoverPhase.SHARED): (
         "the adoption has been open",
-        (run(f"{_ADOPT} --finish", only_if=f"you have moved the clients that `{_ADOPT} status` lists"),),
+        (run((*_ADOPT, "--finish"), only_if="you have moved the clients that `adopt status` lists"),),
     ),
-    (Direction.ADOPT, HandoverPhase.TAKING_OVER): ("the old members have been leaving", _go_on(f"{_ADOPT} --finish")),
-    (Direction.ADOPT, HandoverPhase.HANDING_OVER): ("the adoption has been rolling back", _go_on(f"{_ADOPT} --back")),
+    (Direction.ADOPT, HandoverPhase.TAKING_OVER): ("the old members have been leaving", _go_on((*_ADOPT, "--finish"))),
+    (Direction.ADOPT, HandoverPhase.HANDING_OVER): ("the adoption has been rolling back", _go_on((*_ADOPT, "--back"))),
     (Direction.ADOPT, HandoverPhase.HANDED_OVER): (
         "the old members have had the cluster to themselves again",
-        (_DELETE, run(f"{_ADOPT} URL", only_if="you want to begin again")),
+        (_DELETE, run((*_ADOPT, "URL"), only_if="you want to begin again")),
     ),
     (Direction.RELEASE, HandoverPhase.SHARED): (
         "the release has been open",
-        (run(f"{_RELEASE} --finish", only_if="you have added the new members and moved the clients to them"),),
+        (run((*_RELEASE, "--finish"), only_if="you have added the new members and moved the clients to them"),),
     ),
-    (Direction.RELEASE, HandoverPhase.TAKING_OVER): ("the release has been rolling back", _go_on(f"{_RELEASE} --back")),
+    (Direction.RELEASE, HandoverPhase.TAKING_OVER): (
+        "the release has been rolling back",
+        _go_on((*_RELEASE, "--back")),
+    ),
     (Direction.RELEASE, HandoverPhase.HANDING_OVER): (
         "the group's members have been leaving",
-        _go_on(f"{_RELEASE} --finish"),
+        _go_on((*_RELEASE, "--finish")),
     ),
     (Direction.RELEASE, HandoverPhase.HANDED_OVER): ("the new members have had the cluster to themselves", (_DELETE,)),
 }

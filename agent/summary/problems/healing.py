@@ -12,10 +12,11 @@ successors, waiting is in vain. The finding's fix is then advised first (`with_r
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from agent.model.aws.healing import HealingFinding, Need, findings
 from agent.model.aws.prerequisites import Prerequisites
-from agent.model.decision.advice import Do, Step, repair
+from agent.model.decision.advice import Do, Step, repair, run
 from agent.summary import steps
 from agent.summary.evidence import Evidence
 from agent.summary.problem_kinds import Kind
@@ -25,9 +26,17 @@ from agent.summary.values import Problem, Summary
 def of_healing(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """Yield a warning for each finding, with its fix."""
     for finding in findings_beside(summary, evidence.prerequisites):
-        kind = Kind.TARGET_GROUP_DETACHED if finding.need is Need.TARGET_GROUPS else Kind.CANNOT_HEAL
-        problem = kind.problem(finding.fact, finding.consequence, joined_by=", so ", degrades=False)
-        yield problem.advising(repair(finding.fix))
+        yield _problem(finding).advising(_fix(finding))
+
+
+def _problem(finding: HealingFinding) -> Problem:
+    kind = Kind.TARGET_GROUP_DETACHED if finding.need is Need.TARGET_GROUPS else Kind.CANNOT_HEAL
+    return kind.problem(finding.fact, finding.consequence, joined_by=", so ", degrades=False)
+
+
+def _fix(finding: HealingFinding, *, with_reason: bool = False) -> Step:
+    what = f"{_problem(finding).what}: {finding.remedy}" if with_reason else finding.remedy
+    return replace(repair(what, by_hand=finding.command), forbids_termination=finding.forbids_termination)
 
 
 def findings_beside(summary: Summary, prerequisites: Prerequisites) -> tuple[HealingFinding, ...]:
@@ -68,8 +77,9 @@ def awaiting_a_launch(problem: Problem, evidence: Evidence) -> Problem:
     # Only a group's activities show why a launch has failed. Any of the fleet's groups may be the one, so each gets a
     # command.
     activities = ("aws", "autoscaling", "describe-scaling-activities", "--max-items", "3", "--auto-scaling-group-name")
+    effect = f"it says why; {steps.AS_OPERATOR}"
     looks = (
-        Step(Do.RUN, f"it says why; {steps.AS_OPERATOR}", command=(*activities, group), only_if="none comes in 2 min")
+        run((*activities, group), effect=effect, only_if="none comes in 2 min", as_operator=True)
         for group in sorted({machine.group for machine in evidence.machines if machine.group})
     )
     return Kind.CANNOT_HEAL.explaining(problem).advising(launches, steps.if_late(history), *looks)
@@ -86,7 +96,7 @@ def with_repairs_first(problem: Problem, summary: Summary, evidence: Evidence) -
     if not waits_for or not needs_an_instance:
         return problem
     repairs = [
-        repair(f"{finding}: {finding.fix}") for finding in findings(evidence.prerequisites) if finding.bars_successors
+        _fix(finding, with_reason=True) for finding in findings(evidence.prerequisites) if finding.bars_successors
     ]
     if not repairs:
         return problem

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta
 
+from agent.model.commands import PROGRAM
 from agent.model.decision.advice import Step, repair
 from agent.model.units import timestamp
 from agent.summary.views import Generation
@@ -24,8 +25,8 @@ def after_recovery(head: Generation, now: datetime) -> Step | str:
     Only a step makes the problem raise the CloudWatch alarm. The first case that applies decides.
     """
     if head.began_empty:
-        restore = "restore one of `etcd-asg-agent snapshot list` with `etcd-asg-agent recover --from NAME`"
-        return repair(f"write it again, or {restore}", only_if="clients had stored data")
+        what = "write it again, or restore one of `snapshot list`"
+        return repair(what, only_if="clients had stored data", by_hand=(PROGRAM, "recover", "--from", "NAME"))
     if head.wholly_lost:
         # This is the number of the previous generation, of which the agents found no data. They restored older data.
         took_writes = f"generation {head.wholly_lost} took writes"

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from agent.decide.upkeep.certificates import NO_AUTHORITY
 from agent.model.bucket.notice import Notice, Remedy
 from agent.model.decision.actions import AlertOperator, CreateAuthority, IssueCertificates
-from agent.model.decision.advice import Advice, repair, run
+from agent.model.decision.advice import Advice, repair
 from agent.model.decision.reasons import Reason
 from agent.model.host.certificates import Authorities, IssuedCertificates
 from agent.model.host.tls import LocalTls, Port
@@ -175,5 +175,5 @@ def _advice(remedy: str, instances: Sequence[str]) -> Advice:
     if remedy == Remedy.RESTORE_CA:
         return NO_AUTHORITY.advice
     if remedy == Remedy.REPLACE_CA:
-        return (run("etcd-asg-agent tls init", effect=REPLACE_AUTHORITY),)
+        return (REPLACE_AUTHORITY,)
     return (repair(_REPAIRS.get(remedy, CORRECT), *instances),)

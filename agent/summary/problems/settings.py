@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 
 from agent.decide.shared.fitness import RESTART
+from agent.model.commands import PROGRAM
 from agent.model.decision.advice import Step, repair, run
 from agent.summary.evidence import Evidence
 from agent.summary.problem_kinds import Kind
@@ -90,7 +91,7 @@ def _restart(names: Sequence[str], summary: Summary) -> Step:
 
     # Without names, `restart` restarts every member.
     is_every_member = len(names) == sum(row.member is not None for row in summary.members)
-    command = " ".join(("etcd-asg-agent restart", *(() if is_every_member else names)))
+    command = (PROGRAM, "restart", *(() if is_every_member else names))
     return run(command, effect="it applies the new settings to one member at a time")
 
 

@@ -58,7 +58,9 @@ def unfenced(evidence: Evidence) -> Iterator[Problem]:
 
     # `old_site.command` is the same `recover --from-copy` that has restored the cluster.
     fence = run(
-        evidence.old_site.command, effect=f"it only fences the old site now; {steps.AS_OPERATOR}, {OTHER_ACCOUNT}"
+        evidence.old_site.command,
+        effect=f"it only fences the old site now; {steps.AS_OPERATOR}, {OTHER_ACCOUNT}",
+        as_operator=True,
     )
-    exclude = run(f"{evidence.old_site.command} --exclude {OLD_SITE}", only_if="that site is gone for good")
+    exclude = run((*evidence.old_site.command, "--exclude", OLD_SITE), only_if="that site is gone for good")
     yield Kind.OLD_SITE_UNFENCED.problem(what, detail, degrades=False).advising(fence, exclude)

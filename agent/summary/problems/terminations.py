@@ -52,7 +52,7 @@ def _in_place_of(step: Step, summary: Summary, evidence: Evidence, *, is_first: 
         yield step
     elif holds := holds_on(step.instances, summary, evidence):
         # The step for an overdue wait needs no substitute yet. It comes here again once the wait is overdue.
-        if step.only_if != steps.LATE:
+        if not step.if_late:
             yield from (_under_condition(steps.release(hold), step.only_if) for hold in holds)
     elif warning := _warning_against(step, summary):
         # A last resort needs no substitute, because the other problem shows its warning. But advice must have a start.
@@ -68,6 +68,6 @@ def _under_condition(release: Step, only_if: str) -> Step:
 
 def _warning_against(termination: Step, summary: Summary) -> Step | None:
     """Return a step that says to terminate no member, unless its fault would end with this termination."""
-    warnings = (step for problem in summary.problems for step in problem.advice if steps.TERMINATE_NONE in step.what)
+    warnings = (step for problem in summary.problems for step in problem.advice if step.forbids_termination)
     ending = set(termination.instances)
     return next((step for step in warnings if not step.instances or not ending.issuperset(step.instances)), None)

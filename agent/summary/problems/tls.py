@@ -27,11 +27,15 @@ from agent.summary.wording import listed
 RELOADS_WITHIN = timedelta(hours=1)
 """The time that the agents get to restart every etcd for changed CAs, as in the alert EtcdReloadWaits."""
 
-# The sentences of the advice.
+# The advice.
 RESTART_NONE = "Until then restart no etcd: it could not reconnect."
 KEEP_EVERY_CA = "Keep every CA that is in use in the bundles, and use valid certificates."
 FINISH_UPGRADE = "Finish that change of version (`etcd-asg-agent upgrade plan`), or install the version that runs."
-REPLACE_AUTHORITY = f"it replaces the expired CA, and names the next steps; {AS_OPERATOR}"
+REPLACE_AUTHORITY = run(
+    "etcd-asg-agent tls init",
+    effect=f"it replaces the expired CA, and names the next steps; {AS_OPERATOR}",
+    as_operator=True,
+)
 INSTALL_FOR_AGENT = "Install a readable tls.ca, and a tls.cert that it signs, with the uses serverAuth and clientAuth."
 PUT_OLD_ONES_BACK = (
     "etcd has not loaded the certificates' CA. Put the old certificates back until the agents have restarted "
@@ -97,7 +101,7 @@ def tls_warnings(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
 
     rotate = repair("replace it in the bundle")
     if evidence.policy.tls_mode == "ca":
-        rotate = run("etcd-asg-agent tls rotate", effect=AS_OPERATOR)
+        rotate = run("etcd-asg-agent tls rotate", effect=AS_OPERATOR, as_operator=True)
     if first := _first_expiry({name: tls.authority for name, tls in working.items()}, summary.at):
         _, what = first
         yield Kind.AUTHORITY_DUE.problem(what, degrades=False).advising(rotate)
@@ -174,7 +178,7 @@ def _repair(evidence: Evidence, instances: list[str]) -> Step:
     """
     view = evidence.tls[instances[0]]
     if (end := _shared_expiry(evidence, view)) is not None and end <= evidence.now:
-        return run("etcd-asg-agent tls init", effect=REPLACE_AUTHORITY)
+        return REPLACE_AUTHORITY
 
     if (fault := view.unusable or view.misread) and evidence.policy.tls_mode != "ca":
         return repair(f"Repair the file: {fault}. {RESTART_NONE}", *instances)

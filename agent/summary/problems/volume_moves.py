@@ -93,7 +93,7 @@ def _arrived(volume: Volume, host: str, summary: Summary, evidence: Evidence) ->
 
     # No step was returned, so the volume has arrived without data that can serve. The member must be replaced.
     replaces = steps.wait(steps.AGENTS, "replace the member", evidence.policy, host, plus=evidence.policy.volume_wait)
-    remove = repair(f"remove it with `etcd-asg-agent etcdctl member remove {volume.member}`")
+    remove = repair("remove it", by_hand=steps.remove_member(volume.member))
     advice = _relying_on(_retirers(summary), replaces, summary, evidence)
     return f"to {host}, but has lost its data; silent", advice or (remove,)
 

@@ -129,11 +129,11 @@ def _with_end(problem: Problem, wait: Step, awaited: Awaited, summary: Summary, 
         ending = replace(wait, until=evidence.now - waited + limit)
         return problem.advising(*(ending if step is wait else step for step in problem.advice))
 
-    # The wait is overdue. Its problem may have steps for this case, with the condition `LATE`: they lose that
+    # The wait is overdue. Its problem may have steps for this case (`if_late`): they lose their
     # condition, and come first. Without such steps, `doctor` looks for the cause.
-    late = [replace(step, only_if="") for step in problem.advice if step.only_if == steps.LATE]
+    late = [replace(step, only_if="", if_late=False) for step in problem.advice if step.if_late]
     suspects = _suspects(wait, summary)
-    others = [step for step in problem.advice if step is not wait and step.only_if != steps.LATE]
+    others = [step for step in problem.advice if step is not wait and not step.if_late]
     overdue = f"after {duration(limit)}, {wait.who} did not {wait.what}{_still_awaited(suspects, evidence)}"
     detail = "; ".join(filter(None, (overdue, problem.detail)))
     problem = problem.reworded(f"the wait is overdue; {problem.headline}", detail)

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import shlex
 import textwrap
 from collections.abc import Callable
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -165,3 +167,10 @@ def test_an_unfinished_change_of_mode_is_a_warning() -> None:
 def test_before_the_first_issue_there_is_one_finding() -> None:
     (found,) = check("ca", (), None, NOON)
     assert "no certificates yet" in str(found)
+
+
+@pytest.mark.parametrize(("mode", "owner_id", "fix"), [(0o644, 998, ["chmod", "o="]), (0o600, 0, ["chown", "etcd"])])
+def test_a_shell_reads_the_key_in_its_fix(mode: int, owner_id: int, fix: list[str]) -> None:
+    key = FileInfo(Path('/etc/ann\'s "own" key'), "etcd", owner_id, mode)
+    _, found = check("files", [replace(pair(60), key=key)], Account("etcd", 998), NOON)
+    assert shlex.split(found.fix) == [*fix, str(key.path)]

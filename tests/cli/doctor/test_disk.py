@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import timedelta
@@ -144,3 +145,14 @@ def test_p99_of_etcds_histogram() -> None:
     assert disk.p99_bucket({0.001: 90, 0.002: 98, 0.004: 99, float("inf"): 100}) == EtcdSyncs(100, 0.004)
     assert disk.p99_bucket({0.001: 0, float("inf"): 0}) == EtcdSyncs(0, 0.001)
     assert disk.p99_bucket({0.001: 1, float("inf"): 2}).within_s == float("inf")
+
+
+def test_a_shell_reads_the_data_root_in_each_fix() -> None:
+    root = Path('/srv/ann\'s "own" data')
+    entries = (replace(part(".", owner_id, mode), path=root) for owner_id, mode in ((0, 0o700), (998, 0o470)))
+    findings = (found for entry in entries for found in of_disk(replace(DISK, root=root, entry=entry, parts=())))
+    assert [shlex.split(found.fix) for found in findings if found.fix] == [
+        ["chown", "-R", "etcd:", str(root)],
+        ["chmod", "-R", "u+rwX", str(root)],
+        ["chmod", "go=", str(root)],
+    ]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from dataclasses import replace
 from datetime import timedelta
 
@@ -71,3 +72,11 @@ def test_another_programs_group_with_the_clusters_tags_gets_no_advice() -> None:
 def test_groups_that_could_not_be_read_are_unknown() -> None:
     (finding,) = check(SETTINGS, Unknown(UnknownReason.THROTTLED, "slow down"))
     assert finding.level is Level.UNKNOWN
+
+
+def test_a_shell_and_the_aws_cli_read_the_groups_name_and_the_prefix_in_the_fix() -> None:
+    (found,) = check(replace(SETTINGS, storage=Storage("acme", "ann's")), [replace(GROUP, name="my etcd")])
+    assert shlex.split(found.fix.split("`")[1])[-1] == (
+        'ResourceType=auto-scaling-group,ResourceId="my etcd",'
+        'Key=etcd-asg-agent:bucket,Value="acme/ann\'s",PropagateAtLaunch=false'
+    )

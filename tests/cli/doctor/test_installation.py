@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -166,3 +167,10 @@ def test_a_machine_without_an_installation_is_read(tmp_path: Path) -> None:
     assert seen.broken_imports == {}, "what the agent imports is what the project depends on"
     assert isinstance(seen.data_root, FileInfo)
     assert seen.data_root.is_folder
+
+
+@pytest.mark.parametrize(("mode", "change"), [(0o666, "go-w"), (0o600, "a+r")])
+def test_a_shell_reads_the_settings_file_in_its_fix(mode: int, change: str) -> None:
+    path = '/etc/ann\'s "own" settings'
+    found = installation.check(replace(GOOD, settings_file=entry(path, mode)), DATA_ROOT, by_systemd=True)
+    assert [shlex.split(each.fix.partition(" (")[0]) for each in found if each.fix] == [["chmod", change, path]]

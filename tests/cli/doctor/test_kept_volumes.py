@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -127,3 +128,8 @@ def test_each_volume_has_its_place_and_the_retired_ones_their_cost() -> None:
         (Level.WARNING, "vol-2 in zone-a, moving: waits for an instance in zone-a", "its member does not run"),
         (Level.WARNING, "retired: vol-3", "they cost about 1.60 USD a month"),
     ]
+
+
+def test_a_shell_and_the_aws_cli_read_the_tags_in_the_fix() -> None:
+    (found,) = kept_volumes.check_own(NAMED, [VOLUME], ME, type(OWNER)("prod", "acme/ann's"))
+    assert 'Key=etcd-asg-agent:bucket,Value="acme/ann\'s"' in shlex.split(found.fix)

@@ -1,5 +1,6 @@
 """When `replace` refuses, what it announces, and what it waits for."""
 
+import shlex
 from dataclasses import replace
 
 import pytest
@@ -248,3 +249,11 @@ def test_a_doubt_about_the_successor_is_only_announced(seen, said):
     setup = replace(HOOKED, prerequisites=seen)
     assert obstacles(HEALTHY, setup) == []
     assert said in " ".join(consequences(HEALTHY, setup))
+
+
+def test_a_shell_reads_the_groups_name_in_the_command_that_resumes():
+    name = 'ann\'s "own" group'
+    group = replace(HEALTHY.fleet.groups[0], name=name, launches=False)
+    found = obstacles(replace(HEALTHY, group=name, fleet=replace(HEALTHY.fleet, groups=(group,))), HOOKED)
+    (command,) = (shlex.split(each.split("`")[1]) for each in found if "resume-processes" in each)
+    assert command[3:5] == ["--auto-scaling-group-name", name]

@@ -20,13 +20,13 @@ def test_every_command_of_an_operator_has_it() -> None:
     assert {each for each in lacking if not each.startswith("lab ")} == for_units
 
 
-def test_sentences_get_the_flags_of_the_cluster_and_data_does_not(capsys) -> None:
+def test_no_text_is_rewritten_and_a_sentence_stays_one_line(capsys) -> None:
     with console.running(parser_for(["hold"]).parse_args(["hold", "--cluster=prod"])):
         console.say("etcd-asg-agent status\nforged")
         console.note("etcd-asg-agent status\nforged")
         console.rows(["etcd-asg-agent status"])
         console.data("etcd-asg-agent status\n")
-    sentence = "etcd-asg-agent status --cluster prod\\nforged\n"
+    sentence = "etcd-asg-agent status\\nforged\n"
     assert capsys.readouterr() == (sentence + 2 * "etcd-asg-agent status\n", sentence)
 
 

@@ -158,7 +158,7 @@ def test_a_profile_gives_the_region_and_comes_before_keys_in_variables(desk, gat
     words = ["--cluster", desk.cluster, "--profile", "ops"]
     settings = loaded(*words)
     assert Wiring(settings).aws._session.get_credentials().access_key == "OPS"
-    assert same_cluster(arguments(*words)) == words
+    assert list(same_cluster(arguments(*words)).own) == words
     with pytest.raises(Refused, match=f"aws ssm start-session --target {instance} --region {REGION} --profile ops$"):
         require_an_instance(settings, "`quarantine`")
     with pytest.raises(Refused, match=r"no cluster .* in us-west-2"):

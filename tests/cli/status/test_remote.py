@@ -187,13 +187,14 @@ def test_with_tls_only_the_published_authority_is_trusted(served, typed, tmp_pat
 
 
 def test_advice_works_when_it_is_pasted(served, typed) -> None:
-    scene, hold = Scene(), Hold("anna", "do not touch here", NOW)
+    scene, hold = Scene(), Hold("anna", "do not touch here, nor run `etcd-asg-agent restart`", NOW)
     scene.aws.put(hold)
     scene.passes(2)
     replace_hold(served.side.bucket, StoredHold(hold))
     served.serve_all(scene)
     out = typed("status", "--region", REGION)[1]
-    assert ": do not touch here" in out
+    assert hold.why in out
+    assert hold.why in typed("hold")[1]
     command = shlex.split(re.search(r"run `etcd-asg-agent (hold off[^`]*)`", out)[1])
     assert command == ["hold", "off", "--cluster", served.cluster, "--region", REGION]
     assert (
@@ -205,12 +206,14 @@ def test_advice_works_when_it_is_pasted(served, typed) -> None:
 
 
 @pytest.mark.tier("night")
-def test_an_agents_alert_is_not_about_the_readers_machine(served, typed) -> None:
+def test_an_agents_alert_names_its_instance_and_is_not_reworded(served, typed) -> None:
     scene = Scene()
-    alert = AlertOperator("restart the agent here", Reason.SETTINGS_DIFFER)
-    scene.quiet_round(B, Decision(alert, "this instance cannot join", "settings"))
+    alert = AlertOperator("look at /etc/etcd-asg-agent status", Reason.SETTINGS_DIFFER)
+    scene.quiet_round(B, Decision(alert, "the instance cannot join", "settings"))
     served.serve(A, status_of(scene, A))
-    assert "i-b needs an operator: that instance cannot join" in typed("status")[1]
+    assert (
+        "i-b needs an operator: the instance cannot join.\nLook at /etc/etcd-asg-agent status.\n" in typed("status")[1]
+    )
 
 
 def test_without_an_agent_it_shows_what_aws_knows(served, typed, gateway) -> None:

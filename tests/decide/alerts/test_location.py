@@ -83,7 +83,7 @@ def test_the_copy_reports_and_then_names_both_locations(example: Example) -> Non
     assert (copy.action.generation, copy.action.report.location) == (FOREIGN, HERE)
     for then in (copy.remembering(reported_at=NOW), copy.remembering(report_failed=True)):
         assert isinstance(then.action, actions.AlertOperator)
-        assert f"belongs to {THERE}, and this instance runs in {HERE}" in then.decided.because
+        assert f"belongs to {THERE}, and the instance runs in {HERE}" in then.decided.because
 
 
 def test_the_copy_does_not_blame_its_missing_certificate_authority() -> None:

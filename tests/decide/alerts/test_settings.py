@@ -29,10 +29,10 @@ class TestANewInstance:
     @pytest.mark.parametrize(
         ("ours", "theirs", "said"),
         [
-            (FILES, PLAIN, 'tls.mode is "files" here and "off"'),
-            ({}, replace(PLAIN, tls_modes=("ca",)), 'tls.mode is "off" here and "ca"'),
-            (CA, replace(PLAIN, tls_modes=("files",)), 'tls.mode is "ca" here and "files"'),
-            ({"client_port": 4001}, PLAIN, "etcd.client_port is 4001 here and 2379"),
+            (FILES, PLAIN, 'tls.mode is "files" in its settings and "off"'),
+            ({}, replace(PLAIN, tls_modes=("ca",)), 'tls.mode is "off" in its settings and "ca"'),
+            (CA, replace(PLAIN, tls_modes=("files",)), 'tls.mode is "ca" in its settings and "files"'),
+            ({"client_port": 4001}, PLAIN, "etcd.client_port is 4001 in its settings and 2379"),
         ],
         ids=["tls-on", "tls-off", "another-mode", "client-port"],
     )
@@ -44,12 +44,12 @@ class TestANewInstance:
     def test_with_another_name_forms_no_second_cluster(self) -> None:
         example = cut_off(cluster.before_the_first_generation(C), replace(PLAIN, cluster="live"))
         assert alert_reason(example) is Reason.CLUSTER_ELSEWHERE
-        assert 'cluster.name is "prod" here and "live"' in example.decided.because
+        assert 'cluster.name is "prod" in its settings and "live"' in example.decided.because
 
     @pytest.mark.parametrize("authorities", [None, NOT_ASKED])
     def test_blames_the_tls_mode_and_not_a_missing_authority(self, authorities: object) -> None:
         example = cut_off(cluster.a_new_instance().with_policy(**CA)).seeing(issued=None, authorities=authorities)
-        assert example.decided.because.endswith('tls.mode is "ca" here and "off" in generation 1')
+        assert example.decided.because.endswith('tls.mode is "ca" in its settings and "off" in generation 1')
         assert example.seeing(lifecycle_target="Terminated").action == CompleteHook(Transition.TERMINATING)
 
     def test_keeps_its_launching_hook_however_long(self) -> None:

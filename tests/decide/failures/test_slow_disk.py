@@ -235,7 +235,7 @@ def test_metrics_are_read_only_where_they_can_show_something(example, wanted):
 
 def test_the_lead_goes_from_a_slow_disk_to_a_fast_one():
     assert SLOW.action == actions.MoveLeader(MEMBERS[C])
-    assert "300 ms here, and 60 ms on i-c" in SLOW.checked.because
+    assert "300 ms on i-a, and 60 ms on i-c" in SLOW.checked.because
     assert after(SLOW, actions.MoveLeader(MEMBERS[B]), actions.Outcome.DONE, 300).action == actions.MoveLeader(
         MEMBERS[C]
     )

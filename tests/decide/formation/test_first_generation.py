@@ -62,7 +62,7 @@ def test_generation_1_is_written_once_the_whole_fleet_has_reported() -> None:
 def test_no_cluster_forms_while_the_tls_mode_is_not_set() -> None:
     example = before_the_first_generation(A).with_policy(plain_text_chosen=False)
     assert example.action_as(AlertOperator).reason is Reason.NO_TLS_MODE
-    assert "tls.mode is not set here" in example.checked.because
+    assert "tls.mode is not set" in example.checked.because
 
 
 def test_an_agent_with_tls_names_no_initial_members_without_it() -> None:
@@ -71,7 +71,7 @@ def test_an_agent_with_tls_names_no_initial_members_without_it() -> None:
     own = replace(filed(A), report=replace(filed(A).report, tls_mode="files"))
     example = example.seeing(reports=(own, filed(B), filed(C))).remembering(no_generation_since=GRACE_OVER)
     assert example.action_as(AlertOperator).reason is Reason.NO_TLS_MODE
-    assert f'tls.mode is "files" here, and {B}, {C} would run no TLS' in example.checked.because
+    assert f'tls.mode is "files", and {B}, {C} would run no TLS' in example.checked.because
 
 
 def test_data_on_a_disk_is_named_before_the_tls_mode() -> None:

@@ -27,7 +27,7 @@ def test_a_deleted_source_and_the_other_snapshots_are_named_before_an_empty_star
     example = example.seeing(head=replace(example.observed.head, seed=cluster.next_record().seed))
     restore, look, *_ = example.action.advice
     assert restore.what.endswith(f"from the bucket's versions: {cluster.snapshot_name()}")
-    assert "`etcd-asg-agent snapshot list`" in look.what
+    assert "`etcd-asg-agent snapshot list`" in str(look)
     formed = example.seeing(formed=cluster.formed(A, B, C))
     assert formed.action.advice[0] == look, "the agents would restore the source before any later snapshot is back"
 

@@ -123,12 +123,12 @@ class TestJoining:
         for example in (a_new_instance(), about_to_join()):
             barred = at(ours, example, member_at(CA_OFF, A), member_at(theirs, B))
             assert alert_reason(barred) is Reason.SETTINGS_DIFFER
-            assert barred.decided.because.endswith(f'is "{ours[0]}" here, and {voter(B)} {said}')
+            assert barred.decided.because.endswith(f'is "{ours[0]}", and {voter(B)} {said}')
 
     def test_a_member_that_rejects_the_certificate_bars_it(self) -> None:
         example = at(CA_FILES, about_to_join(), member_at(FILES_CA, A), member_at(FILES, B))
         barred = example.seeing(distrust={MEMBERS[B]: "does not accept it"})
-        assert barred.decided.because.endswith(f'"ca" with tls.also = "files" here, and {voter(B)} does not accept it')
+        assert barred.decided.because.endswith(f'"ca" with tls.also = "files", and {voter(B)} does not accept it')
         assert isinstance(example.seeing(distrust={}).action, actions.AddLearner)
 
     def test_an_unmanaged_member_with_plain_peers_needs_a_plain_peer_url(self) -> None:

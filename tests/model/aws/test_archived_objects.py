@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import shlex
+import subprocess
 
 import pytest
 
@@ -36,6 +37,16 @@ def test_a_restore_in_progress_needs_no_command() -> None:
 @pytest.mark.parametrize(("tier", "kind"), [("GLACIER", "GLACIER"), ("ARCHIVE_ACCESS", "INTELLIGENT_TIERING")])
 def test_a_folder_is_restored_by_its_storage_class(tier: str, kind: str) -> None:
     archived = Archived("acme", "a prefix/log/000001/x.zst", tier)
-    listing, each = map(shlex.split, archived.restore_folder_command.split(" | "))
+    listing, _, each = map(shlex.split, archived.restore_folder_command.split(" | "))
     assert listing[5:9] == ["--prefix", "a prefix/log/000001/", "--query", f"Contents[?StorageClass=='{kind}'].[Key]"]
-    assert each[5:] == [word.replace(archived.key, "{}") for word in shlex.split(archived.restore_command)]
+    assert each[6:] == [word.replace(archived.key, "{}") for word in shlex.split(archived.restore_command)]
+
+
+def test_a_shell_restores_each_key_of_a_folder_with_a_quote_in_its_name(tmp_path) -> None:
+    archived = Archived("acme", "ann's/log/000001/x.zst", "GLACIER")
+    aws = tmp_path / "aws"
+    aws.write_text('#!/bin/sh\ncase $2 in list-objects-v2) echo "$6"x.zst ;; *) echo "restored $6" ;; esac\n')
+    aws.chmod(0o700)
+    shell = ["/bin/sh", "-c", archived.restore_folder_command]
+    printed = subprocess.check_output(shell, env={"PATH": f"{tmp_path}:/usr/bin:/bin"}, text=True)
+    assert printed == f"restored {archived.key}\n"

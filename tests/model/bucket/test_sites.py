@@ -32,7 +32,7 @@ def test_each_later_record_names_the_old_site_even_without_room_for_its_evidence
         record_of(observed, Policy(cluster="prod"), 2, {A: peer(A)}, cause, None).to_json()
     )
     assert (later.old_site, set(later.cause.evidence)) == (SITE, {"old_site", "left_out"})
-    assert SITE.command == "etcd-asg-agent recover --from-copy 's3://copy/team(1)/prod'"
+    assert SITE.command == ("etcd-asg-agent", "recover", "--from-copy", "s3://copy/team(1)/prod")
 
 
 def test_a_forged_old_site_puts_nothing_into_a_command():

@@ -15,7 +15,7 @@ from agent.telemetry.json_values import plain
 from tests.kit.examples.cluster import NOW, A, C
 from tests.kit.screens import agent_lines
 
-IDLE = {"action": "Rest", "because": "a quorum answers (2 of 3 voters needed)"}
+IDLE = {"action": "Rest", "rule": "rest", "because": "a quorum answers (2 of 3 voters needed)"}
 HAZARDS = {
     "found": [
         {"fact": "judged by ELB", "consequence": "all are terminated", "command": "aws a", "severe": True},

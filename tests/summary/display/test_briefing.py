@@ -8,11 +8,11 @@ import pytest
 from agent.cli.status.screen import screen
 from agent.model.aws.fleet import InstanceState
 from agent.model.aws.location import Location
+from agent.model.commands import Options
 from agent.model.decision.advice import Do, Step, exclusion, repair, run, start, terminate, wait
 from agent.summary.display.briefing import Instruction, briefings
-from agent.summary.display.remote_wording import Reader
 from agent.summary.problem_kinds import Kind
-from agent.summary.steps import AS_OPERATOR, if_late
+from agent.summary.steps import if_late
 from agent.telemetry.json_values import plain
 from agent.telemetry.page import page
 from tests.kit.examples import cluster as ex
@@ -20,8 +20,8 @@ from tests.kit.examples.cluster import A, B, C
 
 OPERATOR = "# with the AWS credentials of an operator"
 ANYWHERE = "# as root on an instance, or with --cluster NAME and the AWS credentials of an operator"
-LOCAL = Reader()
-REMOTE = Reader(("--cluster", "prod"), ("--profile", "ops"))
+LOCAL = Options()
+REMOTE = Options(("--cluster", "prod"), ("--profile", "ops"))
 ALTERNATIVES = [repair("try", only_if=f"case {number} holds") for number in (1, 2, 3)]
 
 
@@ -39,7 +39,7 @@ def test_a_stopped_majority_in_the_terminal_and_on_the_page(scene):
     scene.loses(A)
     scene.loses(C)
     me = replace(ex.a_healthy_three(B).observed.me, location=Location("1", "eu-west-1"))
-    last_round = {"action": "Rest", "because": "a quorum answers (2 of 3 voters needed)"}
+    last_round = {"action": "Rest", "rule": "rest", "because": "a quorum answers (2 of 3 voters needed)"}
     status = plain({"summary": scene.summary(), "observation": {"me": me}, "decision": last_round})
     lines = [line.text for line in screen(status)]
     command = "aws ec2 start-instances --region eu-west-1 --instance-ids i-a i-c"
@@ -78,7 +78,7 @@ def test_no_command_is_ready_for(scene, step):
         (run("etcd-asg-agent space"), LOCAL, ANYWHERE, ""),
         (run("etcd-asg-agent space"), REMOTE, OPERATOR, " --cluster prod"),
         (run("etcd-asg-agent space", A), REMOTE, "# as root on that instance", ""),
-        (run("etcd-asg-agent space", effect=AS_OPERATOR), LOCAL, OPERATOR, ""),
+        (run("etcd-asg-agent space", as_operator=True), LOCAL, OPERATOR, ""),
     ],
 )
 def test_a_command_says_who_runs_it(scene, step, reader, comment, options):

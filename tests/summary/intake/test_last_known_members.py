@@ -21,8 +21,8 @@ def shown(example: Example) -> tuple[str, list[str]]:
 def test_each_source_stands_in_for_the_more_direct_ones() -> None:
     example = LOST.seeing(manifest=cluster.manifest(members=tuple(map(cluster.entry, (A, B, C)))))
     for source, then_without in (
-        ("this instance's etcd", "own_list"),
-        ("this instance's data", "survey"),
+        ("the etcd of i-a", "own_list"),
+        ("the data of i-a", "survey"),
         ("the report of i-a, 1 s old", "reports"),
         ("the snapshot of 2026-01-01 11:56:00 UTC", "manifest"),
         ("formed.json, which has only the first voters of generation 1", "formed"),
@@ -33,7 +33,7 @@ def test_each_source_stands_in_for_the_more_direct_ones() -> None:
 
 
 def test_the_local_list_needs_no_bucket() -> None:
-    assert shown(LOST.seeing(**NO_BUCKET)) == ("this instance's etcd", [A, B, C])
+    assert shown(LOST.seeing(**NO_BUCKET)) == ("the etcd of i-a", [A, B, C])
 
 
 def test_a_longer_log_wins_over_the_local_one() -> None:

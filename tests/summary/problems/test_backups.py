@@ -98,7 +98,9 @@ def test_a_row_points_to_its_error_if_that_stands_above(scene: Scene) -> None:
 )
 def test_a_row_repeats_no_further_denial_of_the_bucket(scene: Scene, why: str, shown: str) -> None:
     ships(scene, State.DENIED, DENIED)
-    summary = replace(scene.summary(), client_certificates=ClientCertificates(scene.now, (), why))
+    summary = replace(
+        scene.summary(), client_certificates=ClientCertificates(scene.now, (), why, is_denied=shown != why)
+    )
     assert f"           clients  certificates unknown: {shown}" in [
         line.text for line in screen({"summary": plain(summary)})
     ]

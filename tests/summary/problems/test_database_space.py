@@ -96,7 +96,7 @@ def test_an_agent_that_failed_to_make_room_says_why(scene):
     failed = AlertOperator.advising(Reason.DATABASE_FULL, repair("fix that"))
     alert = Decision(failed, "i-c raised NOSPACE; no space is freed: timeout", "nospace")
     (problem,) = with_alarm(scene, alert=alert).summary().problems
-    assert (problem.what, problem.todo) == ("the database is full: no space is freed: timeout", "Fix that.")
+    assert (problem.what, problem.todo) == (f"the database is full: {alert.because}", "Fix that.")
 
 
 @pytest.mark.parametrize(("alert", "do"), [(None, Do.WAIT), (ALERT, Do.RUN)])

@@ -9,13 +9,13 @@ import pytest
 
 from agent.cli.status.screen import verdict_lines
 from agent.model.aws.fleet import InstanceState, TerminatingHook
+from agent.model.commands import Options
 from agent.model.decision.advice import Do
 from agent.model.hold import Hold
 from agent.model.host.disk import Data, Disk
 from agent.model.known import NOT_ASKED
 from agent.model.observation import OPERATOR, Observation
 from agent.summary import wording
-from agent.summary.display.remote_wording import Reader
 from agent.summary.values import AgentState
 from agent.summary.without_agents import AwsState, summary_from_aws
 from tests.kit.examples import cluster as ex
@@ -100,7 +100,8 @@ def test_no_time_in_the_past_is_named() -> None:
 
 def test_a_hook_that_could_not_be_read_gets_the_default() -> None:
     todo = summary(with_both(**STOPPED, lifecycle="Terminating")).todo
-    assert f"when the hook times out (10 min by default). If you need more time, {heartbeat(B, 'HOOK')}" in todo
+    by_hand = heartbeat(B, "HOOK").replace("run", "send a heartbeat as an operator with", 1)
+    assert f"when the hook times out (10 min by default). If you need more time, {by_hand}" in todo
 
 
 def test_a_stop_that_the_group_has_not_noticed_gets_a_warning() -> None:
@@ -154,7 +155,7 @@ def test_a_machine_that_reaches_no_agent_gets_the_same_advice() -> None:
 def test_beside_a_quorum_the_wait_names_the_time(scene: Scene) -> None:
     scene.loses(C)
     scene.listing = ex.fleet(ex.instance(A), ex.instance(B), replace(ex.instance(C), **STOPPED, **ENDING))
-    first_step = verdict_lines(scene.summary(), Reader())[1].text
+    first_step = verdict_lines(scene.summary(), Options())[1].text
     assert first_step.endswith("will terminate i-c when its hook times out (at about 12:09:00 UTC).")
 
 

@@ -11,7 +11,7 @@ def test_an_untested_line_is_named_on_every_instance_and_degrades_nothing(scene:
     scene.quiet_round(C)
     summary = scene.summary(B)
     assert summary.verdict == (
-        f"Healthy, but etcd 3.8.0 on {C} is newer than this agent supports: "
+        f"Healthy, but etcd 3.8.0 on {C} is newer than the agent supports: "
         "restarts, replacements and recoveries are untested."
     )
     assert "upgrade the agent" in summary.todo.lower()

@@ -8,9 +8,9 @@ from agent.cli.doctor import healing as doctor
 from agent.cli.status.screen import verdict_lines
 from agent.daemon.healing_check import HealingCheck
 from agent.model.aws.fleet import InstanceState
+from agent.model.commands import Options
 from agent.model.hold import Hold
 from agent.summary.display.document import beside_hazards
-from agent.summary.display.remote_wording import Reader
 from agent.summary.problem_kinds import Kind
 from agent.summary.values import Health
 from agent.summary.wording import impact
@@ -77,7 +77,7 @@ def test_the_repair_precedes_the_wait_for_a_replacement(scene):
     s = summary_after(scene, WITHOUT_IMAGE)
     assert s.health is Health.DEGRADED
     assert "image ami-1" in s.advice[0].what
-    assert str(verdict_lines(s, Reader())).count("ami-1") == 1
+    assert str(verdict_lines(s, Options())).count("ami-1") == 1
     assert "EtcdCannotHeal" in [each.label for each in s.problems]
 
 

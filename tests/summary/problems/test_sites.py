@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from dataclasses import replace
 
 import pytest
@@ -19,7 +20,7 @@ from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import NOW, A, B, C
 from tests.summary.scene import Scene
 
-SITE = OldSite("s3://acme-copy/etcd/prod", FIRST_GENERATION)
+SITE = OldSite("s3://acme-copy/ann's/prod", FIRST_GENERATION)
 RESTORED = replace(ex.record(A, B, C), cause=Cause("operator", {"old_site": SITE.to_document()}))
 SETTLED = Settlement("fenced", "ann", NOW)
 KEY = "generations/000001/old-site.json"
@@ -35,8 +36,8 @@ def test_the_warning_lasts_until_a_settlement_is_read_once(scene: Scene) -> None
     scene.plays(ex.a_healthy_three(B).seeing(head=RESTORED))
     s = scene.summary(watched=False)
     assert (s.health, s.verdict) == (Health.HEALTHY, f"Healthy, but {NOT_FENCED}.")
-    command = f"etcd-asg-agent recover --from-copy {SITE.copy}"
-    assert [" ".join(each.command) for each in s.advice] == [command, f"{command} --exclude old-site"]
+    command = ["etcd-asg-agent", "recover", "--from-copy", SITE.copy]
+    assert [shlex.split(str(each).split("`")[1]) for each in s.advice] == [command, [*command, "--exclude", "old-site"]]
     assert [bool(each.only_if) for each in s.advice] == [False, True]
     assert scene.exported() == {"old-site-unfenced"}
 

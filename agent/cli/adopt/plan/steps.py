@@ -44,6 +44,7 @@ from agent.model.aws.standing import FAR_BEHIND
 from agent.model.bucket.generation import Formed
 from agent.model.bucket.handover import NEXT_PHASES, Direction, Handover, Phase, named_members
 from agent.model.bucket.member_instance import instance_of
+from agent.model.commands import advised
 from agent.model.decision.actions import AddLearner, MoveLeader, PromoteMember, RemoveMember, WriteFormed
 from agent.model.decision.reasons import Reason
 from agent.model.etcd.cluster import MOST_VOTERS, Answers, Member, MemberStatus
@@ -371,7 +372,7 @@ def _await_unlisted(cluster: readiness.Cluster) -> Await | None:
         for voter in cluster.membership.managed_voters
     )
     unlisted = readiness.names_of(voter for voter, instance in with_instances if not cluster.fleet.mentions(instance))
-    fix = "start it, or remove it with `etcd-asg-agent etcdctl member remove`"
+    fix = f"start it, or remove it with {advised('etcdctl', 'member', 'remove')}"
     why = f"{unlisted} does not answer, and is not in the group: {fix}"
     return Await(why) if unlisted else None
 

@@ -20,6 +20,7 @@ from typing import Any
 
 from agent.cli.recover.plan.locks import LEADER, Change, Comparison, Effect, Keep
 from agent.etcd.key_value import lease_text
+from agent.model.commands import PROGRAM, command_line
 from agent.model.etcd.key_state import KeyState
 from agent.model.units import counted
 from agent.system.quoting import abridged, as_json
@@ -78,7 +79,8 @@ def lock_warnings(compared: Comparison, keep: Keep, advice: str, source: str) ->
     if gone := sorted(compared.deleted(compared.below(compared.layout.patroni) & compared.kept(keep))):
         yield f"these keys of Patroni STAY DELETED: {_some(gone)}. An old `sync` or `failover` may name an old primary"
         yield "the present primary's Patroni writes what it needs again. If the Patronis are stopped, start it first"
-        yield f"if you need another key, run this afterwards: etcd-asg-agent give-back {source} --prefix KEY"
+        give_back = command_line(PROGRAM, "give-back")
+        yield f"if you need another key, run this afterwards: {give_back} {source} --prefix KEY"
 
     if changes := compared.changes(compared.locks() - compared.kept(keep)):
         yield f"LOCKS GO BACK, in {len(changes):,} of their keys: {DANGER}"

@@ -11,6 +11,7 @@ that would keep it. Nothing here refuses a plan or changes its source.
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass
 from enum import Enum, auto
@@ -87,7 +88,7 @@ def holdings(facts: RecoveryReport) -> Iterator[Holding]:
     cluster = facts.observed.formed.cluster_id if isinstance(facts.observed.formed, Formed) else None
     if revisions := {name: status.revision for name, status in facts.answers.items() if status.cluster_id == cluster}:
         name = max(sorted(revisions), key=revisions.__getitem__)
-        option = f"--from {facts.client_urls.get(name, name)}"
+        option = shlex.join(("--from", facts.client_urls.get(name, name)))
         yield Holding(Place.MEMBER, f"the running member {name}", option, revisions[name])
 
     # The end of the log archive, unless a rollback has undone it.

@@ -7,20 +7,24 @@ An import of the newest generation is compared with the *holdings*: that generat
 member, in the log archive and in a snapshot. Each `Holding` has the option of `recover` that would restore it instead.
 
 The second half has the advice for a handover. The agents cannot read the disks of members without an agent, so only an
+import shlex
+from agent.model.commands import advised
 import saves the writes that those members alone have. `--exclude unmanaged` says that they are stopped for good.
 """
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Collection, Iterator
 
 from agent.cli.recover.plan.better_data import Holding, Place, holdings
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of
-from agent.cli.recover.plan.suggestions import usable_survivor
+from agent.cli.recover.plan.suggestions import recover_with, usable_survivor
 from agent.decide.recovery.loss.facts import member_lists_of
 from agent.model.bucket.generation import Formed
 from agent.model.bucket.handover import UNMANAGED, named_members
 from agent.model.bucket.snapshot import Imported, ImportKind, Manifest, SnapshotName
+from agent.model.commands import advised
 from agent.model.etcd.members import LogEnd
 from agent.model.host.disk import Identity
 from agent.model.ids import ClusterId, GenerationNumber, MemberId
@@ -160,13 +164,13 @@ def step_after_saving(facts: RecoveryReport, name: SnapshotName, imported: Impor
     """
     best = _best_beyond(facts, imported, name.revision)
     if best is None:
-        return f"{stop}, and run `etcd-asg-agent recover --from {name} --exclude {UNMANAGED}`"
+        return f"{stop}, and run {advised('recover', '--from', name, '--exclude', UNMANAGED)}"
     why = f"{best.what} has more than this snapshot"
     if best.place is Place.MEMBER:  # a stopped member gives no snapshot
-        return f"run `etcd-asg-agent recover {best.option}` before you stop any member: {why}"
+        return f"run {recover_with(str(best.option))} before you stop any member: {why}"
     if best.takes_the_best:  # without `--from`, the agents choose the best source themselves
-        return f"{stop}, and run `etcd-asg-agent recover --exclude {UNMANAGED}`: {why}"
-    return f"{stop}, and run `etcd-asg-agent recover {best.option}`{best.condition}: {why}"
+        return f"{stop}, and run {advised('recover', '--exclude', UNMANAGED)}: {why}"
+    return f"{stop}, and run {recover_with(str(best.option))}{best.condition}: {why}"
 
 
 def is_comparable(facts: RecoveryReport, imported: Imported) -> bool:
@@ -186,7 +190,7 @@ def _best_beyond(facts: RecoveryReport, imported: Imported, revision: int) -> Ho
 
     # Advise only an option that recovers at once. None is no option, `--records` only writes lost records again, and
     # the import's own source would give the same data again.
-    useless = (None, "--records", f"--from {imported.source}")
+    useless = (None, "--records", shlex.join(("--from", imported.source)))
     usable = (holding for holding in holdings(facts) if holding.option not in useless)
     more = [holding for holding in usable if holding.has_more_than(imported.end, revision)]
 

@@ -18,8 +18,7 @@ from agent.cli.recover.plan.copies import Copy, OldSiteIs
 from agent.cli.recover.plan.report import RecoveryReport, without_fresh_report
 from agent.model.bucket.generation import Report
 from agent.model.bucket.snapshot import Manifest
-
-RECORDS = "`etcd-asg-agent recover --records`"
+from agent.model.commands import advised
 
 
 def why_refused(facts: RecoveryReport, copy: Copy, source: Manifest, exclude: frozenset[str]) -> str | None:
@@ -50,12 +49,13 @@ def better_than_copy(facts: RecoveryReport, copy: Copy, source: Manifest, exclud
     # If the copy is of this very cluster, an instance that cannot be asked may be one of its members.
     if copy.way is OldSiteIs.THIS_ONE and (unread := ", ".join(sorted(_unread(facts) - given_up))):
         way = facts.unreachable or "Start what is stopped, and follow `status` there"
-        yield f"{unread} may have every write, and cannot be asked: then {RECORDS} loses nothing. {way}"
+        records = advised("recover", "--records")
+        yield f"{unread} may have every write, and cannot be asked: then {records} loses nothing. {way}"
 
 
 def serves(members: str, *, lacks_records: bool) -> str:
     """Return the advice for a cluster that serves on `members` while its backups are lost. Other plans use it too."""
-    way = f"{RECORDS} loses nothing, and " if lacks_records else "it needs no restore: "
+    way = f"{advised('recover', '--records')} loses nothing, and " if lacks_records else "it needs no restore: "
     return f"the cluster still serves on {members}, with every write. If its data is right, {way}the agents back it up"
 
 
@@ -113,7 +113,7 @@ def _way_to_keep(facts: RecoveryReport, disk: Report) -> str:
     if disk.trouble:  # what is wrong with its data, or why its agent cannot rescue it
         return f"{disk.trouble}, so try `recover --from PATH` there"
     option, condition = suggestions.how_to_keep(facts, disk)
-    return f"`etcd-asg-agent recover {option}` keeps them{condition}"
+    return f"{suggestions.recover_with(option)} keeps them{condition}"
 
 
 def _unread(facts: RecoveryReport) -> set[str]:

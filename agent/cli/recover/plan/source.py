@@ -12,6 +12,7 @@ as it was. `facts.copy` is set only with `--from-copy`.
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -27,6 +28,7 @@ from agent.model.bucket.catalogue import best_snapshot
 from agent.model.bucket.generation import FIRST_GENERATION, GenerationRecord
 from agent.model.bucket.provenance import Provenance
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, Imported, Manifest, SnapshotName
+from agent.model.commands import advised
 from agent.model.etcd.cluster import Membership
 from agent.model.ids import ClientUrl, GenerationNumber
 from agent.model.known import known_or
@@ -153,7 +155,8 @@ class Source:
     @staticmethod
     def of_unread_file(url: str) -> Source:
         """Return the source for a file in S3 that does not fit on this machine, so that its contents are unknown."""
-        return Source(lambda *_: Terms((f"COMES BACK: what is in {url}", "LOST: every later write")), f"--from {url}")
+        option = shlex.join(("--from", url))
+        return Source(lambda *_: Terms((f"COMES BACK: what is in {url}", "LOST: every later write")), option)
 
 
 # ---- the terms of a source in the cluster's own bucket ---------------------------------------------------------------
@@ -292,7 +295,7 @@ def _why_gone(source: Source, in_bucket: Iterable[SnapshotName]) -> str | None:
     """Return why the source is no longer in the live bucket, or None. Retention may have deleted it meanwhile."""
     if source.stored is None or source.stored.name in in_bucket:
         return None
-    return f"{source.stored.name} is not in the bucket any more: see `etcd-asg-agent snapshot list`"
+    return f"{source.stored.name} is not in the bucket any more: see {advised('snapshot', 'list')}"
 
 
 def moved_warning(head: GenerationRecord | None, old_site: str | None = None) -> Iterator[str]:

@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from agent.cli.recover.plan.access_changes import Replaced, access_changes, some_of
 from agent.cli.recover.plan.result import RecoveryPlan
 from agent.model.bucket.snapshot import BackupInspection
+from agent.model.commands import advised
 from agent.model.etcd.accounts import Accounts
 from agent.model.etcd.credentials import ROOT, Credentials
 from agent.model.known import Unknown
@@ -42,7 +43,7 @@ def failures(backup: BackupInspection, quota_bytes: int) -> Iterator[str]:
     if backup.corrupt:
         yield (
             "the backup has a CORRUPT alarm, so etcd would refuse every write until "
-            "`etcd-asg-agent etcdctl alarm disarm`: choose a source from before the alarm; if it is this cluster's, "
+            f"{advised('etcdctl', 'alarm', 'disarm')}: choose a source from before the alarm; if it is this cluster's, "
             f"`--at {backup.revision}` has the same keys, as long as the log archive continues a snapshot from before "
             "the alarm"
         )

@@ -25,6 +25,7 @@ from agent.model.bucket.handover import UNMANAGED
 from agent.model.bucket.kept_volumes import VolumeEntry
 from agent.model.bucket.log_archive import ChunkHeader
 from agent.model.bucket.snapshot import SnapshotName
+from agent.model.commands import PROGRAM, command_line
 from agent.model.ids import InstanceId
 from agent.model.units import counted, duration
 
@@ -134,6 +135,11 @@ def how_to_keep(facts: RecoveryReport, survivor: Report) -> tuple[str, str]:
     # `--from survivor` leaves the recovery to the agents, who begin it only once the loss is proven.
     is_proven = not isinstance(facts.verdict, NotProven)
     return "--from survivor", "" if is_proven else ", once each blocker above is resolved or excluded"
+
+
+def recover_with(option: str) -> str:
+    """Return the whole command for an option that is quoted already, such as "--at 812", in backticks."""
+    return f"`{command_line(PROGRAM, 'recover')} {option}`"
 
 
 def replacing(facts: RecoveryReport, option: str) -> str:

@@ -21,11 +21,11 @@ from agent.cli.recover.plan.better_data import Holding, Place, holdings
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of
 from agent.model.bucket.catalogue import newest_first
 from agent.model.bucket.snapshot import SnapshotName
+from agent.model.commands import advised
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.units import time_argument
 
-RECOVER = "etcd-asg-agent recover"
 LOSES = "That loses what the new cluster has written by then"
 FROM_QUARANTINE = (
     "run `quarantine list` once `status` says Healthy, "
@@ -105,7 +105,8 @@ OF_AN_EXCLUSION = Undo(
 
 def by_archive(option: str) -> str:
     """Return the advice to undo a recovery with this `--at` option."""
-    return f"to undo this, run `{RECOVER} {option}` once `status` says Healthy, or if the new cluster cannot start"
+    command = suggestions.recover_with(option)
+    return f"to undo this, run {command} once `status` says Healthy, or if the new cluster cannot start"
 
 
 def of_a_replacement(facts: RecoveryReport, source: SnapshotName | None, exclude: Collection[InstanceId]) -> Undo:
@@ -199,4 +200,4 @@ def _from_a_snapshot(facts: RecoveryReport, source: SnapshotName | None) -> str:
     newest = next(iter(newest_first(facts.listed, facts.head.generation)), None)
     if newest is None or newest.name == source:
         return ""
-    return f"run `{RECOVER} --from {newest.name}`, which lacks all writes after that snapshot"
+    return f"run {advised('recover', '--from', newest.name)}, which lacks all writes after that snapshot"

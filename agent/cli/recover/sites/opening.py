@@ -10,7 +10,6 @@ must not replace this site's data (`sites.rerun`). Otherwise `TwoSites.copy_site
 from __future__ import annotations
 
 import argparse
-import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
@@ -30,6 +29,7 @@ from agent.cli.shared.backups import Backups, backups_as_of, require_newest_stat
 from agent.cli.shared.settings_arguments import load_settings, same_cluster
 from agent.cli.snapshot.point_argument import Selector
 from agent.model.bucket.sites import OLD_SITE, OldSite
+from agent.model.commands import PROGRAM, command_line
 from agent.model.faults import NothingChanged, Refused, try_read
 from agent.model.known import Unknown, UnknownReason
 from agent.settings.loading import DEFAULT_PATH
@@ -171,7 +171,7 @@ class TwoSites:
 
         authorities = try_read(clients.authorities.authorities)
         if authorities is None:
-            init = shlex.join(["etcd-asg-agent", "tls", "init", "--number", "1", *same_cluster(self.args)])
+            init = command_line(PROGRAM, "tls", "init", "--number", "1", options=same_cluster(self.args))
             why = "this site has no certificate authority, so no member could start"
             raise NothingChanged(f"{why}. If it never had one, run `{init}`", UnknownReason.OURS)
         if isinstance(authorities, Unknown):

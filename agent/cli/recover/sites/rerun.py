@@ -13,7 +13,6 @@ first run: its `generation` is the one that began here from the copy. `sites.set
 
 from __future__ import annotations
 
-import shlex
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -32,6 +31,7 @@ from agent.cli.recover.sites.settling import settle
 from agent.cli.shared.confirming import Concern, confirmed
 from agent.cli.shared.settings_arguments import same_cluster
 from agent.model.bucket.sites import OLD_SITE, Move, OldSite
+from agent.model.commands import command_line
 from agent.model.faults import NothingChanged, Refused, try_read
 from agent.model.known import UnknownReason, known_or
 
@@ -161,7 +161,7 @@ def _read_repeat(sites: TwoSites, site: OldSite) -> Repeat:
 
     # `command` is for advice: this command, with the options that reach both sites.
     profile = ("--old-profile", sites.args.old_profile) if sites.args.old_profile else ()
-    command = f"{site.command} {shlex.join([*same_cluster(sites.args), *profile])}".rstrip()
+    command = command_line(*site.command, *profile, options=same_cluster(sites.args))
     return Repeat(site, next(iter(sites.clients.bucket.records([site.generation])), None), ends, command)
 
 

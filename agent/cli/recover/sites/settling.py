@@ -7,7 +7,6 @@ word that it is gone for good. Until the note, the `Settlement`, exists, `status
 
 from __future__ import annotations
 
-import shlex
 from typing import TYPE_CHECKING
 
 from agent.bucket.client import settlement_key
@@ -15,6 +14,7 @@ from agent.cli.recover.site import Written
 from agent.cli.recover.sites.old_bucket import OldBucket
 from agent.cli.shared.recording import changed
 from agent.model.bucket.sites import OLD_SITE, OTHER_ACCOUNT, OldSite, Settlement
+from agent.model.commands import command_line
 from agent.model.faults import CallError
 
 if TYPE_CHECKING:
@@ -69,19 +69,19 @@ def settle(
         command = site.command
         options = f"with --exclude {OLD_SITE} if that site is gone for good"
         if old is None:
-            way = f"Run `{command} --exclude {OLD_SITE}` when that is fixed"
+            way = f"Run `{command_line(*command, '--exclude', OLD_SITE)}` when that is fixed"
             return Written((f"the old site's exclusion is not noted ({trouble}). {way}",), wrote, False)
 
         if was_excluded:  # a plain repeat would not fence an excluded site
-            command += f" --give-up {OLD_SITE}"
+            command += ("--give-up", OLD_SITE)
             options = "unless that site is gone for good"
         # Repeat this run's `--old-profile`. If it had none, a missing one may be why the fence has failed.
         if old.options.profile != clients.settings.aws.profile:
-            command += f" --old-profile {shlex.quote(old.options.profile)}"
+            command += ("--old-profile", old.options.profile)
         else:
             options += f", or {OTHER_ACCOUNT}"
 
-        way = f"Run `{command}` again when that is fixed"
+        way = f"Run `{command_line(*command)}` again when that is fixed"
         if is_fenced:
             state = "the old site is fenced, but `status` here warns of it until that is noted"
         else:

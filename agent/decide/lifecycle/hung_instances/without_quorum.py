@@ -300,7 +300,7 @@ def _secure_source(s: Situation, deadlock: _Deadlock) -> _SourceIsSafe | actions
         # The advice is to bring the hung instances back. "That is impossible" refers to that first step.
         install = repair(condition.fix, s.me.instance, only_if="that is impossible")
         alert = actions.AlertOperator.advising(Reason.HUNG_INSTANCES, _bring_back(deadlock.hung), install)
-        return do(alert, f"{deadlock}; the snapshot cannot be restored here: {condition.fact}")
+        return do(alert, f"{deadlock}; the snapshot cannot be restored: {condition.fact}")
 
     return _SourceIsSafe()
 

@@ -32,10 +32,7 @@ def judge_loss(
     if isinstance(observed.head, GenerationRecord) and (move := observed.head.move) is not None:
         return NotProven((Blocked("the cluster", f"has moved to {move.to}"),))
     if observed.is_foreign:
-        why = (
-            f"belongs to {observed.location}, which cannot be observed from here "
-            "(`recover --from MANIFEST` replaces it)"
-        )
+        why = f"belongs to {observed.location}, which the agents cannot observe (`recover --from MANIFEST` replaces it)"
         return NotProven((Blocked("the newest generation", why),))
 
     facts = proof_facts(observed, memory, policy, supposed_gone)

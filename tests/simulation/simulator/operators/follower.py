@@ -19,8 +19,8 @@ from datetime import datetime, timedelta
 
 from agent.cli.status.screen import verdict_lines
 from agent.model.aws.fleet import InstanceState
+from agent.model.commands import Options
 from agent.model.decision.advice import Do, Step
-from agent.summary.display.remote_wording import Reader
 from agent.summary.values import Health, Summary
 from tests.simulation.simulator.logs import acknowledged
 from tests.simulation.simulator.machines import Broken
@@ -174,7 +174,7 @@ class Follower:
             case Do.RUN:
                 changed = 0 in [self._run(step, entry, on) for on in step.instances or (None,)]
             case Do.REPAIR:
-                changed = self.repairs.repair(entry, machines, step.what)
+                changed = self.repairs.repair(entry, machines, step)
             case Do.WAIT:
                 changed = False
         lost = before - self._writes_within_reach(held) if changed else ()
@@ -190,7 +190,7 @@ class Follower:
             self.repairs.walk.operators[0].begin(" ".join(step.command[1:]))
             return 0
         if step.command[0] == "aws" or step.command[1] == "tls" or _makes_room(step, entry):
-            return int(not self.repairs.repair(entry, []))
+            return int(not self.repairs.repair(entry, [], step))
         if step.command[1:3] == ("recover", "--exclude") and entry == "EtcdNoQuorum" and step.command[3] != "unmanaged":
             self.sim.promises.waits_rightly(step.command[3])
         is_judged = step.only_if or "unmanaged" in step.command  # the operator knows what no agent can see
@@ -221,7 +221,7 @@ def _makes_room(step: Step, entry: str | None) -> bool:
 
 def _check_screen(summary: Summary, step: Step) -> None:
     """The screen must offer the step that the operator takes. Only one that loses nothing may be ready to paste."""
-    lines = verdict_lines(summary, Reader())
+    lines = verdict_lines(summary, Options())
     text = "\n".join(line.text for line in lines)
     script = "\n".join(line.text for line in lines if line.is_script)
     command = shlex.join(step.command)

@@ -112,9 +112,9 @@ class Repairs:
         self.sim.zones = zones
         return True
 
-    def repair(self, entry: str | None, machines: Sequence[Machine], what: str = "") -> bool:
+    def repair(self, entry: str | None, machines: Sequence[Machine], step: Step) -> bool:
         """Repair the subject of the runbook's entry, on these instances only. Return whether anything was broken."""
-        sim, before = self.sim, len(self.sim.story)
+        sim, before, what = self.sim, len(self.sim.story), step.what
         if entry == "database-full":
             for lineage in filter(_is_full, sim.lineages.values()):
                 lineage.alarms &= {STOP_ALARM}
@@ -140,8 +140,8 @@ class Repairs:
             for each in machines:
                 self.walk.mend(each)
                 sim.start_unmanaged(each, flags)
-        elif "etcdctl member remove" in what:
-            self._remove(MemberId(int(what.rstrip("`").split()[-1], 16)))
+        elif step.by_hand[1:4] == ("etcdctl", "member", "remove"):
+            self._remove(MemberId(int(step.by_hand[-1], 16)))
         else:
             for each in (each for each in machines if each.exists):
                 self.walk.mend(each)
