@@ -1,6 +1,6 @@
 """The alert for backups that have left the bucket."""
 
-from tools.mutants.mutant import Mutant, replaces, returns
+from tools.mutants.mutant import Mutant, replaces, returns, skips
 
 MUTANTS = (
     Mutant(
@@ -20,5 +20,11 @@ MUTANTS = (
         "A chunk that expires between a listing and the check pages the operator.",
         "test_a_chunk_counts_only_while_replays_start_from_a_snapshot_before_it",
         returns("needed_chunks", "sorted(first_chunks.values())"),
+    ),
+    Mutant(
+        "the-shippers-test-gives-no-time",
+        "The advised `--as-of` lacks chunks that the bucket had.",
+        "test_deleted_chunks_after_the_newest_snapshot",
+        skips("ChunkCheck._question", "time_before_failed_test"),
     ),
 )
