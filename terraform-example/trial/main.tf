@@ -21,7 +21,7 @@ variable "image_id" { type = string }
 variable "size" { type = number }
 variable "ssh_from" { type = string }
 variable "keep_ssh_from" { type = bool } # for deploy/trial: the user gave the address, so it is not looked up again
-variable "etcd_line" { default = "" }      # for deploy/trial: a second image keeps this line
+variable "etcd_line" { default = "" }    # for deploy/trial: a second image keeps this line
 variable "cidr_block" { default = "10.79.0.0/16" }
 
 provider "aws" {
