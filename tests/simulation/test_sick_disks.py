@@ -318,7 +318,10 @@ def test_a_forecast_commits_no_probe(begin):
     for each in followers(sim):
         sim.hang_disk(each)
     sim.terminate_with_hook(leader.name)
-    sim.run_until(lambda: "but which members work is unknown" in decision_of(leader).because, within=30)
+    sim.run_until(lambda: leader.rule == "drain", within=30)
+    leader.wakes_at += timedelta(seconds=5)  # the agent's own round would probe first
+    sim.run(0.5)  # the drain is over, and no heartbeat is due yet
+
     forecast = plan(leader.clients, leader.last.observation.me, leader.memory, leader.policy)
     assert forecast.decided.action.relies_on_voters()  # a probe would have failed, and made this a wait
 

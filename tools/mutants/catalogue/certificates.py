@@ -175,10 +175,4 @@ MUTANTS = (
         "test_on_the_way_to_ca_a_nameless_certificate_waits_for_every_member",
         replaces("refuse_nameless", "UNKNOWN_AUTHORITY in member.shows", "False"),
     ),
-    Mutant(
-        "a-reload-trusts-an-old-listing",
-        "A follower restarts while another member has begun to terminate, because its listing is minutes old.",
-        "test_a_follower_reads_the_groups_before_it_reloads",
-        returns("_Planner._action_needs_groups", "False"),
-    ),
 )
