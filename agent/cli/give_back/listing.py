@@ -20,6 +20,7 @@ from agent.archive.search import archive_end, last_or_oldest
 from agent.cli.give_back.candidates import candidates
 from agent.cli.give_back.scope import Scope
 from agent.cli.give_back.source import Past
+from agent.cli.keys.download import starting_with
 from agent.cli.shared import console
 from agent.cli.snapshot.states import Copy
 from agent.etcd.files.key_requests import key_requests
@@ -98,8 +99,7 @@ def list_deletions(past: Past, prefixes: Sequence[bytes], command: Callable[[str
             break
 
         try:
-            # The index has the keys below the prefixes, up to the state's newest revision (None).
-            with past.open(place) as copy, copy.index(None, lambda key: key.startswith(tuple(prefixes))) as index:
+            with past.open(place) as copy, copy.index(revision=None, wanted=starting_with(*prefixes)) as index:
                 deletions = sorted(grouped(index.deletions(unread.revisions(generation))), reverse=True)
                 unread.drop_after(generation, index.database.compact_revision)
         except CallError as trouble:

@@ -113,6 +113,6 @@ def indexed(
         yield index
 
 
-def starting_with(prefix: bytes) -> Callable[[bytes], bool]:
-    """Return a `wanted` test for the keys with this prefix."""
-    return lambda key: key.startswith(prefix)
+def starting_with(*prefixes: bytes) -> Callable[[bytes], bool]:
+    """Return a `wanted` test for the keys with one of these prefixes."""
+    return lambda key: key.startswith(prefixes)
