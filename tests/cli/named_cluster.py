@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -12,7 +12,7 @@ from agent.cli import main as cli
 from agent.cli.shared.settings_arguments import load_settings
 from agent.model.bucket.generation import Formed
 from agent.model.bucket.publication import Publication
-from agent.model.ids import InstanceId
+from agent.model.ids import GenerationNumber, InstanceId
 from agent.settings import loading, published
 from agent.tls import signing
 from agent.wiring.clients import Wiring
@@ -20,6 +20,7 @@ from tests.cli.operators_machine import ONE, Desk
 from tests.kit.aws.moto_server import client
 from tests.kit.etcd import versions
 from tests.kit.etcd.cluster import Cluster, Server, ServerTls, _free_block
+from tests.kit.examples.cluster import A, formed, record
 from tests.kit.tls_material import Authority, Pair
 
 
@@ -69,6 +70,14 @@ class Named:
         status = clients.etcd.status(self.server.client_url)
         self.desk.generation(self.instance)
         clients.bucket.write_formed(ONE, Formed(status.cluster_id, {status.member_id: self.instance}))
+
+    def begin_generation_2(self) -> None:
+        """Replace the running etcd's generation, as `recover` does. No agent is there to stop that etcd."""
+        second = replace(record(A, generation=2), cluster=self.desk.cluster)
+        assert self.desk.side.bucket.create_generation(second)
+
+    def form_generation_2(self) -> None:
+        assert self.desk.side.bucket.write_formed(GenerationNumber(2), formed(A))
 
     def _of_own_authority(self) -> ServerTls:
         store = self.clients().authorities

@@ -20,7 +20,7 @@ from functools import partial
 from agent.cli.auth import clients as auth_clients
 from agent.cli.auth.plan import AuthFacts, auth_blockers, has_quorum_since
 from agent.cli.shared import console
-from agent.cli.shared.cluster import require_one_quorum
+from agent.cli.shared.cluster import read_newest, require_newest, serving_cluster
 from agent.cli.shared.confirming import Concern, confirmed, name_subject, require_word
 from agent.cli.shared.operator_input import timeout_argument
 from agent.cli.shared.reachability import require_members
@@ -31,6 +31,7 @@ from agent.etcd.auth import HOW_TO_LOG_IN, Login
 from agent.etcd.channels import TlsFiles
 from agent.etcd.client import EtcdClient
 from agent.interfaces import Clock
+from agent.model.bucket.newest_generation import NewestGeneration
 from agent.model.etcd.cluster import Member, Membership, MemberStatus
 from agent.model.etcd.credentials import ROOT, AgentAuth, Credentials
 from agent.model.faults import CallError, NothingChanged, Refused, Unavailable, try_read
@@ -93,7 +94,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _status(args: argparse.Namespace) -> int:
-    switch = _new_switch(load_settings(args))
+    switch = _new_switch(load_settings(args), only_looks=True)
     facts = switch.read()
     if args.json:
         agents = {name: _agent_document(answer) for name, answer in facts.agents.items()}
@@ -120,7 +121,7 @@ def _disable(args: argparse.Namespace) -> int:
     return 0
 
 
-def _new_switch(settings: Settings) -> AuthSwitch:
+def _new_switch(settings: Settings, *, only_looks: bool = False) -> AuthSwitch:
     """Build the switch for the running instances that have an agent, as EC2 lists them."""
     clients = Wiring(settings).require_discovery()
     require_members(clients, "`auth`")
@@ -149,6 +150,7 @@ def _new_switch(settings: Settings) -> AuthSwitch:
         instances=list(addresses),
         ask=ask,
         clock=clients.clock,
+        newest=lambda: None if only_looks else read_newest(clients.bucket),
         # On an instance with the mode `files`, this command's certificate is the server's, so its name is known. With
         # --cluster (`settings.named`), the certificate is the operator's, and says nothing about the server's.
         server_name=own.certificate_user if settings.tls.mode == "files" and settings.named is None else None,
@@ -169,6 +171,7 @@ class AuthSwitch:
     instances: Sequence[str]  # the IDs of the running instances that have an agent
     ask: Callable[[str], AgentAuth]  # asks the agent of an instance
     clock: Clock
+    newest: Callable[[], NewestGeneration | None]  # reads the generation that may be switched
 
     # Only for the warnings about etcd's HTTP gateway.
     server_name: str | None = None  # the common name of the operator's server certificate, if this instance has it
@@ -257,15 +260,16 @@ class AuthSwitch:
 
     def _membership(self) -> Membership:
         """Return a quorum's member list. Raise Refused with advice if the cause of a failure is the login."""
+        newest = self.newest()
         try:
-            return require_one_quorum(self.etcd, self.endpoints)
+            return serving_cluster(self.etcd, self.endpoints, newest)
         except Unavailable:
             # With authentication on, etcd may reject even a status, which looks like a lost quorum. So find a member
             # that answers or that rejects the credentials (OURS), and ask it whether authentication is on.
             for url, status in self.etcd.statuses(self.endpoints).items():
                 answers = isinstance(status, MemberStatus) or status.why is UnknownReason.OURS
                 if answers and try_read(partial(self.etcd.authenticates, url)) is True:
-                    return self._membership_or_advice(url)
+                    return require_newest(self._membership_or_advice(url), newest)
             raise
 
     def _membership_or_advice(self, url: ClientUrl) -> Membership:

@@ -25,6 +25,7 @@ from typing import NoReturn
 from agent.cli.etcdctl import plan
 from agent.cli.etcdctl.reading import needs_a_password, read_sight
 from agent.cli.shared import console, member_names
+from agent.cli.shared.cluster import read_newest_or_warn
 from agent.cli.shared.reachability import require_members
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.shared.suggestions import SuggestingParser
@@ -110,8 +111,9 @@ def _etcdctl(parser: argparse.ArgumentParser, args: argparse.Namespace) -> NoRet
         # Off an instance, refuse at once if this machine has no route to the members. The administrator's credentials
         # are tested too, unless the operator has given others.
         require_members(clients.require_discovery(), "`etcdctl`", logs_in=not line.gives(*NAMES_A_USER))
+        newest = read_newest_or_warn(clients.bucket, console.note) if args.member is None else None
         sight = read_sight(clients)
-        flags["endpoints"] = ",".join(plan.endpoints(line, sight, args.member))
+        flags["endpoints"] = ",".join(plan.endpoints(line, sight, args.member, newest))
         environment = _environment(clients, line, sight)
 
     _become(line.command(program, flags), environment)

@@ -14,6 +14,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from agent.cli.shared.member_names import member_named
+from agent.model.bucket.newest_generation import NewestGeneration
 from agent.model.etcd.cluster import Member, MemberStatus
 from agent.model.etcd.comparison import at_a_glance
 from agent.model.etcd.etcdctl_line import PREFIX, EtcdctlLine, variable_of
@@ -102,7 +103,9 @@ class Sight:
         return bool(self.statuses) and all(status.leader is None for status in self.statuses.values())
 
 
-def endpoints(line: EtcdctlLine, sight: Sight, wanted: str | None) -> list[ClientUrl]:
+def endpoints(
+    line: EtcdctlLine, sight: Sight, wanted: str | None, newest: NewestGeneration | None = None
+) -> list[ClientUrl]:
     """Return the endpoints for this line. Raise Refused if there is no right choice.
 
     `wanted` is the value of `--member`, or None. That member is then the only endpoint, whatever the verb.
@@ -114,9 +117,13 @@ def endpoints(line: EtcdctlLine, sight: Sight, wanted: str | None) -> list[Clien
         return [url]
 
     # If members of two clusters each see a leader, a write could reach either one. Do not guess which is meant.
-    clusters = sorted({str(status.cluster_id) for status in sight.statuses.values() if status.sees_a_leader})
+    clusters = sorted({status.cluster_id for status in sight.statuses.values() if status.sees_a_leader})
+    way_out = "see `status`, or add --member INSTANCE"
     if len(clusters) > 1:
-        raise _refusal(f"several clusters answer ({', '.join(clusters)}): see `status`, or add --member INSTANCE")
+        raise _refusal(f"several clusters answer ({', '.join(map(str, clusters))}): {way_out}")
+    # What is written to a replaced generation is lost. Without a leader, no write succeeds.
+    if clusters and newest is not None and (why := newest.why_not(*clusters)):
+        raise _refusal(f"{why}: {way_out}")
     if not sight.serving:
         raise _refusal("no member accepts a connection, so etcdctl has no endpoint: see `status`")
 

@@ -12,7 +12,7 @@ from functools import partial
 
 from agent.cli.give_back.key_client import KeyClient
 from agent.cli.give_back.members import Members
-from agent.cli.shared.cluster import urls_of
+from agent.cli.shared.cluster import read_newest, urls_of
 from agent.cli.shared.quota import quota_in_force
 from agent.cli.shared.remote_cluster import read_any_summary
 from agent.model.etcd.cluster import AlarmKind
@@ -70,9 +70,8 @@ def find_target(etcd: KeyClient, named: Sequence[ClientUrl], prefix: bytes, clie
     `named` are the URLs of `--endpoint`, which may be any cluster's. Without them, the fleet's instances are tried, and
     only a member of the newest generation is accepted.
     """
-    # The newest generation's cluster ID is in `formed`. It is None if there is no generation, or it has not formed.
-    head = clients.bucket.head()
-    formed = None if head is None else clients.bucket.formed(head.generation)
+    # `serving_cluster` asks for statuses and the member list, which the user's role may not allow.
+    newest = read_newest(clients.bucket)
     listing = partial(_endpoints, etcd, named, clients)  # `Members` calls it again when it looks for another member
     listed = listing()
 
@@ -87,7 +86,7 @@ def find_target(etcd: KeyClient, named: Sequence[ClientUrl], prefix: bytes, clie
             continue
 
         cluster_id, revision = position
-        is_own = formed is not None and cluster_id == formed.cluster_id
+        is_own = newest is not None and newest.has_formed_as(cluster_id)
         if is_own or named:
             etcd.cluster_id = cluster_id  # from here on, the client rejects the answers of any other cluster
             members = Members(etcd, prefix, endpoint, revision, listing, listed)

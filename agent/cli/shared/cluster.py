@@ -1,7 +1,7 @@
-"""Finds the members of the cluster: where etcd may answer, and a member that reaches a quorum.
+"""Finds the serving cluster: where etcd may answer, a member that reaches a quorum, and whether it is the right one.
 
-Each command chooses the addresses that it asks, and which answers it accepts. A command that needs the cluster as the
-local agent would see it uses `planned_round.py` instead.
+A command that changes a running etcd calls `serving_cluster`. One that only looks calls `require_one_quorum`, and needs
+no bucket. A command that needs the cluster as the local agent would see it uses `planned_round.py` instead.
 """
 
 from __future__ import annotations
@@ -9,14 +9,19 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 
-from agent.interfaces import Etcd
+from agent.interfaces import Bucket, Etcd
 from agent.model.aws.fleet import Fleet
+from agent.model.bucket.newest_generation import NewestGeneration
 from agent.model.etcd.cluster import Membership, MemberStatus
 from agent.model.etcd.comparison import at_a_glance, compare
-from agent.model.faults import NothingChanged, NothingChangedYet, try_read
+from agent.model.faults import CallError, NothingChanged, NothingChangedYet, try_read
 from agent.model.ids import ClientUrl, MemberId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.policy import Policy
+from agent.system.threads import on_a_thread
+
+BUCKET_WAIT_SECONDS = 3.0
+"""How long a command that works without S3 waits for it."""
 
 
 def client_urls(policy: Policy, addresses: Iterable[str | None]) -> list[ClientUrl]:
@@ -44,6 +49,45 @@ def read_membership(etcd: Etcd, answers: Iterable[tuple[ClientUrl, MemberStatus]
         membership = try_read(partial(etcd.membership, url))
         if isinstance(membership, Membership):
             break
+    return membership
+
+
+def read_newest(bucket: Bucket) -> NewestGeneration | None:
+    """Return the newest generation, or None if the bucket has no record. Raise a CallError if it cannot be read."""
+    head = bucket.head()
+    return None if head is None else NewestGeneration(head, bucket.formed(head.generation))
+
+
+def read_newest_formed(bucket: Bucket) -> NewestGeneration:
+    """Like `read_newest`, for a command that relies on the agents. Raise Refused unless the generation has formed."""
+    newest = read_newest(bucket)
+    if newest is None or newest.formed is None:
+        raise NothingChanged("the cluster is forming or recovering; see `status`")
+    return newest
+
+
+def read_newest_or_warn(bucket: Bucket, warn: Callable[[str], None]) -> NewestGeneration | None:
+    """Like `read_newest`, for a command that must work without S3. If S3 fails or is slow, warn and return None."""
+    try:
+        return on_a_thread(partial(read_newest, bucket)).result(BUCKET_WAIT_SECONDS)
+    except (CallError, TimeoutError) as error:
+        why = str(error) or f"S3 did not answer within {BUCKET_WAIT_SECONDS:g} s"
+        warn(f"etcd-asg-agent: warning: it is not checked that this cluster is the newest generation: {why}")
+        return None
+
+
+def serving_cluster(etcd: Etcd, endpoints: Sequence[ClientUrl], newest: NewestGeneration | None) -> Membership:
+    """Return the member list of the cluster that a command may change. Raise Refused if it is not `newest`.
+
+    It also raises as `require_one_quorum` does. Without `newest`, nothing shows that the cluster has been replaced.
+    """
+    return require_newest(require_one_quorum(etcd, endpoints), newest)
+
+
+def require_newest(membership: Membership, newest: NewestGeneration | None) -> Membership:
+    """The last step of `serving_cluster`, for a member list that had to be read in another way."""
+    if newest is not None and (why := newest.why_not(membership.cluster_id)):
+        raise NothingChanged(f"{why}; see `status`")
     return membership
 
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from agent.cli.shared import console
-from agent.cli.shared.cluster import read_statuses, require_one_quorum
+from agent.cli.shared.cluster import read_newest, read_statuses, serving_cluster
 from agent.cli.shared.progress import progress
 from agent.cli.shared.recording import changed
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, Manifest, Origin
@@ -88,17 +88,16 @@ def remote_voter(clients: Wiring) -> RemoteVoter:
     from agent.cli.shared.reachability import reached_urls, run_it_there
 
     urls = reached_urls(clients, "`snapshot take`")
-    try:
-        membership = require_one_quorum(clients.etcd, urls)
-    except Unavailable as trouble:
-        raise Unavailable(trouble.unknown.why, f"{trouble}: {_rescue_hint()}") from trouble
 
     # Unlike `local_voter`, this has no identity file to read. Only the cluster ID can show the generation.
-    head = clients.bucket.head()
-    formed = None if head is None else clients.bucket.formed(head.generation)
-    if head is None or formed is None or formed.cluster_id != membership.cluster_id:
-        why = f"the bucket does not show that cluster {membership.cluster_id} is the newest generation"
+    newest = read_newest(clients.bucket)
+    if newest is None or newest.formed is None:
+        why = "the bucket does not show which cluster is the newest generation"
         raise Refused(f"{why}, and only a member's disk shows that. {run_it_there(clients)}")
+    try:
+        membership = serving_cluster(clients.etcd, urls, newest)
+    except Unavailable as trouble:
+        raise Unavailable(trouble.unknown.why, f"{trouble}: {_rescue_hint()}") from trouble
 
     # Without the probe, a voter with a hung disk would seem to work.
     statuses = read_statuses(clients.etcd, membership, clients.policy.preferred, probe=True)
@@ -120,7 +119,8 @@ def remote_voter(clients: Wiring) -> RemoteVoter:
     # The manifest names an instance. An agent's member is named after its instance, but an unmanaged member is not,
     # so this machine is named in its place.
     instance = clients.me.instance if voter.is_unmanaged else InstanceId(voter.name)
-    return RemoteVoter(head.generation, instance, clients.policy.preferred(voter.client_urls), statuses[voter.id])
+    endpoint = clients.policy.preferred(voter.client_urls)
+    return RemoteVoter(newest.record.generation, instance, endpoint, statuses[voter.id])
 
 
 def take_from_a_voter(clients: Wiring, *, as_json: bool) -> int:

@@ -14,7 +14,7 @@ from datetime import timedelta
 from functools import partial
 
 from agent.cli.shared import console, member_names
-from agent.cli.shared.cluster import client_urls, read_differing, read_statuses, require_one_quorum
+from agent.cli.shared.cluster import client_urls, read_differing, read_newest_or_warn, read_statuses, serving_cluster
 from agent.cli.shared.holds import cluster_holds
 from agent.cli.shared.reachability import require_members
 from agent.cli.shared.recording import changed
@@ -25,6 +25,7 @@ from agent.decide.shared.fitness import Fitness
 from agent.interfaces import Etcd
 from agent.model.aws.fleet import FleetDescription
 from agent.model.aws.partial_listing import described
+from agent.model.bucket.newest_generation import NewestGeneration
 from agent.model.etcd.cluster import Member, Membership, MemberStatus
 from agent.model.faults import NothingChanged, Refused, Unavailable, try_read
 from agent.model.hold import Hold
@@ -65,7 +66,9 @@ def _switchover(args: argparse.Namespace) -> int:
     settings = load_settings(args)
     clients = Wiring(settings).require_discovery()
     require_members(clients, "`switchover`")
-    return switchover_with(args, clients, partial(_with_spot_notice, clients))
+    return switchover_with(
+        args, clients, read_newest_or_warn(clients.bucket, console.note), partial(_with_spot_notice, clients)
+    )
 
 
 def _with_spot_notice(clients: Wiring, voters: Sequence[Member]) -> frozenset[MemberId]:
@@ -79,6 +82,7 @@ def _with_spot_notice(clients: Wiring, voters: Sequence[Member]) -> frozenset[Me
 def switchover_with(
     args: argparse.Namespace,
     clients: Wiring,
+    newest: NewestGeneration | None,
     with_spot_notice: Callable[[Sequence[Member]], frozenset[MemberId]],
 ) -> int:
     """Transfer the leadership, print the result and return 0. A failure raises a CallError.
@@ -91,11 +95,10 @@ def switchover_with(
     fleet = _read_fleet(clients)
     # This machine's own address is added, so that on an instance the command works while EC2 does not answer.
     addresses = [clients.me.private_ip, *(instance.private_ip for instance in (fleet.up if fleet else ()))]
-    # This refuses if members of two clusters answer at these addresses, because the wrong cluster could be changed.
-    membership = require_one_quorum(clients.etcd, client_urls(clients.policy, addresses))
+    membership = serving_cluster(clients.etcd, client_urls(clients.policy, addresses), newest)
     transfer = switchover.run(membership, fleet, with_spot_notice(membership.voters), args.to)
 
-    # The hold is read last, so that an S3 outage delays neither the transfer nor its message.
+    # The hold is read last, so that neither the transfer nor its message waits for it in an S3 outage.
     if args.json:
         console.result(_as_json(transfer, _read_hold(clients, fleet)))
         return 0

@@ -27,7 +27,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from agent.cli.shared import console
-from agent.cli.shared.cluster import require_one_quorum, urls_of
+from agent.cli.shared.cluster import read_newest, require_newest, require_one_quorum, urls_of
 from agent.cli.shared.confirming import name_subject
 from agent.cli.shared.exit_codes import EXIT_USAGE
 from agent.cli.shared.on_an_instance import require_an_instance
@@ -458,8 +458,9 @@ def _rotate(args: argparse.Namespace) -> int:
     if expired := _why_expired(keys[authorities.issuer]):
         raise NothingChanged(expired, UnknownReason.OURS)
 
-    # 2. Show the next step, and what it waits for.
-    members = check_members(_membership(clients), settings.etcd.peer_port, keys)
+    # 2. Show the next step, and what it waits for. A replaced generation's handshakes say nothing about the members.
+    newest = read_newest(clients.bucket)
+    members = check_members(require_newest(_membership(clients), newest), settings.etcd.peer_port, keys)
     number, step, waits = plan.next_step(authorities, members)
     warnings = list(_shut_out_by(step, clients))
     console.record(authority=number, step=step, waits=list(waits), warnings=warnings, changed=False)

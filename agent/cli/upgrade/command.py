@@ -23,15 +23,17 @@ from functools import partial
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
-from agent.cli.recover.reading import read_recovery_report
 from agent.cli.shared import console
+from agent.cli.shared.cluster import read_newest_formed, read_statuses, serving_cluster, urls_of
 from agent.cli.shared.confirming import name_subject
 from agent.cli.shared.exit_codes import EXIT_FAILED
 from agent.cli.shared.recording import changed
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.upgrade import plan
+from agent.decide.shared.unmanaged import unmanaged_urls
 from agent.decide.upgrade.checks import Problem
-from agent.model.bucket.catalogue import newest_snapshot
+from agent.model.bucket.catalogue import best_snapshot, newest_snapshot
+from agent.model.bucket.handover import applying_to
 from agent.model.bucket.snapshot import Manifest
 from agent.model.commands import advised
 from agent.model.decision.reasons import Blocker
@@ -49,9 +51,10 @@ from agent.model.etcd.versions import (
     next_minor,
     panics_on_v2_requests,
 )
-from agent.model.faults import Refused, Unavailable, try_read
+from agent.model.faults import NothingChanged, NothingChangedYet, Refused, Unavailable, try_read
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown, UnknownReason
+from agent.model.observation import Observation
 from agent.model.releases import upgrade_first
 from agent.model.units import duration
 from agent.settings import published
@@ -212,24 +215,28 @@ def back_with(args: argparse.Namespace, clients: Wiring, tls_problems: tuple[Pro
 
 def read_cluster(clients: Wiring) -> plan.Running:
     """Return the members of the newest generation with their statuses. Raise Unavailable without a quorum."""
-    # The command `recover` reads all that is needed here too: the record, the snapshots and each member's status.
-    report = read_recovery_report(clients)
-    if report.invalid_documents:
-        raise Unavailable(UnknownReason.MALFORMED, report.invalid_documents[0].detail)
+    bucket = clients.bucket
+    policy = clients.policy
+    try:
+        newest = read_newest_formed(bucket)
+        head = newest.record
+        handover = applying_to(head, bucket.handover())
+        urls = [*urls_of(policy, clients.cloud.fleet(read_groups_again=True)), *sorted(unmanaged_urls(head, handover))]
+        membership = serving_cluster(clients.etcd, urls, newest)
+    except (NothingChanged, NothingChangedYet) as error:  # `upgrade back` also reads after its change
+        raise Unavailable(error.unknown.why, f"the cluster's version is unknown: {error.unknown.detail}") from error
 
-    # Only members with the formed cluster's ID count. Those of a replaced generation may still answer.
-    membership = report.observed.membership
-    formed = report.memory.bucket.formed
-    if report.head and formed and isinstance(membership, Membership) and membership.cluster_id == formed.cluster_id:
-        statuses = {
-            status.member_id: status for status in report.answers.values() if status.cluster_id == formed.cluster_id
-        }
-        members = {member.name or str(member): statuses.get(member.id) for member in membership.members}
-        cluster = plan.Running(dict(sorted(members.items())), report.head, report.observed, report.policy)
-        if cluster.lines:  # empty if no member has reported its version
-            return cluster
+    statuses = read_statuses(clients.etcd, membership, policy.preferred)
+    if not statuses:
+        raise Unavailable(UnknownReason.UNREACHABLE, "no member answers any more: see `status`")
+    members = {member.name or str(member): statuses.get(member.id) for member in membership.members}
 
-    raise Unavailable(UnknownReason.UNREACHABLE, "no quorum answers, so the cluster's version is unknown: see `status`")
+    listed = bucket.snapshots()
+    best = best_snapshot(head, listed)
+    manifest = None if best is None else try_read(partial(bucket.manifest, best))
+    observed = Observation(clients.clock.now(), clients.clock.nonce(), clients.me, head=head, handover=handover)
+    observed = replace(observed, membership=membership, snapshots=listed, manifest=manifest)
+    return plan.Running(dict(sorted(members.items())), head, observed, policy)
 
 
 def probed(cluster: plan.Running, etcd: EtcdClient) -> plan.Running:

@@ -17,6 +17,7 @@ from agent.etcd.auth import Login
 from agent.etcd.channels import Link, TlsFiles
 from agent.etcd.client import Deadlines, EtcdClient
 from agent.etcd.library import etcdrpc, grpc
+from agent.model.bucket.newest_generation import NewestGeneration
 from agent.model.etcd.credentials import AgentAuth, Credentials
 from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.ids import ClientUrl
@@ -55,6 +56,7 @@ class Rig:
     folder: Path
     clients: ExitStack
     tls: TlsFiles | None = None
+    newest: NewestGeneration | None = None
 
     def client(self, login: Login | None = None) -> EtcdClient:
         return self.clients.enter_context(closing(EtcdClient(self.tls, PATIENT, login=login)))
@@ -69,7 +71,7 @@ class Rig:
             began, found = CLOCK.now(), try_read(partial(agent.membership, self.url))
             return AgentAuth(instance, own, CLOCK.now(), None if isinstance(found, Unknown) else began)
 
-        return AuthSwitch(self.client(login), self.tls, login, own, [self.url], ["m1"], ask, CLOCK)
+        return AuthSwitch(self.client(login), self.tls, login, own, [self.url], ["m1"], ask, CLOCK, lambda: self.newest)
 
     def is_on(self) -> bool:
         return self.client().authenticates(self.url)

@@ -14,6 +14,7 @@ import pytest
 from tests.cli import operators_machine
 from tests.cli.named_cluster import named_cluster
 from tests.kit.aws.imds_server import DOCUMENT, IDENTITY
+from tests.kit.aws.moto_server import HANG
 from tests.kit.checkout import ROOT
 from tests.kit.etcd import versions
 from tests.kit.etcd.calls import PASSWORD
@@ -73,6 +74,22 @@ def test_an_operator_is_root_whatever_the_shell_names_and_a_viewer_is_nobody(nam
     as_viewer = typed("get", "a", *prod)
     assert (as_viewer.returncode, as_viewer.stdout) == (1, "")
     assert "A viewer may not" in as_viewer.stderr
+
+
+def test_a_replaced_generation_gets_a_write_only_if_a_member_is_named_or_s3_is_silent(named, gateway):
+    named.start()
+    named.record()
+    named.begin_generation_2()
+    put = ("put", "a", "1", "--cluster", named.desk.cluster)
+    refused = typed(*put)
+    assert (refused.returncode, refused.stdout) == (1, "")
+    assert "the newest generation (2) is another cluster" in refused.stderr
+    assert typed(*put, "--member", named.instance).stdout == "OK\n"
+
+    gateway.spoil("000002", HANG, times=1000)
+    unchecked = typed(*put)
+    assert unchecked.stdout == "OK\n"
+    assert "S3 did not answer within" in unchecked.stderr
 
 
 def test_a_named_user_never_gets_the_administrators_rights(named):

@@ -6,9 +6,24 @@ import pytest
 
 from agent.cli.etcdctl import plan
 from agent.cli.main import parse
+from agent.model.bucket.newest_generation import NewestGeneration
 from agent.model.faults import Refused
 from agent.model.ids import ClusterId
-from tests.kit.examples.cluster import MEMBERS, A, B, C, D, a_healthy_three, client, learner, status, unstarted, voter
+from tests.kit.examples.cluster import (
+    MEMBERS,
+    A,
+    B,
+    C,
+    D,
+    a_healthy_three,
+    client,
+    formed,
+    learner,
+    record,
+    status,
+    unstarted,
+    voter,
+)
 
 POLICY = a_healthy_three().values[2]
 ALL = (A, B, C, D)
@@ -138,6 +153,16 @@ def test_a_snapshot_does_not_come_from_a_member_that_differs():
 def test_a_member_is_not_asked_to_remove_itself():
     assert endpoints(f"member remove {MEMBERS[B]}") == [client(A), client(C)]
     assert endpoints(f"member remove {MEMBERS[B]}", answering(a=None, c=None)) == [client(B)]
+
+
+def test_a_replaced_generation_is_refused_only_while_it_has_a_leader():
+    newest = NewestGeneration(record(A, generation=2), formed=None)
+    get = line("get a")
+    with pytest.raises(Refused, match=r"the newest generation \(2\) is another cluster"):
+        plan.endpoints(get, HEALTHY, None, newest)
+    assert plan.endpoints(get, HEALTHY, None, replace(newest, formed=formed(A)))
+    leaderless = {"leader": None}
+    assert plan.endpoints(get, answering(a=leaderless, b=leaderless, c=leaderless, d=None), None, newest)
 
 
 def test_one_member_is_named_by_its_instance_or_its_id():

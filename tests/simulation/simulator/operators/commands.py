@@ -24,6 +24,7 @@ from agent.cli.replace.command import replace_with
 from agent.cli.replace.reading import Reader
 from agent.cli.restart import command as restart
 from agent.cli.shared import console
+from agent.cli.shared.cluster import read_newest
 from agent.cli.shared.exit_codes import EXIT_FAILED, EXIT_INTERRUPTED
 from agent.cli.snapshot.creation import local_voter, take, take_at
 from agent.cli.snapshot.point_replay import replay_to
@@ -32,8 +33,9 @@ from agent.cli.snapshot.verification import restore_test, verify
 from agent.cli.switchover import command as switchover
 from agent.cli.upgrade import command as upgrade
 from agent.model.aws.prerequisites import Prerequisites
-from agent.model.faults import CallError
+from agent.model.faults import CallError, try_read
 from agent.model.ids import InstanceId
+from agent.model.known import known_or
 from tests.simulation.simulator.machines import Broken, Crash
 from tests.simulation.simulator.operators.recovery_machine import RecoveryMachine
 from tests.simulation.simulator.operators.shell import ArchiveTasks, CommandFaults, Shell, SnapshotTasks, Termination
@@ -178,7 +180,8 @@ def _switchover(shell: Shell, args: Namespace) -> int:
         noticed = {name for name, each in shell.sim.agents.items() if each.machine.notice is not None}
         return frozenset(each.id for each in voters if each.name in noticed)
 
-    return switchover.switchover_with(args, shell.tools, with_spot_notice)
+    newest = known_or(try_read(lambda: read_newest(shell.tools.bucket)), None)  # a virtual clock allows no thread
+    return switchover.switchover_with(args, shell.tools, newest, with_spot_notice)
 
 
 def _upgrade_back(shell: Shell, args: Namespace) -> int:
