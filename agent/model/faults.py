@@ -78,6 +78,16 @@ class NothingChangedYet(_BeforeAnyChange, Unavailable):
     """A command lacks an answer that it needs for its first change. A later run may get it."""
 
 
+def unless_invalid(read: Callable[[], T]) -> T | Unknown:
+    """Return the result of a read, or Unknown if a document is invalid. Any other failure is raised."""
+    try:
+        return read()
+    except Unavailable as error:
+        if error.unknown.why is not UnknownReason.MALFORMED:
+            raise
+        return error.unknown
+
+
 def try_read(read: Callable[[], T]) -> T | Unknown:
     """Return the result of a read, or an Unknown with the reason why it failed."""
     try:

@@ -11,10 +11,10 @@ It only reads. How a read fails depends on its kind:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from agent.archive.search import archive_end
 from agent.cli.recover.plan.records.invalid_records import presumed_record
@@ -31,7 +31,7 @@ from agent.model.bucket.handover import applying_to, may_have_unmanaged_members
 from agent.model.bucket.member_instance import named_instances
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, ListedSnapshot, Manifest
 from agent.model.etcd.cluster import Membership, MemberStatus
-from agent.model.faults import Unavailable, try_read
+from agent.model.faults import try_read, unless_invalid
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId
 from agent.model.known import Unknown, UnknownReason, known_or
 from agent.model.memory import Memory
@@ -42,8 +42,6 @@ from agent.telemetry.recovery import is_outdated
 
 if TYPE_CHECKING:
     from agent.wiring.clients import Wiring
-
-T = TypeVar("T")
 
 
 def read_recovery_report(clients: Wiring, *, with_reports: bool = True) -> RecoveryReport:
@@ -148,16 +146,6 @@ def read_recovery_report(clients: Wiring, *, with_reports: bool = True) -> Recov
         invalid=invalid,
         invalid_documents=tuple(read for read in (ledger, formed, exclusions, *reports) if isinstance(read, Unknown)),
     )
-
-
-def unless_invalid(read: Callable[[], T]) -> T | Unknown:
-    """Return the result of a read, or Unknown if a document is invalid. Any other failure propagates."""
-    try:
-        return read()
-    except Unavailable as error:
-        if error.unknown.why is not UnknownReason.MALFORMED:
-            raise
-        return error.unknown
 
 
 def _newest_generation(clients: Wiring) -> tuple[GenerationRecord | None, Mapping[GenerationNumber, Unknown]]:
