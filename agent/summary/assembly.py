@@ -349,7 +349,7 @@ def holds_in(facts: Facts) -> tuple[ActiveHold, ...] | None:
 
     # A hold tag with the value `adopt` only keeps the fleet from forming a cluster. So `in_force` drops such a hold
     # once there is a generation.
-    has_generation = bool(facts.generation and facts.generation.number)
+    has_generation = facts.generation is not None and facts.generation.exists
     active = tuple(
         hold for hold in all_holds if in_force(Hold(hold.who, hold.why, hold.since), has_generation=has_generation)
     )

@@ -84,7 +84,7 @@ def loss(
     # 2. Nothing is known: the snapshots have not been listed, or the members that serve may not be theirs. Until the
     # newest generation has formed, only an identity file tells its members from those that it replaces.
     head = evidence.facts.generation
-    is_forming = head is not None and head.number > 0 and not head.formed
+    is_forming = head is not None and head.exists and not head.formed
     may_be_replaced = bool(statuses) and is_forming and evidence.roster.generation is None
     if snapshots is None or may_be_replaced:
         return Loss(None, archive)

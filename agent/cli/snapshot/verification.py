@@ -30,6 +30,8 @@ if TYPE_CHECKING:
     from agent.tasks.dispatch import Tasks
     from agent.wiring.clients import Wiring
 
+NO_MEMBER = ClientUrl("")
+
 
 def verify(bucket: S3Bucket, store: SnapshotStore, which: str | None, *, mark: bool, as_json: bool) -> int:
     """Download and check one snapshot, or all that have a manifest if `which` is None.
@@ -139,7 +141,7 @@ def restore_test_here(clients: Wiring, which: str, *, is_copy: bool, as_json: bo
 
     with room_for_etcd(clients, "`snapshot drill`") as folder:
         # Build the agent's own restore test, with the scratch folder in place of an instance's data root.
-        endpoint = ClientUrl("") if is_copy else _member_to_compare(clients)  # "": no member is compared
+        endpoint = NO_MEMBER if is_copy else _member_to_compare(clients)
         context = TaskContext(settings.cluster.name, clients.me.instance, __version__, endpoint, settings.etcd.binary)
         # Without a log archive, only the snapshot itself is tested.
         archive = clients.archive_tasks(folder) if clients.policy.archive_interval else None
@@ -160,14 +162,14 @@ def restore_test_here(clients: Wiring, which: str, *, is_copy: bool, as_json: bo
 def _member_to_compare(clients: Wiring) -> ClientUrl:
     """Return the client URL of a member whose keys the test can compare with the snapshot's.
 
-    If no quorum answers, say why and return "". The test then runs without that comparison.
+    If no quorum answers, say why and return `NO_MEMBER`. The test then runs without that comparison.
     """
     from agent.cli.shared.reachability import reached_urls
 
     serving = try_read(lambda: require_one_quorum(clients.etcd, reached_urls(clients, "the comparison")).via)
     if isinstance(serving, Unknown):
         console.note(f"No member is compared: {serving.detail}")
-    return known_or(serving, ClientUrl(""))
+    return known_or(serving, NO_MEMBER)
 
 
 def _print_result(record: RestoreTestRecord, *, as_json: bool) -> int:

@@ -84,7 +84,7 @@ Only `recover` leaves that state: it writes its snapshot first, while `adopt` wr
 
 def open_handover(facts: Facts) -> OpenHandover | None:
     """Return the handover that is open in the newest generation, or None if none is known."""
-    head = facts.generation  # None: not read yet. Its number is 0 if the bucket has no record
+    head = facts.generation  # None: not read yet
     last = facts.handover  # None: not read yet. Its `entry` is None if the bucket has no entry
 
     # The last entry gives the phase. The handover is over if this fleet has taken the cluster over, or if a later
@@ -100,7 +100,7 @@ def open_handover(facts: Facts) -> OpenHandover | None:
         return OpenHandover(Direction.ADOPT, HandoverPhase.RECORDED)
 
     # There is no generation, and a group's tag keeps the fleet from forming one, so that it waits for `adopt`.
-    if head is not None and head.number == 0 and facts.groups is not None and facts.groups.for_adoption:
+    if head is not None and not head.exists and facts.groups is not None and facts.groups.for_adoption:
         return OpenHandover(Direction.ADOPT, HandoverPhase.AWAITED)
 
     return None
