@@ -10,7 +10,7 @@ from agent.cli.main import parser_for
 from agent.cli.replace.command import replace_with
 from agent.cli.replace.plan import ABANDONED_AFTER, Setup
 from agent.cli.shared import console
-from agent.model.faults import Refused, Unavailable
+from agent.model.faults import NothingChangedYet, Refused, Unavailable
 from agent.model.hold import Hold
 from agent.model.known import UnknownReason
 from agent.summary.values import AgentState
@@ -200,7 +200,7 @@ def test_after_the_termination_no_failed_check_says_that_nothing_was_changed():
     class WithoutQuorum(Scene):
         def before_a_change(self):
             if "terminate" in self.done:
-                raise Unavailable(UnknownReason.UNREACHABLE, "nothing was changed: no quorum answers")
+                raise NothingChangedYet(UnknownReason.UNREACHABLE, "no quorum answers")
             return super().before_a_change()
 
     with pytest.raises(Unavailable, match="the hook was not completed: no quorum answers"):
