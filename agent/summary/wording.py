@@ -281,6 +281,9 @@ def table_note(summary: values.Summary) -> str:
 # ---- The labelled lines
 
 
+LOG_ARCHIVE = "log archive"  # the label of its lines in `facts`
+
+
 def facts(summary: values.Summary) -> Iterator[tuple[str, Text]]:
     """Yield the lines on a handover, voters, kept volumes, backups, maintenance, clients and the hold, with labels."""
     if summary.handover is not None:
@@ -371,7 +374,7 @@ def _backups(summary: values.Summary) -> Iterator[tuple[str, Text]]:
         )
         yield "snapshots", Text(f"{newest}; {snapshots.kept} kept{_age(snapshots.read_at, summary.at)}")
 
-    yield from (("log archive", line) for line in _log_archive(summary))
+    yield from ((LOG_ARCHIVE, line) for line in _log_archive(summary))
     yield "at risk", _at_risk(summary)
     if summary.backups.protected is False:
         yield "at risk", Text("new writes are not protected: see `snapshots` and `log archive`", Tone.WARNING)

@@ -143,7 +143,7 @@ def _facts(summary: Summary, state: AwsState, document: Status, policy: Policy) 
 
     # Only an agent knows the state of the log archive, so its line shows the newest chunk instead.
     for label, text in wording.facts(summary):
-        yield label, Text(_newest_chunk(state)) if label == "log archive" else text
+        yield label, Text(_newest_chunk(state)) if label == wording.LOG_ARCHIVE else text
 
     unseen = (ONLY_AGENTS_KNOW, *unknown_facts(document["observation"], recovery=None))
     yield from (("not seen", Text(fact, Tone.WARNING)) for fact in unseen)
