@@ -5,6 +5,7 @@ that it lists in `instead_of`, and restores them when its block ends:
 
 - `SIG_DFL` ends the process at once, without any cleanup. SIGTERM and SIGHUP begin with it.
 - `default_int_handler` raises KeyboardInterrupt. SIGINT begins with it.
+- `_interrupt_once` does so too, but not during the cleanup after an interrupt. `interrupted_by_signals` sets it.
 
 No list has `SIG_IGN`, so an ignored signal, such as SIGHUP under `nohup`, stays ignored.
 """
@@ -12,6 +13,7 @@ No list has `SIG_IGN`, so an ignored signal, such as SIGHUP under `nohup`, stays
 from __future__ import annotations
 
 import signal
+import sys
 import threading
 from collections.abc import Callable, Collection, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
@@ -29,12 +31,35 @@ def setting(event: threading.Event) -> Callable[[int, object], None]:
 
 def set_by_signals(event: threading.Event) -> AbstractContextManager[None]:
     """Within the block, let the three signals only set the event. The caller must check the event, and stop."""
-    return _handled_by(setting(event), instead_of=(signal.SIG_DFL, signal.default_int_handler))
+    return _handled_by(setting(event), instead_of=(signal.SIG_DFL, signal.default_int_handler, _interrupt_once))
 
 
 def interrupted_by_signals() -> AbstractContextManager[None]:
-    """Within the block, let SIGTERM and SIGHUP raise KeyboardInterrupt as Ctrl-C does, so that a command cleans up."""
-    return _handled_by(signal.default_int_handler, instead_of=(signal.SIG_DFL,))
+    """Within the block, let SIGTERM and SIGHUP raise KeyboardInterrupt as Ctrl-C does, so that a command cleans up.
+
+    Only Ctrl-C interrupts that cleanup. The other two come from no operator, and a closed terminal can send several.
+    """
+    return _handled_by(_interrupt_once, instead_of=(signal.SIG_DFL,))
+
+
+def _interrupt_once(*_: object) -> None:
+    if not _is_after_an_interrupt():
+        raise KeyboardInterrupt
+
+
+def _is_after_an_interrupt() -> bool:
+    """Return whether the running code handles a KeyboardInterrupt, or an error that arose while one was handled."""
+    error = sys.exception()
+    while error is not None and not isinstance(error, KeyboardInterrupt):
+        error = error.__context__
+    return error is not None
+
+
+@contextmanager
+def only_ctrl_c_interrupts() -> Iterator[None]:
+    """Within `interrupted_by_signals`, drop SIGTERM and SIGHUP during the last steps of a command that has failed."""
+    with _handled_by(lambda *_: None, instead_of=(_interrupt_once,)):
+        yield
 
 
 @contextmanager
@@ -54,8 +79,9 @@ def interrupt_deferred(repeat_seconds: float = 1.0) -> Iterator[None]:
             raise KeyboardInterrupt
         arrivals.append(now)
 
+    interrupting = [signal.default_int_handler, *([] if _is_after_an_interrupt() else [_interrupt_once])]
     try:
-        with _handled_by(defer, instead_of=(signal.default_int_handler,)):
+        with _handled_by(defer, instead_of=interrupting):
             yield
     finally:
         if arrivals:

@@ -3,10 +3,11 @@
 import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
 
 import pytest
 
-from agent.system.signals import interrupt_deferred, interrupted_by_signals, set_by_signals
+from agent.system.signals import interrupt_deferred, interrupted_by_signals, only_ctrl_c_interrupts, set_by_signals
 
 
 @pytest.fixture(params=[signal.SIGINT, signal.SIGTERM, signal.SIGHUP], ids=lambda each: each.name)
@@ -64,3 +65,36 @@ def test_the_innermost_block_decides_what_a_signal_does(number):
         with pytest.raises(KeyboardInterrupt):
             signal.raise_signal(number)
     assert signal.getsignal(number) is signal.SIG_DFL
+
+
+@pytest.mark.parametrize("around", [nullcontext, interrupt_deferred])
+def test_only_ctrl_c_interrupts_the_cleanup_after_an_interrupt(number, around):
+    if number != signal.SIGINT:
+        signal.signal(number, signal.SIG_DFL)
+    cleaned = []
+
+    def command():
+        try:
+            with around():
+                signal.raise_signal(number)
+        finally:
+            try:
+                raise TimeoutError
+            except TimeoutError:
+                with around():
+                    signal.raise_signal(number)
+            cleaned.append(True)
+
+    with interrupted_by_signals(), pytest.raises(KeyboardInterrupt):
+        command()
+    assert bool(cleaned) is (number != signal.SIGINT)
+
+
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP], indirect=True)
+def test_a_closed_terminal_does_not_interrupt_an_undo_after_another_failure(number):
+    signal.signal(number, signal.SIG_DFL)
+    with interrupted_by_signals():
+        with only_ctrl_c_interrupts(), interrupt_deferred():
+            signal.raise_signal(number)
+        with pytest.raises(KeyboardInterrupt):
+            signal.raise_signal(number)
