@@ -87,8 +87,8 @@ def _without_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 class Document:
     """A JSON object with typed, validating accessors for its fields."""
 
-    def __init__(self, text: str | Mapping[str, Any]) -> None:
-        value = load(text) if isinstance(text, str) else text
+    def __init__(self, text: str | Mapping[str, Any], limit: Limit = DOCUMENT) -> None:
+        value = load(text, limit) if isinstance(text, str) else text
         if not isinstance(value, Mapping):
             message = f"expected a JSON object, got {type(value).__name__}"
             raise ValueError(message)

@@ -462,12 +462,13 @@ def _clients(certificates: values.ClientCertificates, summary: values.Summary) -
     for certificate in troubled[:MOST_CLIENTS]:
         yield Text(f"the certificate of {certificate.name} {expiry(certificate, now)}{age}", Tone.WARNING)
     if len(troubled) > MOST_CLIENTS:
-        yield Text(f"and {len(troubled) - MOST_CLIENTS:,} more: {advised('tls', 'status')} lists all", Tone.WARNING)
+        at_least = "at least " if certificates.left_out and len(troubled) == len(certificates.listed) else ""
+        more = f"{at_least}{len(troubled) - MOST_CLIENTS:,} more"
+        yield Text(f"and {more}: {advised('tls', 'status')} lists all", Tone.WARNING)
     if certificates.listed and not troubled:
         first = certificates.listed[0]
-        yield Text(
-            f"{counted(len(certificates.listed), 'certificate')} recorded; {first.name} {expiry(first, now)}{age}"
-        )
+        recorded = counted(len(certificates.listed) + certificates.left_out, "certificate")
+        yield Text(f"{recorded} recorded; {first.name} {expiry(first, now)}{age}")
     if not certificates.listed and not certificates.why_unknown:
         yield Text(f"no certificate recorded{age}")
 

@@ -18,6 +18,7 @@ from agent.model.decision.actions import Action, Decision
 from agent.model.decision.names import external_name, runbook_entry
 from agent.model.decision.tasks import TaskEnded, TaskRunning, TaskState
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
+from agent.model.limits import STATUS_LIST
 from agent.model.observation import FACTS, Observation
 from agent.model.round import Round
 from agent.telemetry.json_values import plain, without_secrets
@@ -40,9 +41,17 @@ def evidence(observed: Observation) -> dict[str, Any]:
         name: {"unknown": plain(value), "service": FACTS.get(name)} if isinstance(value, Unknown) else plain(value)
         for name, value in asked.items()
     }
+    shown = {name: _with_short_lists(value) for name, value in shown.items()}
+
     # Replace two fields. `now` is monotonic, so the wall time is shown in its place. `work` is the task runner's state,
     # which gets the task's external name.
     return {**shown, "now": plain(observed.wall), "work": work(observed.work)}
+
+
+def _with_short_lists(value: object) -> object:
+    if isinstance(value, dict):
+        return {key: _with_short_lists(inner) for key, inner in value.items()}
+    return value[: STATUS_LIST.most] if isinstance(value, list) else value
 
 
 def work(state: TaskState) -> dict[str, Any]:

@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from datetime import datetime
 from functools import partial
 from typing import Any
@@ -38,6 +39,7 @@ from agent.model.etcd.versions import Advice, advice_on
 from agent.model.hold import Hold
 from agent.model.host.disk import Disk
 from agent.model.known import NOT_ASKED, Unknown
+from agent.model.limits import STATUS_LIST
 from agent.model.observation import FACTS, Observation
 from agent.model.policy import Policy
 from agent.model.round import Round
@@ -169,7 +171,7 @@ class Reporter:
         return {
             "cluster": self._cluster,
             # `beside_hazards` keeps the summary from saying "Nothing to do" while a hazard needs its fix.
-            "summary": beside_hazards(self._summary, hazards),
+            "summary": _with_short_lists(beside_hazards(self._summary, hazards)),
             **descriptions.round_status(self._last, self._proof),
             "hazards": hazards,
             "version_notes": version_notes(self._last, self._policy),
@@ -381,3 +383,10 @@ def _facts_of_hazard(finding: HazardFinding) -> dict[str, Any]:
         hint=finding.command,
         runbook=HAZARD_RUNBOOK,
     )
+
+
+def _with_short_lists(summary: Summary | None) -> Summary | None:
+    """Return the summary as `/status` has it. Its problems and the metrics still count every client's certificate."""
+    if summary is None or summary.client_certificates is None:
+        return summary
+    return replace(summary, client_certificates=summary.client_certificates.at_most(STATUS_LIST.most))

@@ -30,7 +30,7 @@ from agent.model.faults import Unavailable
 from agent.model.host.space import Space
 from agent.model.ids import ClientUrl, InstanceId, MemberId
 from agent.model.known import UnknownReason
-from agent.model.limits import DOCUMENT
+from agent.model.limits import AGENT_STATUS
 from agent.model.settings.shared_settings import ServingMember, SharedSettings
 
 MAX_INSTANCES = 8
@@ -128,7 +128,7 @@ class HttpAgents:
         """
         for tls in (False, True):
             try:
-                return Document(_get(address, self._port, route, self._deadline, tls=tls))
+                return Document(_get(address, self._port, route, self._deadline, tls=tls), AGENT_STATUS)
             except (TimeoutError, ConnectionRefusedError, ValueError):
                 break  # nothing answers, or the answer is no JSON: the other scheme would not help
             except (OSError, http.client.HTTPException):
@@ -171,7 +171,7 @@ def _get(host: str, port: int, route: str, within: timedelta, *, tls: bool) -> s
             connection.sock = _unverified().wrap_socket(raw.dup()) if tls else raw.dup()
             connection.request("GET", route)
             with connection.getresponse() as answer:
-                return answer.read(DOCUMENT.most).decode()
+                return answer.read(AGENT_STATUS.most).decode()
         finally:
             deadline.cancel()
 

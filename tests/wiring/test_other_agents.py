@@ -18,6 +18,7 @@ import pytest
 
 from agent.model.faults import Unavailable
 from agent.model.host.space import Space
+from agent.model.limits import AGENT_STATUS, STATUS_LIST
 from agent.model.settings.shared_settings import SharedSettings
 from agent.summary.values import Activity
 from agent.summary.views import AgentView
@@ -25,7 +26,7 @@ from agent.system.clock import SystemClock
 from agent.telemetry.descriptions import evidence
 from agent.telemetry.json_values import plain
 from agent.wiring.other_agents import HttpAgents
-from tests.kit.examples.cluster import NOW, SILENT, A, B, a_healthy_three, instance
+from tests.kit.examples.cluster import NOW, SILENT, A, B, a_healthy_three, fleet, instance
 from tests.kit.examples.successors import FIT
 from tests.kit.tls_material import Authority
 
@@ -60,6 +61,17 @@ def serving(body: Iterable[bytes], tls: ssl.SSLContext | None = None, seconds: f
 
 def test_the_settings_of_a_serving_member_are_read() -> None:
     assert read([status()]) == [SharedSettings(("off",), 2379, "prod")]
+
+
+def test_a_status_is_read_up_to_its_own_limit() -> None:
+    assert read([status().rjust(AGENT_STATUS.most)])
+    assert not read([status().rjust(AGENT_STATUS.most + 1)])
+
+
+def test_the_lists_of_an_observation_are_bounded() -> None:
+    many = [replace(instance(A), id=f"i-{number:017x}") for number in range(STATUS_LIST.most + 1)]
+    shown = json.loads(status(fleet=fleet(*many)))["observation"]
+    assert len(shown["fleet"]["instances"]) == STATUS_LIST.most
 
 
 def test_an_agent_that_accepts_a_connection_but_gives_no_status_is_silent() -> None:

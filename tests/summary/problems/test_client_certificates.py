@@ -156,3 +156,14 @@ def test_a_client_that_is_shut_out_comes_first_and_pages() -> None:
     assert lines(s)[0] == "the certificate of app/web-2 is shut out, because its CA is no longer trusted"
     assert gauge("_expires_soon", s)["app/web-2"]
     assert gauge("_expiry_timestamp_seconds", s)["app/web-2"] == s.at.timestamp()
+
+
+@pytest.mark.parametrize(
+    ("troubled", "line"), [(0, "9 certificates recorded"), (6, "and 1 more"), (8, "and at least 2 more")]
+)
+def test_a_shortened_list_keeps_the_certificates_that_need_attention_and_counts_the_others(troubled, line) -> None:
+    records = {ClientPlace("app", f"web-{number}"): INVALID if number < troubled else record(29) for number in range(9)}
+    s = WithClients(records).after(1)
+    shortened = s.client_certificates.at_most(7)
+    assert len(shortened.listed) == 7
+    assert lines(replace(s, client_certificates=shortened))[-1].startswith(line)
