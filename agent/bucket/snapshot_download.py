@@ -32,11 +32,13 @@ from agent.etcd.files.snapshot_digest import SECTOR, TRAILER_BYTES, SnapshotDige
 from agent.model.commands import advised
 from agent.model.faults import Refused, Unavailable, Unusable
 from agent.model.known import UnknownReason
+from agent.model.limits import ZSTD_WINDOW
 from agent.system import durable_files
 
 PIECE_BYTES = 1 << 20
 ZSTD = b"\x28\xb5\x2f\xfd"  # the first bytes of each format
 GZIP = b"\x1f\x8b"
+ZSTD_HEADER_BYTES = 18  # at most
 FILE_HINT = "copy the file again, or use another one"
 
 
@@ -51,7 +53,7 @@ class InvalidSnapshot(Unusable):
 
 def unpacked(source: ReadAhead | BufferedReader, what: str, hint: str = "") -> Iterator[bytes]:
     """Decompress a zstd stream into pieces of at most 1 MiB. Raise `Unusable` if it is not valid zstd."""
-    unpacker = zstandard.ZstdDecompressor()
+    unpacker = zstandard.ZstdDecompressor(max_window_size=ZSTD_WINDOW.most)
     with (
         _refusing_corrupt_data(what, hint),
         unpacker.stream_reader(cast(IO[bytes], source), read_across_frames=True) as plain,
@@ -61,8 +63,9 @@ def unpacked(source: ReadAhead | BufferedReader, what: str, hint: str = "") -> I
 
 def unpacked_by_magic(source: ReadAhead | BufferedReader, what: str) -> Iterator[bytes]:
     """Decompress an operator's file, which may be zstd, gzip or uncompressed. The first bytes determine the format."""
-    first = source.peek(len(ZSTD))
+    first = source.peek(ZSTD_HEADER_BYTES)
     if first.startswith(ZSTD):
+        _refuse_long_window(first, what)
         yield from unpacked(source, what, FILE_HINT)
     elif first.startswith(GZIP):
         with (
@@ -72,6 +75,15 @@ def unpacked_by_magic(source: ReadAhead | BufferedReader, what: str) -> Iterator
             yield from _pieces(plain)
     else:
         yield from _pieces(source)
+
+
+def _refuse_long_window(header: bytes, what: str) -> None:
+    """Refuse an intact file from `zstd --long`. Unpacking it could take 2 GiB of memory from an etcd beside it."""
+    with _refusing_corrupt_data(what, FILE_HINT):
+        window_bytes = zstandard.get_frame_parameters(header).window_size
+    if window_bytes > ZSTD_WINDOW.most:
+        hint = "unpack it with `zstd -d --long=31`, and name the result"
+        raise Refused(f"{what} is {ZSTD_WINDOW.exceeded()}: {hint}", UnknownReason.MALFORMED)
 
 
 @contextmanager

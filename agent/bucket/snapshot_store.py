@@ -38,6 +38,7 @@ from agent.aws.objects import Objects
 from agent.aws.read_ahead import Source, open_stream
 from agent.bucket import snapshot_download as download
 from agent.bucket import snapshot_listing, stale_uploads
+from agent.bucket.other_formats import of_a_database
 from agent.bucket.snapshot_inspection import inspect_file
 from agent.bucket.snapshot_listing import SNAPSHOTS
 from agent.bucket.snapshot_stream import CompressedSnapshot, OnBytes, Uploaded, check
@@ -114,7 +115,11 @@ class SnapshotStore:
     def _upload(self, name: SnapshotName, stream: CompressedSnapshot) -> Uploaded:
         """Send the stream, and return only once the stored object is verified."""
         try:
-            with heap.trimming(), translating_errors(self._objects.request("PutObject", name.data_key)):
+            with (
+                heap.trimming(),
+                closing(stream),
+                translating_errors(self._objects.request("PutObject", name.data_key)),
+            ):
                 self._send(name.data_key, stream)
         except CallError:
             # The upload may have succeeded, with its reply lost. That is possible only if the whole stream was read.
@@ -203,7 +208,8 @@ class SnapshotStore:
         no_trailer_error = download.no_trailer(url)
         with self.open_url(url) as pieces:
             return self._upload(
-                name, CompressedSnapshot(pieces, self._transfers.part_bytes, on_bytes, no_trailer_error)
+                name,
+                CompressedSnapshot(of_a_database(url, pieces), self._transfers.part_bytes, on_bytes, no_trailer_error),
             )
 
     @contextmanager
@@ -246,7 +252,7 @@ class SnapshotStore:
         """Download a file that `adopt` would import: decompressed and verified by its trailer, or not at all."""
         digest = SnapshotDigest()
         with self.open_url(url) as pieces, download.atomic_file(into) as file:
-            download.write_all(file, download.counted(pieces, digest, on_bytes))
+            download.write_all(file, download.counted(of_a_database(url, pieces), digest, on_bytes))
             check(digest, download.no_trailer(url))
 
     def inspect(self, backup: Manifest | str, on_bytes: OnBytes = lambda _: None) -> BackupInspection:

@@ -119,6 +119,10 @@ class CompressedSnapshot:
         self.stored.update(data)
         return data
 
+    def close(self) -> None:
+        """Free the compressor's threads and memory. The transfer manager's reference cycles keep this object alive."""
+        del self._compressor
+
     @property
     def passed(self) -> Uploaded | None:
         """The sizes and digest of all that has passed through the stream, or None until it is read to the end."""

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+import gc
 import gzip
 import io
 import os
 import subprocess
 import sys
+import threading
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -24,6 +26,8 @@ from agent.aws.objects import Objects
 from agent.aws.session import Aws
 from agent.bucket.snapshot_store import SnapshotStore, Transfers
 from agent.bucket.snapshot_stream import MultipartChecksum, Uploaded
+from agent.etcd.files.btree_writer import first_pages
+from agent.etcd.files.empty_database import empty_database
 from agent.etcd.files.snapshot_digest import SnapshotDigest
 from agent.model.bucket.snapshot import Manifest
 from agent.model.faults import CallError, Refused, Unavailable
@@ -437,21 +441,23 @@ def test_data_that_is_replaced_during_a_download_is_unavailable(store: SnapshotS
 
 @pytest.mark.parametrize("pack", [bytes, packed, gzip.compress], ids=["plain", "zst", "gz"])
 def test_a_file_from_etcdctl_is_imported(store: SnapshotStore, target: Path, pack: Callable[[bytes], bytes]) -> None:
-    (backups := Folder()).place("of old", pack(with_trailer(BIG)))
+    database = empty_database() + BIG
+    (backups := Folder()).place("of old", pack(with_trailer(database)))
     sent = store.adopt(f"s3://{REAL}/{backups.root}of old", NAME)
-    assert (sent.size_bytes, sent.sha256) == (len(BIG) + 32, sha256(BIG).hexdigest())
+    assert (sent.size_bytes, sent.sha256) == (len(database) + 32, sha256(database).hexdigest())
     store.commit(manifest(sent))
     store.fetch(manifest(sent), target)
-    assert target.read_bytes() == with_trailer(BIG)
+    assert target.read_bytes() == with_trailer(database)
 
 
+DATABASE = empty_database() + BIG
 NO_SNAPSHOTS = {
-    "no digest": (SMALL, "a member/snap/db file has no digest"),
-    "a wrong digest": (SMALL + sha256(b"").digest(), "etcd's trailing sha256 does not match"),
-    "empty": (b"", "do not end in etcd's digest"),
-    "half a gzip": (gzip.compress(with_trailer(SMALL))[:-5000], "cannot be unpacked"),
-    "half a zstd": (packed(with_trailer(SMALL))[:-5000], "do not end in etcd's digest|cannot be unpacked"),
-    "gzip of something else": (gzip.compress(b"hello"), "do not end in etcd's digest"),
+    "no digest": (DATABASE, "a member/snap/db file has no digest"),
+    "a wrong digest": (DATABASE + sha256(b"").digest(), "etcd's trailing sha256 does not match"),
+    "empty": (b"", "it is empty"),
+    "half a gzip": (gzip.compress(with_trailer(DATABASE), 1)[:-5000], "cannot be unpacked"),
+    "half a zstd": (packed(with_trailer(DATABASE))[:-5000], "do not end in etcd's digest|cannot be unpacked"),
+    "gzip of something else": (gzip.compress(b"hello"), "it is no snapshot of etcd"),
 }
 
 
@@ -462,6 +468,30 @@ def test_a_file_that_is_no_snapshot_is_not_imported(store: SnapshotStore, folder
     with pytest.raises(Refused, match=complaint):
         store.adopt(f"s3://{REAL}/{backups.root}file", NAME)
     assert folder.is_empty()
+
+
+def test_a_large_file_of_another_kind_is_refused_before_any_of_it_is_written(
+    store: SnapshotStore, target: Path
+) -> None:
+    (backups := Folder()).place("dump.sql.zst", packed(b"INSERT INTO t VALUES (1);\n" * MIB))
+    written = []
+    with pytest.raises(Refused, match="it is no snapshot of etcd"):
+        store.fetch_url(f"s3://{REAL}/{backups.root}dump.sql.zst", target, written.append)
+    assert not written
+
+
+def test_an_upload_leaves_no_threads_of_its_compressor(store: SnapshotStore, target: Path) -> None:
+    def compressors() -> int:
+        return len(list(Path("/proc/self/task").iterdir())) - threading.active_count()
+
+    target.write_bytes(first_pages(4096, 3, 2048).ljust(8 * MIB, b"x"))
+    gc.disable()  # the daemon collects seldom
+    try:
+        before = compressors()
+        store.upload_database(NAME, target, lambda _: None)
+        assert compressors() <= before
+    finally:
+        gc.enable()
 
 
 def test_an_invalid_missing_or_denied_source_is_refused(store: SnapshotStore, gateway: Gateway) -> None:

@@ -23,10 +23,9 @@ from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
-from itertools import chain
 from pathlib import Path
 
-from agent.cli.recover.other_formats import refuse_other_format
+from agent.bucket.other_formats import NAME_ANOTHER, of_a_database
 from agent.etcd.files import bolt, rescuable, wal
 from agent.etcd.files.btree import Tree
 from agent.etcd.files.damage import Damage, LogDamage
@@ -170,11 +169,8 @@ def copy_file(what: str, pieces: Iterable[bytes], folder: Path, etcd: ReplayEtcd
     `pieces` are the file's bytes. `what` is its path or URL, for messages.
     """
     path = folder / "copy.db"
-    with _reading(what, "name a data directory, a `db` file, or a file from `etcdctl snapshot save`"):
-        rest = iter(pieces)
-        first = next(rest, b"")
-        refuse_other_format(what, first)  # such as a zip archive; it names the tool to unpack it with
-        _write(chain([first], rest), path)
+    with _reading(what, NAME_ANOTHER):
+        _write(of_a_database(what, pieces), path)
 
         contents = _checked(path)
         has_digest = _has_digest(path)
@@ -203,8 +199,6 @@ def _write(pieces: Iterable[bytes], path: Path) -> None:
 def _checked(path: Path) -> bolt.Contents:
     """Return the contents of a database of etcd whose pages are all in place. Raise Damage."""
     with path.open("rb", buffering=0) as file:
-        if not file.read(1):
-            raise Damage("it is empty")
         contents = bolt.read(path)
         if not {b"key", b"meta"} <= Tree(file.fileno()).buckets().keys():
             raise Damage("it is a database of another program than etcd 3")

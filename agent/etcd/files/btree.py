@@ -50,6 +50,7 @@ IS_BUCKET = 0x01
 
 PAGE_SIZES = tuple(512 << power for power in range(8))  # bbolt uses the page size of the host that created the file
 META_PAGES = 2
+HEAD_BYTES = META_PAGES * PAGE_SIZES[-1]  # has both meta pages, whatever their size
 
 MAX_DEPTH = 32
 """A deeper tree counts as damaged. That also ends a walk through pages that point to each other."""
@@ -174,12 +175,7 @@ class Tree:
         return self._newest() == self._meta
 
     def _newest(self) -> Meta | None:
-        """Return the valid meta page of the newest transaction, or None if neither is valid."""
-        # The second meta page lies one page into the file. The first names the page size, but may be damaged. So
-        # every possible size is tried.
-        head = os.pread(self._file, 2 * PAGE_SIZES[-1], 0)
-        metas = (_meta_at(head, 0), *(_meta_at(head, size) for size in PAGE_SIZES))
-        return max((meta for meta in metas if meta is not None), key=lambda meta: meta.txid, default=None)
+        return newest_meta(os.pread(self._file, HEAD_BYTES, 0))
 
     @property
     def root(self) -> bytes:
@@ -190,7 +186,7 @@ class Tree:
         """Return the value of each bucket, by its name."""
         size = os.fstat(self._file).st_size
         if size < self.meta.size_bytes:
-            raise DatabaseDamage(f"{size} bytes long, and {self.meta.size_bytes} are in use")
+            raise DatabaseDamage(f"it is cut short after {size} of at least {self.meta.size_bytes} bytes")
         return {key: value for flags, key, value in self._elements(self.root) if flags & IS_BUCKET}
 
     def pairs(self, bucket: bytes | None) -> Iterator[tuple[bytes, bytes]]:
@@ -429,6 +425,14 @@ def _wrong_layout(number: int) -> Damage:
 
 def _wrong_order(number: int) -> Damage:
     return DatabaseDamage(f"the keys of page {number} are out of order")
+
+
+def newest_meta(head: bytes) -> Meta | None:
+    """Return the meta page of the newest transaction in a file's first `HEAD_BYTES`, or None if neither is valid."""
+    # The second meta page lies one page into the file. The first names the page size, but may be damaged. So every
+    # possible size is tried.
+    metas = (_meta_at(head, 0), *(_meta_at(head, size) for size in PAGE_SIZES))
+    return max((meta for meta in metas if meta is not None), key=lambda meta: meta.txid, default=None)
 
 
 def _meta_at(head: bytes, offset: int) -> Meta | None:

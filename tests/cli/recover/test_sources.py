@@ -336,14 +336,21 @@ def test_a_bare_database_in_s3_is_a_source(desk: Desk, data: Path, monkeypatch: 
     assert desk.open(f"s3://{REAL}/{key}").database is None  # `recover` then imports it as a stream
 
 
+def with_long_window(saved: bytes) -> bytes:
+    parameters = zstandard.ZstdCompressionParameters(window_log=28)
+    packer = zstandard.ZstdCompressor(compression_params=parameters).compressobj()
+    return packer.compress(saved) + packer.flush()
+
+
 BAD_FILES: dict[str, tuple[Callable[[bytes], bytes], str]] = {
     "empty": (lambda _: b"", "it is empty"),
-    "text": (lambda _: b"hello\n" * 999, "meta pages"),
-    "cut at a page": (lambda saved: saved[: -32 - 4096], "are in use"),
+    "text": (lambda _: b"hello\n" * 999, "it is no snapshot of etcd"),
+    "cut at a page": (lambda saved: saved[: -32 - 4096], "it is cut short after"),
     "cut in the digest": (lambda saved: saved[:-5], "does not match the digest"),
     "a changed value": (lambda saved: saved.replace(b"k7", b"k!"), "does not match the digest"),
     "a cut gzip": (lambda saved: gzip.compress(saved)[:-99], "cannot be unpacked.*copy the file again"),
     "bad zstd": (lambda saved: zstandard.compress(saved)[:4] + b"\xff" * 99, "cannot be unpacked.*copy the file again"),
+    "zstd --long": (with_long_window, "unpack it with `zstd -d --long=31`"),
     "xz": (lzma.compress, "is compressed with xz: run `xz -dc < /"),
     "bzip2": (bz2.compress, "is compressed with bzip2"),
     "zlib": (zlib.compress, "is compressed with zlib"),

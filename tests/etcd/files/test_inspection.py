@@ -188,7 +188,7 @@ def delete_the_log(data: Path) -> None:
 DAMAGES: dict[Callable[[Path], None], tuple[str, bool]] = {
     # the reason, and whether etcd detects the damage too
     corrupt_log: ("is corrupt", True),
-    cut_the_database: ("are in use", True),
+    cut_the_database: ("it is cut short after", True),
     corrupt_both_meta_pages: ("neither of its two meta pages", True),
     delete_the_log: ("no segment", False),  # etcd starts as a new member, with the old keys
 }

@@ -1,13 +1,20 @@
-"""Recognises the backups of other tools that `recover --from` cannot read as they are, and says what to do."""
+"""Refuses an operator's file that is no database of etcd, by its first pages, so that it is never unpacked whole.
+
+For the backups of other tools, the refusal says how to get at the snapshot in them.
+"""
 
 from __future__ import annotations
 
 import re
 import shlex
+from collections.abc import Iterable, Iterator
 
+from agent.etcd.files.btree import HEAD_BYTES, newest_meta
 from agent.model.commands import command_line
 from agent.model.faults import Refused
 from agent.model.known import UnknownReason
+
+NAME_ANOTHER = "name a data directory, a `db` file, or a file from `etcdctl snapshot save`"
 
 # The ends of the advice below. `_RESULT` also closes the backtick that its advice has opened.
 _INSIDE = "and name the snapshot or the data directory in it"
@@ -38,7 +45,24 @@ twice. No pattern matches a database of etcd, which begins with zeros.
 """
 
 
-def refuse_other_format(source: str, beginning: bytes) -> None:
+def of_a_database(source: str, pieces: Iterable[bytes]) -> Iterator[bytes]:
+    """Yield the bytes of the file at this path or URL. Raise Refused unless they begin as etcd's database does."""
+    rest = iter(pieces)
+    head = b""
+    for piece in rest:
+        head += piece
+        if len(head) >= HEAD_BYTES:
+            break
+
+    if newest_meta(head) is None:
+        _refuse_known_format(source, head)
+        why = "it is no snapshot of etcd, or its first pages are damaged" if head else "it is empty"
+        raise Refused(f"{source} cannot be used ({why}): {NAME_ANOTHER}", UnknownReason.MALFORMED)
+    yield head
+    yield from rest
+
+
+def _refuse_known_format(source: str, beginning: bytes) -> None:
     """Raise Refused if the file at this path or URL begins as one of the `FORMATS`."""
     for pattern, what, todo in FORMATS:
         if re.match(pattern, beginning, re.DOTALL):
