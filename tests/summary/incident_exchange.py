@@ -6,6 +6,7 @@ It also runs in the checkout of the last release, so it may use only the names t
 import json
 import sys
 from dataclasses import replace
+from datetime import timedelta
 
 import msgspec
 
@@ -33,7 +34,7 @@ def stopped_member(scene):
 
 def disk_about_to_end(scene):
     scene.loses(C)
-    hook = TerminatingHook("leave", 900, scene.now)
+    hook = TerminatingHook("leave", 900, scene.now + timedelta(minutes=9))
     ending = replace(ex.instance(C), state=InstanceState.STOPPED, lifecycle="Terminating:Wait", hook=hook)
     scene.listing = ex.fleet(ex.instance(A), ex.instance(B), ending)
 

@@ -82,6 +82,7 @@ def test_no_value_or_required_field_differs(released):
     earlier = run(released, "describe")
     # The last release's view may name a key's prefix, which needs no login. That optional fact is not shared any more.
     del earlier["LargestPrefix"], earlier["Facts"]["properties"]["largest_prefix"]
+    earlier["FailingService"] = earlier.pop("Outage")  # the name of a class is not sent
     for name, schema in earlier.items():
         assert current[name].get("enum") == schema.get("enum"), name
         assert current[name].get("required") == schema.get("required"), name
