@@ -66,7 +66,7 @@ class Policy:
     snapshot_interval: timedelta = DEFAULT_SNAPSHOT_INTERVAL
     archive_interval: timedelta = timedelta(seconds=1)  # between chunks of the log archive; 0: no archive
     keep_newest: int = 24  # how many of the newest snapshots are kept
-    keep_hourly: int = 24  # for how many hours the last snapshot of the hour is kept
+    keep_hourly: int = 122  # for how many hours the last snapshot of the hour is kept
     keep_daily: int = 7  # for how many days the last snapshot of the day is kept
     drill_interval: timedelta = timedelta(days=1)  # between restore tests; 0: never
     bump_revision: int = 1_000_000_000  # added to revisions at a restore, so that watchers notice; 0: no bump

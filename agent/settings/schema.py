@@ -236,7 +236,9 @@ class Snapshots:
         kinds.Integer(1, 10_000, "snapshots"), 24, "keep this many of the newest snapshots, whatever their age"
     )
     keep_hourly: int = setting(
-        kinds.Integer(0, 10_000, "hours"), 24, "also keep the last snapshot of each hour, for this many hours"
+        kinds.Integer(0, 10_000, "hours"),
+        122,
+        "also keep the last snapshot of each hour, and the log archive, for this many hours; 122 reaches back 5 days",
     )
     keep_daily: int = setting(
         kinds.Integer(0, 10_000, "days"), 7, "also keep the last snapshot of each day, for this many days"

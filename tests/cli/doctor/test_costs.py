@@ -42,10 +42,10 @@ def said(versions=VERSIONS, snapshots=SNAPSHOTS, chunks=CHUNKS) -> dict[str, str
 def test_a_busy_cluster() -> None:
     found = said()
     assert found["costs"].startswith(
-        "about 119.28 USD a month in S3, and 405.21 more if the uploads pass a NAT gateway"
+        "about 120.04 USD a month in S3, and 405.21 more if the uploads pass a NAT gateway"
     )
     assert found["costs-snapshots"] == "lately 288 a day of 1 GiB: requests 9.11, kept 1.06, old versions 92.74 (14 d)"
-    assert found["costs-log"].endswith("requests 15.64, kept 0.19, old versions 0.56 (3 d)")
+    assert found["costs-log"].endswith("requests 15.64, kept 0.94, old versions 0.56 (3 d)")
 
 
 def test_a_cluster_that_is_idle_pays_for_little_more_than_it_keeps() -> None:
@@ -125,8 +125,8 @@ def test_the_page_has_the_figures_of_the_function() -> None:
         rows.append(f'| `"{interval}"` | {dollars(monthly(Uploads(), Uploads(86_400 / seconds))[1].requests)} |')
     assert [line for line in page.splitlines() if line.startswith('| `"')] == rows
 
-    log = monthly(Uploads(), Uploads(1, GB, GB, 3))[1]
-    assert f"adds {dollars(log.kept + log.old_versions)} for one day kept and 3 days" in page
+    log = monthly(Uploads(), Uploads(1, GB, 5 * GB, 3))[1]
+    assert f"adds {dollars(log.kept + log.old_versions)} for five days kept and 3 days" in page
     assert f"and {dollars(log.nat)} through a NAT gateway" in page
     assert f"{prices.BASIS}: ${prices.STORED_GB} for a stored GB, ${prices.PUT * 1000:g} for 1,000 uploads" in page
     for words in (f"${prices.NAT_GB} for a GB through", f"| {kept} kept |", f"newest {costs.SAMPLE} chunks"):
