@@ -41,6 +41,7 @@ nav:
           - Change a cluster: tasks/change.md
           - Versions and downgrades: tasks/upgrade.md
           - Remove a cluster: tasks/remove.md
+          - The way out: tasks/way-out.md
       - Recover:
           - Backups: tasks/backups.md
           - Restore from a backup: tasks/restore.md
