@@ -1,6 +1,6 @@
 """Commands that meet a replaced generation which still serves."""
 
-from tools.mutants.mutant import Mutant, never, replaces, returns
+from tools.mutants.mutant import Mutant, replaces, returns
 
 EACH_COMMAND = "test_each_command_that_changes_etcd_refuses_a_replaced_generation"
 
@@ -21,6 +21,6 @@ MUTANTS = (
         "etcdctl-writes-to-a-replaced-generation",
         "An operator's write is acknowledged, and the newest generation lacks it.",
         "test_a_replaced_generation_is_refused_only_while_it_has_a_leader",
-        never("plan.endpoints", "why_not(...)"),
+        replaces("plan.endpoints", "newest.why_not(...)", "None"),
     ),
 )
