@@ -18,7 +18,7 @@ from agent.cli.shared.progress import progress
 from agent.cli.shared.recording import changed
 from agent.cli.shared.snapshot_names import resolve_name
 from agent.model.bucket.snapshot import RestoreTestRecord, RestoreTestResult, SnapshotName
-from agent.model.commands import advised
+from agent.model.commands import Options, advised, using
 from agent.model.faults import CallError, Refused, Unavailable, try_read
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.known import Unknown, UnknownReason, known_or
@@ -59,6 +59,8 @@ def verify(bucket: S3Bucket, store: SnapshotStore, which: str | None, *, mark: b
 
 def _verify_one(bucket: S3Bucket, store: SnapshotStore, name: SnapshotName, *, mark: bool) -> dict[str, Any]:
     """Return the result for one snapshot: `sound`, `bad` (corrupt) or `unread` (unknown, and never marked)."""
+    from agent.bucket.snapshot_download import InvalidSnapshot  # late, because `--help` needs no boto3
+
     result: dict[str, Any] = {"name": str(name), "marked": False}
     manifest = None
     try:
@@ -76,7 +78,8 @@ def _verify_one(bucket: S3Bucket, store: SnapshotStore, name: SnapshotName, *, m
         conclusive_errors = (Refused, Unavailable) if manifest is None else Refused
         bad = isinstance(trouble, conclusive_errors) and trouble.unknown.why is UnknownReason.MALFORMED
         if bad and mark:
-            bucket.mark_bad(name, str(trouble))
+            # Others read the mark, so it lacks the error's advice, whose command has this operator's options.
+            bucket.mark_bad(name, trouble.fault if isinstance(trouble, InvalidSnapshot) else str(trouble))
             changed("verify", f"`snapshot verify` marked {name} as bad")
         return result | {"state": "bad" if bad else "unread", "why": str(trouble), "marked": bad and mark}
 
@@ -94,7 +97,9 @@ def restore_test(bucket: S3Bucket, tasks: Tasks, which: str, me: InstanceId, *, 
     """Run a restore test and print the result that it recorded in the bucket."""
     name = resolve_name(which, bucket.head(), bucket.snapshots())
     manifest = bucket.manifest(name)
-    with progress("fetching the snapshot", 0 if manifest is None else manifest.size_bytes) as on_bytes:
+    size_bytes = 0 if manifest is None else manifest.size_bytes
+    # The task may store an error for others to read. A command in that must not have this operator's options.
+    with using(Options()), progress("fetching the snapshot", size_bytes) as on_bytes:
         tasks.restore_test(name, on_bytes)
 
     # The task returns nothing, so read its result from the bucket. The bucket gives only the last test's result, which

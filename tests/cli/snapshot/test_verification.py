@@ -6,8 +6,11 @@ from typing import Any
 
 import pytest
 
+from agent.bucket.snapshot_download import InvalidSnapshot
+from agent.cli.shared.progress import OnBytes
 from agent.cli.snapshot.verification import restore_test, verify
-from agent.model.bucket.snapshot import RestoreTestRecord, RestoreTestResult
+from agent.model.bucket.snapshot import RestoreTestRecord, RestoreTestResult, SnapshotName
+from agent.model.commands import Options, advised, using
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
 from agent.model.units import size
@@ -58,6 +61,15 @@ def test_verify_marks_a_bad_snapshot_on_request(capsys: pytest.CaptureFixture[st
     assert "(marked)" in capsys.readouterr().out
 
 
+def test_a_mark_has_none_of_the_operators_options(capsys: pytest.CaptureFixture[str]) -> None:
+    aws = filled()
+    with using(Options(("--profile", "ann"))):
+        aws.store.verify.side_effect = InvalidSnapshot("s3://acme/it", "its digest differs")
+        assert verify(aws.bucket, aws.store, str(NEW), mark=True, as_json=False) == 1
+    assert aws.bucket.why_bad(NEW) == "its digest differs"
+    assert "snapshot list --profile ann" in capsys.readouterr().out
+
+
 @pytest.mark.parametrize("trouble", [DENIED, SILENT, PAGE], ids=["denied", "silent", "a proxy's page"])
 def test_an_unreadable_snapshot_is_not_marked_bad(trouble: Any, capsys: pytest.CaptureFixture[str]) -> None:
     aws = filled()
@@ -95,6 +107,18 @@ def test_drill_prints_the_result(result: str, code: int, capsys: pytest.CaptureF
     assert capsys.readouterr().out == f"{result}  {NEW}  in 2.5 s: compared\n"
     assert restore_test(a_bucket(word), task, str(NEW), A, as_json=True) == code
     assert printed(capsys)["result"] == result
+
+
+def test_a_drills_record_has_none_of_the_operators_options() -> None:
+    class Advising(FakeSnapshotTask):
+        def restore_test(self, name: SnapshotName, on_bytes: OnBytes) -> None:
+            self.asked.append(advised("iam-policy"))
+
+    task = Advising(manifest(NEW))
+    bucket = a_bucket(RestoreTestRecord(NEW, A, RestoreTestResult.PASSED, "compared", 2.5))
+    with using(Options(("--profile", "ann"))):
+        restore_test(bucket, task, "latest", A, as_json=False)
+    assert task.asked == ["`etcd-asg-agent iam-policy`"]
 
 
 @pytest.mark.parametrize("found", [(), (RestoreTestRecord(NEW, B, RestoreTestResult.PASSED, "another's", 1.0),)])
