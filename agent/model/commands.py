@@ -4,7 +4,8 @@ A command is quoted here, once, and gets the options with which the operator has
 `status --cluster prod`, the advice `etcd-asg-agent hold off` has `--cluster prod`. No finished text is changed.
 
 The options belong to the process, as a locale does, because any layer and any thread may word an error. They affect
-only words. A constant cannot have them, so build a command where its message is made.
+only words. A constant cannot have them, so build a command where its message is made. A text that is stored for
+others must not have them: `--set` and `--profile` are one operator's.
 """
 
 from __future__ import annotations
@@ -52,7 +53,7 @@ def using(options: Options) -> Iterator[None]:
     try:
         yield
     finally:
-        _in_use.remove(options)
+        _in_use.pop()
 
 
 def options_in_use() -> Options:

@@ -52,3 +52,10 @@ def test_a_steps_command_has_the_options_unless_it_runs_on_an_instance(step, typ
 
 def test_the_shorthand_of_the_aws_cli_quotes_what_it_would_take_apart():
     assert aws_fields(Key="a:b", Value="acme/ann's, b") == 'Key=a:b,Value="acme/ann\'s, b"'
+
+
+def test_the_end_of_inner_options_leaves_the_outer_ones_in_order():
+    with using(Options()), using(Options(("--cluster", "prod"))):
+        with using(Options()):
+            assert advised("plan") == "`etcd-asg-agent plan`"
+        assert advised("plan") == "`etcd-asg-agent plan --cluster prod`"
