@@ -79,10 +79,16 @@ def _unanswered(unanswered: dict[str, Unknown], older: Collection[str]) -> Itera
 
 def _log_in(summary: Summary | None, settings: Settings) -> Iterator[Text]:
     """Yield the command that opens a session, for each instance on which the advice says to run or repair something."""
-    advice = summary.advice if summary else ()
-    steps = (step for step in advice if step.do in (Do.RUN, Do.REPAIR))
-    names = dict.fromkeys(name for step in steps for name in step.instances if is_instance_id(name))
+    names = filter(is_instance_id, () if summary is None else instances_to_work_on(summary))
     return fact_lines(("log in", Text(session_line(settings, name), wraps=False)) for name in names)
+
+
+def instances_to_work_on(summary: Summary) -> list[str]:
+    """Return the instances on which the advice needs a shell."""
+    # A command in `by_hand` has the options in use, and so works on this machine.
+    steps = (step for step in summary.advice if step.do in (Do.RUN, Do.REPAIR) and not step.by_hand)
+    without_a_shell = {row.instance for row in summary.members if row.ec2 is not None and row.ec2 not in UP}
+    return list(dict.fromkeys(name for step in steps for name in step.instances if name not in without_a_shell))
 
 
 def _document(policy: Policy, summary: Summary, state: AwsState, agents: Agents) -> dict[str, Any]:
