@@ -421,7 +421,7 @@ def test_the_viewers_policy_denies_data_the_authority_and_every_write(prod, root
 def test_the_flag_comes_before_the_variable_and_a_policy_is_for_one_cluster(prod, staging):
     refused = staging.operator.run("hold", "on", "--why", "work", "--cluster", "prod")
     assert refused.returncode == 1
-    assert re.search(r"was denied: .*iam-policy --cluster prod", refused.stderr)
+    assert re.search(r"was denied: .*iam-policy --for \w+ --cluster prod", refused.stderr)
 
 
 # ---- everyday work --------------------------------------------------------------------------------------------------

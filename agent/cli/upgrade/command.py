@@ -36,6 +36,7 @@ from agent.model.bucket.catalogue import best_snapshot, newest_snapshot
 from agent.model.bucket.handover import applying_to
 from agent.model.bucket.snapshot import Manifest
 from agent.model.commands import advised
+from agent.model.decision.advice import in_words
 from agent.model.decision.reasons import Blocker
 from agent.model.etcd.cluster import Member, Membership
 from agent.model.etcd.v2_data import FilesCheck
@@ -59,6 +60,7 @@ from agent.model.releases import upgrade_first
 from agent.model.units import duration
 from agent.settings import published
 from agent.settings.schema import Settings
+from agent.summary import values
 from agent.summary.display.document import summary_in
 from agent.summary.problem_kinds import Kind
 from agent.summary.problems.older_agents import older_agents
@@ -169,10 +171,15 @@ def _tls_problems(clients: Wiring) -> tuple[Problem, ...] | Unknown:
         if older := older_agents(summary):
             return Unknown(UnknownReason.FAILED, upgrade_first(older))
 
+    return failing_handshakes(summary.problems if summary else ())
+
+
+def failing_handshakes(problems: Sequence[values.Problem]) -> tuple[Problem, ...]:
+    """Return those of a summary's problems in which TLS fails, with advice that works on this machine."""
     # A problem's kind is recognised by the name of its entry in the runbook.
     entries = (Kind.CLIENT_TLS_FAILS.entry, Kind.PEER_TLS_FAILS.entry)
-    failing = (problem for problem in (summary.problems if summary else ()) if problem.entry in entries)
-    return tuple(Problem(Blocker.CERTIFICATES, problem.what, problem.todo) for problem in failing)
+    failing = (problem for problem in problems if problem.entry in entries)
+    return tuple(Problem(Blocker.CERTIFICATES, problem.what, in_words(problem.advice)) for problem in failing)
 
 
 def _check_files(settings: Settings, cluster: plan.Running) -> dict[str, FilesCheck]:

@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 
+from agent.model.commands import aws_fields
 from agent.model.known import Unknown
 
 
@@ -377,7 +378,7 @@ def _capacity_unit(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, 
 def _agentless(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
     """Yield the finding for an agentless group; `found` passes no other. The operator fills in KEY with a tag's key."""
     fact = f"group {group.name} has the cluster's tags and no agent: remove a tag (KEY) from it and its instances"
-    tag = f"ResourceId={group.name},ResourceType=auto-scaling-group,Key=KEY"
+    tag = aws_fields(ResourceId=group.name, ResourceType="auto-scaling-group", Key="KEY")
     yield fact, _aws("autoscaling", "delete-tags", "--tags", tag)
 
 

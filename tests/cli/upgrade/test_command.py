@@ -9,14 +9,17 @@ import pytest
 
 from agent.cli.main import main
 from agent.cli.shared.progress import OnBytes
-from agent.cli.upgrade.command import Downgrader, show_plan
+from agent.cli.upgrade.command import Downgrader, failing_handshakes, show_plan
 from agent.cli.upgrade.plan import Running
 from agent.model.bucket.snapshot import Manifest
+from agent.model.commands import Options, using
 from agent.model.etcd.cluster import MemberStatus
 from agent.model.etcd.versions import LINES, Minor, dotted
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl
 from agent.model.known import UnknownReason
+from agent.summary.problem_kinds import Kind
+from agent.summary.problems.tls import REPLACE_AUTHORITY
 from tests.kit.checkout import ROOT
 from tests.kit.etcd import versions
 from tests.kit.examples.etcd_versions import V5, V6, V7, on_versions
@@ -165,3 +168,10 @@ def test_a_plan_without_steps_still_names_a_bad_version_and_a_downgrade(capsys: 
     show_plan(on_versions("3.6.2", downgrade_to="3.5.0"), "3.6.2", as_json=False)
     assert "must not be used" in (said := capsys.readouterr().out)
     assert "a downgrade to 3.5 is enabled" in said
+
+
+def test_an_agents_advice_for_a_failing_handshake_gets_the_operators_options() -> None:
+    of_the_agent = Kind.PEER_TLS_FAILS.problem("members cannot reconnect").advising(REPLACE_AUTHORITY)
+    with using(Options(("--cluster", "prod"))):
+        (problem,) = failing_handshakes([Kind.NO_QUORUM.problem("it is lost"), of_the_agent])
+    assert "`etcd-asg-agent tls init --cluster prod`" in problem.fix

@@ -184,3 +184,8 @@ def test_a_fix_needs_an_administrator_if_the_operators_policy_forbids_it() -> No
         _, service, operation, *_ = command.split()
         call = f"{service}:{operation.title().replace('-', '')}"
         assert needs_an_administrator(command) == (permission_for(call, holder=Holder.OPERATOR) is None), command
+
+
+def test_a_groups_name_stays_one_value_in_the_shorthand_of_the_aws_cli() -> None:
+    (finding,) = found(seen(name="etcd, new", agentless=True))
+    assert shlex.split(finding.command)[-1].startswith('ResourceId="etcd, new",')

@@ -7,8 +7,6 @@ An import of the newest generation is compared with the *holdings*: that generat
 member, in the log archive and in a snapshot. Each `Holding` has the option of `recover` that would restore it instead.
 
 The second half has the advice for a handover. The agents cannot read the disks of members without an agent, so only an
-import shlex
-from agent.model.commands import advised
 import saves the writes that those members alone have. `--exclude unmanaged` says that they are stopped for good.
 """
 
@@ -154,7 +152,8 @@ def how_to_save_first(facts: RecoveryReport) -> str:
     revisions = {name: status.revision for name, status in facts.answers.items() if not facts.fleet.mentions(name)}
     if not revisions:
         return FROM_THEIR_FILES
-    return f"`recover --from {max(sorted(revisions), key=revisions.__getitem__)}` saves them, and says how to go on"
+    url = max(sorted(revisions), key=revisions.__getitem__)
+    return f"`recover --from {shlex.quote(url)}` saves them, and says how to go on"
 
 
 def step_after_saving(facts: RecoveryReport, name: SnapshotName, imported: Imported, stop: str) -> str:

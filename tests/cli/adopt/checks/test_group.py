@@ -11,6 +11,7 @@ from agent.cli.adopt.checks import group
 from agent.cli.doctor.finding import Level
 from agent.model.aws.bucket_rules import BucketRules
 from agent.model.aws.fleet import Group, InstanceState
+from agent.model.commands import Options, using
 from agent.model.hold import Hold, from_tag
 from agent.model.observation import BucketSound, BucketUnsound
 from agent.summary.values import AgentState
@@ -57,6 +58,12 @@ READY = group.GroupFacts(
 )
 def test_the_group(changes: dict[str, Any], level: Level, words: str) -> None:
     says(group.check(replace(READY, **changes)), level, words)
+
+
+def test_a_command_for_an_instance_gets_no_options() -> None:
+    with using(Options(("--cluster", "prod", "--profile", "ann"))):
+        findings = list(group.check(replace(READY, agents=RUNNING | {C: AgentState.UNKNOWN})))
+    says(findings, UNKNOWN, "`etcd-asg-agent status` on each")
 
 
 def test_an_old_member_is_no_instance_of_the_fleet() -> None:

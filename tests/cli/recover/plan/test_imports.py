@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from agent.cli.recover.plan.choice import plan_recovery
-from agent.cli.recover.plan.imports import generation_of
+from agent.cli.recover.plan.imports import generation_of, how_to_save_first
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.plan.result import RecoveryPlan, Refusal
 from agent.cli.recover.plan.source import Source
@@ -279,3 +279,8 @@ def test_their_exclusion_says_what_it_may_lose_and_what_was_saved(source) -> Non
     assert "ACKNOWLEDGED WRITES" in lost
     assert "`recover --from PATH --exclude unmanaged` keeps them" in lost
     assert f"`recover --from {OF_A_MEMBER.name} --exclude unmanaged`" in saved
+
+
+def test_a_shell_does_not_take_an_ipv6_address_for_a_pattern() -> None:
+    facts = replace(ANSWERING, answers={"http://[fd00::9]:2379": ANSWERING.answers[OTHER_MEMBER_URL]})
+    assert "`recover --from 'http://[fd00::9]:2379'`" in how_to_save_first(facts)
