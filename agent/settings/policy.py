@@ -32,7 +32,7 @@ def policy(settings: Settings) -> Policy:
         maintenance_window=settings.maintenance.window,
         dns=_dns_names(settings),
         issues_certificates=settings.tls.uses("ca"),
-        plain_text_chosen=settings.tls.mode == "off" and settings.origins.get("tls.mode", "default") != "default",
+        plain_text_chosen=settings.tls.mode == "off" and "tls.mode" in settings.given,
         tls_also=settings.tls.also,
         login_user=settings.auth.user,
         certificate_names=_certificate_names(settings),
