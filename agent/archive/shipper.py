@@ -197,9 +197,19 @@ class Shipper:
 
     def _maker(self, job: Assignment) -> ChunkMaker:
         progress = self._progress
-        clients = (self._store, self._etcd, self._log, self._clock)
-        end = (progress.number, progress.header, progress.is_own)
-        return ChunkMaker(self._me, *clients, job, *end, progress.was_3_4, self._supported_since)
+        return ChunkMaker(
+            me=self._me,
+            store=self._store,
+            etcd=self._etcd,
+            log=self._log,
+            clock=self._clock,
+            job=job,
+            number=progress.number,
+            last=progress.header,
+            is_own=progress.is_own,
+            was_3_4=progress.was_3_4,
+            supported_since=self._supported_since,
+        )
 
     def _follow_generation(self, job: Assignment) -> None:
         """Forget the progress if the assignment is for another generation, which has an archive of its own."""
