@@ -128,11 +128,13 @@ def purge_all_but(sim: Sim, having: InstanceId) -> None:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_entries_that_one_member_lacks_come_from_another(begin: Begin, seed: int) -> None:
+@pytest.mark.parametrize("outage", [20, 20.5, 21, 21.5])
+def test_entries_that_one_member_lacks_come_from_another(begin: Begin, outage: float, seed: int) -> None:
+    """Each shipper retries every 2 s, so the outage's length decides which of them is the first to reach S3."""
     sim = archived(begin, seed)
     having = last_standby(sim)
     set_faults(sim, down={"s3"})
-    sim.run(20)
+    sim.run(outage)
     purge_all_but(sim, having)
     set_faults(sim, down=set())
     sim.archive_promises.catches_up(within=15)

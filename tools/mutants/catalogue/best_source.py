@@ -51,7 +51,7 @@ MUTANTS = (
     Mutant(
         "damage-that-etcd-finds-is-any-failure",
         "A recovery repeats its replay on a damaged snapshot for ever, although an older one would do.",
-        "test_a_snapshot_in_which_etcd_finds_damage_gives_way_to_an_older_one",
+        "test_an_exit_on_a_copy_is_no_proof_against_the_original",
         never("exit_error", "DAMAGE"),
     ),
     Mutant(
