@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
+from datetime import datetime
 from itertools import islice
 from typing import Any
 
@@ -13,6 +14,7 @@ from agent.aws.pages import items
 from agent.aws.session import Aws
 from agent.aws.waiting_hooks import TERMINATION_ACTIVITY
 from agent.model.aws.alarm import ALARM_ON, ALARM_TAG
+from agent.model.aws.departure import Departure, departure_in
 from agent.model.aws.fleet import Group, Instance, why_uncounted
 from agent.model.hold import HOLD_TAG, from_tag
 from agent.model.ids import InstanceId
@@ -104,10 +106,24 @@ def terminated_by(aws: Aws, group: str) -> Iterator[InstanceId]:
 
     This proves the end of an instance that EC2 no longer lists. An instance that is not yielded may have ended too.
     """
-    request = ApiCall("autoscaling", "DescribeScalingActivities", f"group {group}")
-    activities = items(aws, request, "Activities", AutoScalingGroupName=group, MaxRecords=100)
-    for activity in islice(activities, MAX_ACTIVITIES):
+    for activity in _activities(aws, group):
         match = TERMINATION_ACTIVITY.match(activity.get("Description") or "")
         # After a termination that has failed or is under way, the instance may still run.
         if match is not None and activity.get("StatusCode") == "Successful":
             yield InstanceId(match[1])
+
+
+def departures_from(aws: Aws, group: str, since: datetime) -> Iterator[Departure]:
+    """Yield the instances that the group has taken out of service since this time, newest first."""
+    for activity in _activities(aws, group):
+        if activity["StartTime"] < since:
+            return
+        departure = departure_in(activity.get("Description", ""), activity.get("Cause", ""), activity["StartTime"])
+        if departure is not None and activity.get("StatusCode") != "Failed":
+            yield departure
+
+
+def _activities(aws: Aws, group: str) -> Iterator[Mapping[str, Any]]:
+    """Yield the group's last `MAX_ACTIVITIES` scaling activities, newest first."""
+    request = ApiCall("autoscaling", "DescribeScalingActivities", f"group {group}")
+    return islice(items(aws, request, "Activities", AutoScalingGroupName=group, MaxRecords=100), MAX_ACTIVITIES)

@@ -2,7 +2,7 @@
 
 A `Change` has a time, a subject, a text, and an event if code reads it. It comes from one of four places:
 
-- the agent's own action in a round (`made_by`, `reasons_in`);
+- the agent's own round (`made_by`, `reasons_in`, `noticed_in`);
 - an object in the bucket (`of_generation`, `of_handover`);
 - the difference between two consecutive summaries (`between`);
 - the problems of a summary (`problem_history.py`).
@@ -21,6 +21,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 
+from agent.model.aws.spot import SpotNotice
 from agent.model.bucket.revival import Revival
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, SnapshotName
 from agent.model.change import (
@@ -46,6 +47,7 @@ from agent.model.decision import actions
 from agent.model.host.disk import Disk, EtcdStopped
 from agent.model.ids import MemberId
 from agent.model.known import UnknownReason
+from agent.model.observation import Observation
 from agent.model.round import Round
 from agent.summary.values import AgentState, EtcdState, Health, Role, Row, Summary
 from agent.summary.views import Generation, LastHandover
@@ -195,6 +197,18 @@ def _of_boot(claim: Revival, round_: Round) -> Change | None:
 
     text = f"{claim.by} asked EC2 to {claim.boot} {claim.instance}, to bring the quorum back: {answer}"
     return Change(round_.observation.wall, f"{claim.instance} boot", text)
+
+
+def noticed_in(observed: Observation, before: Observation | None) -> Change | None:
+    """Return a spot interruption notice that the previous round lacked, or None.
+
+    Auto Scaling may later say only that the instance no longer ran.
+    """
+    if not isinstance(observed.spot, SpotNotice) or (before is not None and isinstance(before.spot, SpotNotice)):
+        return None
+    me = observed.me.instance
+    text = f"{me} got a spot interruption notice: AWS will {observed.spot.action} it"
+    return Change(observed.wall, f"{me} spot", text)
 
 
 def reasons_in(round_: Round) -> Iterator[Change]:

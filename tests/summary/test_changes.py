@@ -8,6 +8,7 @@ from datetime import timedelta
 import pytest
 
 from agent.model.arrivals import changes_in
+from agent.model.aws.spot import SpotAction, SpotNotice
 from agent.model.change import Change, Event, Turn
 from agent.model.decision import actions
 from agent.model.decision.actions import Action, Decision, Outcome, Result
@@ -98,3 +99,10 @@ def test_each_event_has_the_wording_by_which_it_outlasts_an_agent_of_the_last_re
     assert {change.event for change in recorded} == {*Event, *Turn}
     passed_on = [Change(change.at, change.subject, change.text).to_document() for change in recorded]
     assert list(changes_in({"changes": passed_on})) == recorded
+
+
+def test_a_spot_notice_is_recorded_once(scene: Scene) -> None:
+    for _ in range(2):
+        scene.quiet_round(B, spot=SpotNotice(SpotAction.TERMINATE, NOW))
+    told = [change.text for change in scene.agents[B].changes_so_far()]
+    assert told == ["i-b got a spot interruption notice: AWS will terminate it"]

@@ -1,11 +1,12 @@
 """`etcd-asg-agent history`: prints one timeline of what has happened to the cluster.
 
-The timeline has three kinds of sources:
+The timeline has four kinds of sources:
 
 - The bucket's generation records, snapshots and restore tests (`FROM_THE_BUCKET`).
 - The *recorded changes* in the bucket. A `Change` is a dated sentence, such as "i-0abc is the leader". Agents upload
   what they saw, and commands what they did, in small objects called *batches*.
 - The agents' own files of changes (`changes.py`), which also have what was not uploaded.
+- Auto Scaling's activities, which say why an instance was terminated (`departures.py`).
 
 A source may fail without hiding the others. This module reads the sources and prints the result. `timeline.py` turns
 each fact into an `Entry`, `merging.py` drops duplicates, and `phases.py` and `outage.py` time the last recovery.
@@ -23,7 +24,7 @@ from functools import partial
 
 from agent.bucket.client import S3Bucket
 from agent.bucket.recorded_changes import Recorded
-from agent.cli.history import merging, outage, phases, timeline
+from agent.cli.history import departures, merging, outage, phases, timeline
 from agent.cli.history.changes import agents_changes
 from agent.cli.history.phases import Recovery
 from agent.cli.history.timeline import Entry
@@ -32,6 +33,7 @@ from agent.cli.shared.exit_codes import EXIT_FAILED
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.shared.times import EXAMPLES, read_time
 from agent.host import history_file
+from agent.model.aws.departure import Departure
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.recorded_changes import EXPIRES_AFTER, FOLDER
 from agent.model.change import IN_THE_RECORD, Change
@@ -74,6 +76,8 @@ read, or {MOST_OBJECTS} with --since, --all or more lines.
 From {history_file.NAME} in etcd.data_root: the newest {history_file.KEPT} changes that this instance's
 agent saw, also those that the bucket lacks. Off an instance, the cluster's
 agents are asked for them.
+
+From Auto Scaling: why each instance was terminated or put in Standby.
 
 The phases of the last recovery follow; in the text, only if its generation is
 shown. A ? stands for unknown.
@@ -226,6 +230,8 @@ def _read(wiring: Wiring, most_objects: int, since: datetime | None) -> History:
 
     with ThreadPoolExecutor() as pool:  # all at once, so that an unreachable bucket takes one timeout
         futures = {source: pool.submit(_or_unknown, read, bucket) for source, read in FROM_THE_BUCKET.items()}
+        oldest_departure = since or SystemClock().wall() - EXPIRES_AFTER
+        departed = pool.submit(try_read, partial(departures.read, wiring, oldest_departure))
         earliest = None if since is None else since - BEFORE_SINCE
         recorded = try_read(partial(wiring.recorded.newest, most_objects, earliest))
 
@@ -239,6 +245,7 @@ def _read(wiring: Wiring, most_objects: int, since: datetime | None) -> History:
     has_generations = not any(isinstance(record, Unknown) for record in records)
     changes = _add_changes(history, on_instances, recorded, has_generations=has_generations)
     _add_losses(history, records, changes)
+    _add_departures(history, departed.result(), records, changes)
     _add_last_recovery(history, bucket, records, changes)
     return history
 
@@ -276,6 +283,20 @@ def _add_losses(history: History, records: Sequence[GenerationRecord | Unknown],
     losses = [entry for record in readable for entry in timeline.of_loss(record, readable, changes)]
     # Entries with the same time keep their order, and a loss may have the time of the next generation's creation.
     history.entries[:0] = losses
+
+
+def _add_departures(
+    history: History,
+    departed: Sequence[Departure] | Unknown,
+    records: Sequence[GenerationRecord | Unknown],
+    changes: Sequence[Change],
+) -> None:
+    """Add Auto Scaling's causes. They only explain the other sources, so they do not count for `any_read`."""
+    if isinstance(departed, Unknown):
+        history.unread.append(("why instances were terminated", departed))
+        return
+    readable = [record for record in records if isinstance(record, GenerationRecord)]
+    history.entries += departures.entries(departed, readable, changes)
 
 
 def _add_last_recovery(

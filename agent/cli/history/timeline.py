@@ -48,7 +48,7 @@ class Entry:
     at: datetime
     subject: str  # what it is about; only entries with one subject are merged or folded
     text: str  # complete without the subject
-    source: Literal["bucket", "agent", "command"] = "bucket"
+    source: Literal["bucket", "agent", "command", "aws"] = "bucket"
     routine: bool = False  # a valid snapshot or a passed restore test, which `folded` may leave out
     count: int = 1  # the events that it stands for: itself, and the earlier ones that were folded into it
     by: str | None = None  # the operator, if a command has recorded it

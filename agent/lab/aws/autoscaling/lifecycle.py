@@ -21,8 +21,9 @@ from agent.lab.spec import Pace
 
 GONE = frozenset({"shutting-down", "terminated"})
 POWERED = frozenset({"pending", "running"})
-HEALTH_CHECK = "an instance was taken out of service in response to a health check."
-REFRESH = "an instance was taken out of service in response to an instance refresh."
+TAKEN_OUT = "an instance was taken out of service in response to"
+REFRESH = f"{TAKEN_OUT} an instance refresh."
+SCALE_IN = f"{TAKEN_OUT} a difference between desired and actual capacity, shrinking the capacity."
 NO_CAPACITY = "We currently do not have sufficient capacity in the Availability Zone you requested."
 HOOKS_OF = {
     "Pending": "LAUNCHING",
@@ -45,7 +46,7 @@ def settle(group: Group, now: float, pace: Pace, assign_address: AssignAddress) 
     staying = group.staying
     impaired = [member for member in staying if member.is_impaired] if group.spare_room else []
     if impaired and sum(member.lifecycle_state == "InService" for member in staying) > group.wanted:
-        begin_terminating(group, impaired[0], HEALTH_CHECK)
+        begin_terminating(group, impaired[0], _failed_check(impaired[0]))
         return
 
     missing = group.wanted + max(spare, min(len(impaired), group.spare_room)) - len(staying)
@@ -54,7 +55,7 @@ def settle(group: Group, now: float, pace: Pace, assign_address: AssignAddress) 
             _launch(group, assign_address)
     if missing < 0 and not group.suspended("Terminate") and not impaired:
         for member in _scale_in_candidates(staying, -missing):
-            begin_terminating(group, member, "an instance was taken out of service to shrink the capacity.")
+            begin_terminating(group, member, SCALE_IN)
 
     warm_pool.settle(
         group,
@@ -104,7 +105,16 @@ def _check_health(group: Group, member: Member, now: float, pace: Pace) -> None:
         if member.power in ("stopping", "stopped"):
             member.health_status = "Unhealthy"  # also after a start in its hook
         group.launch_after = now + pace.replacement_s
-        begin_terminating(group, member, HEALTH_CHECK)
+        begin_terminating(group, member, _failed_check(member))
+
+
+def _failed_check(member: Member) -> str:
+    """Return the cause of an unhealthy instance's termination, in AWS's words."""
+    if member.power not in POWERED:
+        return f"{TAKEN_OUT} an EC2 health check indicating it has been terminated or stopped."
+    if member.hung_since is not None:
+        return f"{TAKEN_OUT} an EC2 instance status checks failure."
+    return f"{TAKEN_OUT} a user health-check."
 
 
 def _await_hooks(group: Group, member: Member, now: float) -> None:
