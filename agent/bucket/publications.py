@@ -13,7 +13,7 @@ from functools import partial
 from agent.aws.objects import Objects
 from agent.model.bucket.publication import Publication
 from agent.model.faults import Refused, Unavailable, try_read
-from agent.model.known import UnknownReason
+from agent.model.known import Unknown, UnknownReason
 
 FOLDER = "generations/settings/"
 ENTRY = re.compile(rf"{FOLDER}(\d{{6}}|[1-9]\d{{6,}})\.json")  # only the spelling of `_key`: no extra leading zeros
@@ -33,6 +33,11 @@ class Publications:
         """Return None if no agent has published. Raise Unavailable if the newest entry is invalid."""
         number = self._last_number()
         return self._entry(number) if number else None
+
+    def last(self, count: int) -> list[Publication | Unknown]:
+        """Return the newest entries, oldest first, with an Unknown for each that cannot be read."""
+        numbers = sorted(self._numbers())[-count:]
+        return list(self._objects.in_parallel(lambda number: try_read(partial(self._entry, number)), numbers))
 
     def publish(self, publication: Publication, *, only_first: bool = False) -> bool:
         """Append the entry unless the newest says the same. Return whether it was written.
@@ -84,7 +89,10 @@ class Publications:
         return False
 
     def _last_number(self) -> int:
-        return max((int(match[1]) for key in self._objects.keys(FOLDER) if (match := ENTRY.fullmatch(key))), default=0)
+        return max(self._numbers(), default=0)
+
+    def _numbers(self) -> list[int]:
+        return [int(match[1]) for key in self._objects.keys(FOLDER) if (match := ENTRY.fullmatch(key))]
 
     def _entry(self, number: int) -> Publication:
         entry = self._objects.read(_key(number), Publication.from_json)

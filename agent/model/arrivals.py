@@ -15,7 +15,7 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from agent.model.change import ALERT, ETCD, LEADER, PROBLEM, QUORUM, ROLE, Change, Event, Turn
+from agent.model.change import ALERT, ETCD, ETCD_VERSION, LEADER, PROBLEM, QUORUM, ROLE, Change, Event, Turn
 from agent.model.documents import Document
 
 Json = Mapping[str, Any]
@@ -93,6 +93,7 @@ _SENTENCES: Mapping[str, Mapping[str, Event | Turn]] = {
     },
     ETCD: {r"\S+ fell silent": Event.SILENT, r"\S+ answers again": Event.ANSWERS},
     QUORUM: {r"\S+ sees no quorum": Event.NO_QUORUM, r"\S+ sees a quorum again": Event.QUORUM},
+    ETCD_VERSION: {r"\S+ now runs etcd (?P<value>\S+)( .*)?": Event.RUNS},
     ALERT: {
         r"\S+ needs an operator: see `etcd-asg-agent runbook (?P<value>\S+)`": Event.ALERTS,
         r"\S+ no longer needs an operator": Event.ALERT_ENDED,

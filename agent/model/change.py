@@ -25,6 +25,7 @@ REPLAY = "log archive"  # a recovery replayed the log archive
 UNUSED_DATA = "unused data"  # a recovery skipped a better source
 LEADER = "leader"  # another member leads
 HOLD = "hold"  # a hold was set or released
+SETTINGS = "settings"  # the published settings have changed; as an aspect, an instance's file has
 SNAPSHOT = "snapshot"  # a snapshot was taken
 PROBLEM = "problem"  # with its label: a problem that degrades the cluster began or ended
 
@@ -35,6 +36,8 @@ IN_THE_RECORD = (GENERATION, REPLAY, UNUSED_DATA)
 ETCD = "etcd"  # its etcd was started or stopped, fell silent or answers again
 QUORUM = "quorum"  # its agent lost or regained sight of a quorum
 ROLE = "role"  # a member joined, left or moved. This subject has the member's ID in place of the instance's
+ETCD_VERSION = "version"  # it runs another version of etcd
+AGENT_VERSION = "agent version"
 ALERT = "alert"  # its agent began or ceased to need an operator
 REMOVAL = "removal"  # its agent removed its own failed member
 REPLACEMENT = "replacement"  # an agent asked Auto Scaling to replace it
@@ -91,6 +94,7 @@ class Event(StrEnum):
     ANSWERS = "answers"
     NO_QUORUM = "no-quorum"
     QUORUM = "quorum"
+    RUNS = "runs"  # `Change.value` is the new version
     ALERTS = "alerts"  # `Change.value` is the alert's entry in the runbook
     ALERT_ENDED = "alert-ended"
 

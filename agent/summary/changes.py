@@ -2,10 +2,10 @@
 
 A `Change` has a time, a subject, a text, and an event if code reads it. It comes from one of four places:
 
-- the agent's own round (`made_by`, `reasons_in`, `noticed_in`);
+- the agent's own round (`made_by`, `reasons_in`, `noticed_in`, `of_settings_file`);
 - an object in the bucket (`of_generation`, `of_handover`);
 - the difference between two consecutive summaries (`between`);
-- the problems of a summary (`problem_history.py`).
+- a series of summaries (`problem_history.py`, `upgrades.py`).
 
 The agents share their changes in their views, so an agent may learn of one event several times. `merged` keeps one
 change for each event, and recognises the copies by their subject, and their event or text.
@@ -38,6 +38,7 @@ from agent.model.change import (
     REPLACEMENT,
     REPLAY,
     ROLE,
+    SETTINGS,
     UNUSED_DATA,
     Change,
     Event,
@@ -50,7 +51,7 @@ from agent.model.known import UnknownReason
 from agent.model.observation import Observation
 from agent.model.round import Round
 from agent.summary.values import AgentState, EtcdState, Health, Role, Row, Summary
-from agent.summary.views import Generation, LastHandover
+from agent.summary.views import AgentView, Generation, LastHandover
 
 SHOWN = 20
 """How many of the last changes a summary shows, and a view shares."""
@@ -209,6 +210,15 @@ def noticed_in(observed: Observation, before: Observation | None) -> Change | No
     me = observed.me.instance
     text = f"{me} got a spot interruption notice: AWS will {observed.spot.action} it"
     return Change(observed.wall, f"{me} spot", text)
+
+
+def of_settings_file(view: AgentView, before: AgentView | None) -> Change | None:
+    """Return the names of the settings that were just changed in this instance's file, or None."""
+    keys = view.settings_file.changed
+    if not keys or (before is not None and before.settings_file.changed == keys):
+        return None
+    text = f"the settings file on {view.instance} was changed: {', '.join(keys)}"
+    return Change(view.at, f"{view.instance} {SETTINGS}", text)
 
 
 def reasons_in(round_: Round) -> Iterator[Change]:
@@ -453,8 +463,6 @@ def _of_instance(was: Row, row: Row, at: datetime, *, both_served: bool) -> Iter
 
     if was.ec2 and row.ec2 and was.ec2 != row.ec2:
         yield Change(at, f"{name} ec2", f"EC2 reports {name} as {row.ec2}")
-    if was.etcd_version and row.etcd_version and was.etcd_version != row.etcd_version:
-        yield Change(at, f"{name} version", f"{name} now runs etcd {row.etcd_version}")
     if was.differs_since is None and row.differs_since is not None:
         yield Change(at, f"{name} data", f"{name} has other data than the majority")
 

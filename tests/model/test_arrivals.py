@@ -24,6 +24,7 @@ OF_THE_RELEASE = [
     Change(
         NOW, "i-a alert", "i-a needs an operator: see `etcd-asg-agent runbook disk-full`", Event.ALERTS, "disk-full"
     ),
+    Change(NOW, "i-a version", "i-a now runs etcd 3.6.2", Event.RUNS, "3.6.2"),
     Change(NOW, "i-a alert", "i-a no longer needs an operator", Event.ALERT_ENDED),
     Change(NOW, "problem disk-low", "problem began: a disk is low", Turn.BEGAN),
     Change(NOW, "problem disk-low", "problem keeps returning: a disk is low", Turn.RECURS),

@@ -2,7 +2,7 @@
 
 The timeline has four kinds of sources:
 
-- The bucket's generation records, snapshots and restore tests (`FROM_THE_BUCKET`).
+- The bucket's generation records, snapshots, restore tests and published settings (`FROM_THE_BUCKET`).
 - The *recorded changes* in the bucket. A `Change` is a dated sentence, such as "i-0abc is the leader". Agents upload
   what they saw, and commands what they did, in small objects called *batches*.
 - The agents' own files of changes (`changes.py`), which also have what was not uploaded.
@@ -24,7 +24,7 @@ from functools import partial
 
 from agent.bucket.client import S3Bucket
 from agent.bucket.recorded_changes import Recorded
-from agent.cli.history import departures, merging, outage, phases, timeline
+from agent.cli.history import departures, merging, outage, phases, settings, timeline
 from agent.cli.history.changes import agents_changes
 from agent.cli.history.phases import Recovery
 from agent.cli.history.timeline import Entry
@@ -66,12 +66,13 @@ as a new event after `--since`. The earlier changes may also show when an outage
 DESCRIPTION = f"""\
 Shows what changed, oldest first, with times in UTC.
 
-From the bucket: generations and their replays, the kept snapshots, and the
-newest {RESTORE_TESTS} restore tests. Also what the agents saw, such as changes of members,
-the leader and the hold, and when each problem that degrades the cluster began
-and ended. And what commands changed, with the operator. The Terraform module
-keeps those for {EXPIRES_AFTER.days} days. They are in small objects, of which the newest {USUAL_OBJECTS} are
-read, or {MOST_OBJECTS} with --since, --all or more lines.
+From the bucket: generations and their replays, the kept snapshots, the newest
+{RESTORE_TESTS} restore tests, and the names of changed settings. Also what the agents saw,
+such as changes of members, their versions, the leader and the hold, and when
+each problem that degrades the cluster began and ended. And what commands
+changed, with the operator. The Terraform module keeps those for {EXPIRES_AFTER.days} days. They
+are in small objects, of which the newest {USUAL_OBJECTS} are read, or {MOST_OBJECTS} with --since,
+--all or more lines.
 
 From {history_file.NAME} in etcd.data_root: the newest {history_file.KEPT} changes that this instance's
 agent saw, also those that the bucket lacks. Off an instance, the cluster's
@@ -229,7 +230,7 @@ def _read(wiring: Wiring, most_objects: int, since: datetime | None) -> History:
         return history
 
     with ThreadPoolExecutor() as pool:  # all at once, so that an unreachable bucket takes one timeout
-        futures = {source: pool.submit(_or_unknown, read, bucket) for source, read in FROM_THE_BUCKET.items()}
+        futures = {source: pool.submit(_or_unknown, read, wiring) for source, read in FROM_THE_BUCKET.items()}
         oldest_departure = since or SystemClock().wall() - EXPIRES_AFTER
         departed = pool.submit(try_read, partial(departures.read, wiring, oldest_departure))
         earliest = None if since is None else since - BEFORE_SINCE
@@ -316,15 +317,15 @@ def _add_last_recovery(
     history.last_recovery = phases.recovery_into(record, known_or(stored, None), begin)
 
 
-def _or_unknown(read: Callable[[S3Bucket], Read], bucket: S3Bucket) -> Read:
+def _or_unknown(read: Callable[[Wiring], Read], wiring: Wiring) -> Read:
     """Return what `read` finds. If it fails as a whole, return that failure as the only item."""
-    items = try_read(lambda: read(bucket))
+    items = try_read(lambda: read(wiring))
     return [items] if isinstance(items, Unknown) else items
 
 
-def _generations(bucket: S3Bucket) -> Read:
+def _generations(wiring: Wiring) -> Read:
     """Return the generation records, with an Unknown for each unreadable one, and then the entries that they give."""
-    stored = bucket.generations()
+    stored = wiring.bucket.generations()
     records = [record for record in stored if isinstance(record, GenerationRecord)]
     entries: list[Entry] = []
     for record in records:
@@ -332,15 +333,24 @@ def _generations(bucket: S3Bucket) -> Read:
     return [*stored, *entries]
 
 
-def _snapshots(bucket: S3Bucket) -> Read:
-    return list(timeline.of_snapshots(bucket.snapshots()))
+def _snapshots(wiring: Wiring) -> Read:
+    return list(timeline.of_snapshots(wiring.bucket.snapshots()))
 
 
-def _restore_tests(bucket: S3Bucket) -> Read:
+def _restore_tests(wiring: Wiring) -> Read:
     now = SystemClock().wall()
-    records = bucket.restore_tests(RESTORE_TESTS)
+    records = wiring.bucket.restore_tests(RESTORE_TESTS)
     return [record if isinstance(record, Unknown) else timeline.of_restore_test(record, now) for record in records]
 
 
-FROM_THE_BUCKET = {"generations": _generations, "snapshots": _snapshots, "restore tests": _restore_tests}
+def _settings(wiring: Wiring) -> Read:
+    return list(settings.entries(wiring.publications.last(settings.PUBLICATIONS)))
+
+
+FROM_THE_BUCKET = {
+    "generations": _generations,
+    "snapshots": _snapshots,
+    "restore tests": _restore_tests,
+    "settings": _settings,
+}
 """The readers of the bucket's sources, by the name that a message about a failure gives the source."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -232,15 +233,23 @@ def test_the_restore_is_measured_by_s3_or_is_unknown(machine: Machine, gateway: 
     assert [each["source"] for each in found["changes"] if each["subject"] == "generation"] == ["bucket"] * 2
 
 
+def test_a_changed_setting_is_named_without_its_values(machine: Machine) -> None:
+    for interval in ("17m", "23m"):
+        machine.desk.publish({"snapshots.interval": interval})
+    assert "the leader, i-0a, now runs changed settings: snapshots.interval\n" in machine.run()[1]
+    assert not re.search("17m|23m", machine.run("--json")[1])
+
+
 def test_without_the_bucket_the_file_stands_in(machine: Machine, gateway: Gateway) -> None:
     gateway.spoil("GET", 403, s3_error("AccessDenied"), times=100)
     code, out, err = machine.run()
-    assert (code, out, err.count("not shown: ")) == (1, "", 5)
+    assert (code, out, err.count("not shown: ")) == (1, "", 6)
     machine.with_an_agent()
     assert machine.subjects() == ["generation", B]
     unread = json.loads(machine.run("--json")[1])["unread"]
     assert [(each["what"], each["why"]) for each in unread] == [
-        (each, "denied") for each in ("generations", "snapshots", "restore tests", "changes that the bucket keeps")
+        (each, "denied")
+        for each in ("generations", "snapshots", "restore tests", "settings", "changes that the bucket keeps")
     ]
 
 
