@@ -16,7 +16,7 @@ from itertools import groupby
 from typing import Literal
 
 from agent.cli.history.lost_instances import fates
-from agent.cli.shared.snapshot_names import is_outside_the_bucket
+from agent.cli.shared.snapshot_names import is_outside_the_bucket, parse_name
 from agent.model.bucket.catalogue import source_snapshot_of
 from agent.model.bucket.generation import REWRITTEN, GenerationRecord
 from agent.model.bucket.provenance import Provenance
@@ -26,6 +26,7 @@ from agent.model.bucket.snapshot import (
     ListedSnapshot,
     RestoreTestRecord,
     RestoreTestResult,
+    SnapshotName,
 )
 from agent.model.change import CAUSES, GENERATION, REPLAY, SNAPSHOT, UNUSED_DATA, Change
 from agent.model.documents import Document
@@ -125,19 +126,39 @@ def of_generation(record: GenerationRecord) -> Entry:
             record.created_at, GENERATION, f"generation {record.generation} was created {cause}, for a running cluster"
         )
 
-    # `seed` is the source snapshot, or None for a cluster that began empty.
-    snapshot = record.seed
-    data = "empty"
-    if snapshot is not None:
-        name = snapshot.manifest.removesuffix(MANIFEST)
-        origin = f"the raft log of {snapshot.source}" if snapshot.rescued_from else name
-        if (given := _imported_from(record)) is not None:
-            origin = f"{given}, imported as {name},"
-        data = f"from {origin} at revision {snapshot.revision}"
-
     members = ", ".join(sorted(record.founders))
-    text = f"generation {record.generation} was created {cause}, {data}; initial members {members}"
+    text = f"generation {record.generation} was created {cause}, {_data_of(record)}; initial members {members}"
     return Entry(record.created_at, GENERATION, text)
+
+
+def _data_of(record: GenerationRecord) -> str:
+    """Return the words for the data that a generation began with."""
+    snapshot = record.seed
+    if snapshot is None:
+        return "empty"
+
+    noted = record.provenance
+    chosen = chosen_snapshot_of(record)
+    kept = {"locks": noted.kept_locks, "keys of the prefixes given to --keep": noted.kept_prefixes}
+    keeping = " and ".join(f"the present {what}" for what, is_kept in kept.items() if is_kept)
+    keeping = f", keeping {keeping}" if keeping else ""
+
+    if noted.point_revision is not None:
+        state = f"revision {noted.point_revision} of generation {noted.point_generation}"
+        site = "" if (copy := _imported_from(record)) is None else f" in {copy}"
+        return f"from {state}{site} (the operator asked for {noted.point_asked}){keeping}"
+
+    name = snapshot.manifest.removesuffix(MANIFEST) if chosen is None else str(chosen)
+    origin = f"the raft log of {snapshot.source}" if snapshot.rescued_from else name
+    if (given := _imported_from(record)) is not None:
+        origin = f"{given}, imported as {name},"
+    return f"from {origin} at revision {snapshot.revision if chosen is None else chosen.revision}{keeping}"
+
+
+def chosen_snapshot_of(record: GenerationRecord) -> SnapshotName | None:
+    """Return the snapshot that was restored, before `recover` added any kept keys. Those raise the revision."""
+    kept_in = record.provenance.kept_in
+    return source_snapshot_of(record) if kept_in is None else parse_name(kept_in)
 
 
 def _imported_from(record: GenerationRecord) -> str | None:

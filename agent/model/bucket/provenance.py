@@ -136,6 +136,7 @@ class Provenance(_Stored):
     proof: Mapping[str, object] | None = _at("proof", Document.mapping)  # a proof of loss as above, if one held
     source: str | None = _at("from", Document.text)  # the value of `--from`
     point: Mapping[str, object] | None = _at("point", Document.mapping)  # of `--at`, as `--json` prints it
+    point_asked: str | None = _at("point.asked", Document.text)  # the operator's time or revision, in words
     point_generation: int | None = _at("point.generation", Document.integer)
     point_revision: int | None = _at("point.revision", Document.integer)
     kept_locks: bool | None = _at("kept.locks", Document.flag)

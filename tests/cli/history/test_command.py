@@ -56,6 +56,21 @@ def test_a_generation_shows_its_cause_and_source() -> None:
     assert "with cause new-kind" in timeline.of_generation(replace(record(A), cause=Cause("new-kind", {}))).text
 
 
+def test_a_restore_names_what_was_asked_for_and_not_the_revision_that_its_kept_locks_gave() -> None:
+    def data(**evidence: object) -> str:
+        restored = replace(next_record(manifest(), "operator"), cause=Cause("operator", evidence))
+        return timeline.of_generation(restored).text.partition("), ")[2].partition(";")[0]
+
+    chosen = snapshot_name(700)
+    kept = {"locks": True, "prefixes": [], "in": chosen.manifest_key}
+    point = {"asked": "2026-01-01 11:00:00 UTC", "generation": 1, "revision": 700}
+    assert data(point=point, kept=kept) == (
+        "from revision 700 of generation 1 (the operator asked for 2026-01-01 11:00:00 UTC), keeping the present locks"
+    )
+    assert data(kept=kept) == f"from {chosen} at revision 700, keeping the present locks"
+    assert "secret" not in data(kept=kept | {"prefixes": ["/secret/"]})
+
+
 @pytest.mark.parametrize(
     ("evidence", "text"),
     [
