@@ -92,7 +92,11 @@ _SENTENCES: Mapping[str, Mapping[str, Event | Turn]] = {
         r"(?P<value>\S+) is no longer a member": Event.LEFT,
     },
     ETCD: {r"\S+ fell silent": Event.SILENT, r"\S+ answers again": Event.ANSWERS},
-    QUORUM: {r"\S+ sees no quorum": Event.NO_QUORUM, r"\S+ sees a quorum again": Event.QUORUM},
+    QUORUM: {
+        r"\S+ sees no quorum": Event.NO_QUORUM,
+        r"\S+ sees a quorum again": Event.QUORUM,
+        r"\S+ learns that other members have a quorum": Event.QUORUM_ELSEWHERE,
+    },
     ETCD_VERSION: {r"\S+ now runs etcd (?P<value>\S+)( .*)?": Event.RUNS},
     ALERT: {
         r"\S+ needs an operator: see `etcd-asg-agent runbook (?P<value>\S+)`": Event.ALERTS,

@@ -94,6 +94,7 @@ class Event(StrEnum):
     ANSWERS = "answers"
     NO_QUORUM = "no-quorum"
     QUORUM = "quorum"
+    QUORUM_ELSEWHERE = "quorum-elsewhere"  # it still sees none, but another agent does
     RUNS = "runs"  # `Change.value` is the new version
     ALERTS = "alerts"  # `Change.value` is the alert's entry in the runbook
     ALERT_ENDED = "alert-ended"
@@ -120,6 +121,7 @@ class Change:
     event: str = ""  # an `Event`, a `Turn`, or one of a later release; "": the subject says all that code needs
     value: str = ""  # the name that the event is about, if the subject lacks it
     former: str = ""  # the name that `value` has replaced
+    served_at: datetime | None = None  # with `Event.NO_QUORUM`: when a quorum last answered an agent; None: unknown
 
     @property
     def setback(self) -> Setback | None:
@@ -162,7 +164,8 @@ class Change:
         return replace(self, subject=subject, text=text, event=event, value=value, former=former)
 
     def to_document(self) -> dict[str, str]:
-        optional = {"event": self.event, "value": self.value, "former": self.former}
+        served_at = "" if self.served_at is None else self.served_at.isoformat()
+        optional = {"event": self.event, "value": self.value, "former": self.former, "served_at": served_at}
         given = {key: field for key, field in optional.items() if field}
         return {"at": self.at.isoformat(), "subject": self.subject, "text": self.text, **given}
 
@@ -170,4 +173,5 @@ class Change:
     def from_document(cls, doc: Document) -> Change:
         """Return the change in this JSON. Read stored changes with `arrivals.changes_in`, which decodes them first."""
         event, value, former = ("" if doc.lacks(key) else doc.text(key) for key in ("event", "value", "former"))
-        return cls(doc.time("at"), doc.text("subject"), doc.text("text"), event, value, former)
+        served_at = None if doc.lacks("served_at") else doc.time("served_at")
+        return cls(doc.time("at"), doc.text("subject"), doc.text("text"), event, value, former, served_at)

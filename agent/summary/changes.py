@@ -84,7 +84,7 @@ def merged(changes: Iterable[Change]) -> tuple[Change, ...]:
     kept: list[Change] = []
     last: dict[str, Change] = {}  # by subject: the last change that was kept
     last_silence: dict[str, Change] = {}  # by subject: the last "fell silent" or "answers again"
-    for change in sorted(changes, key=lambda change: (change.at, change.subject, change.text)):
+    for change in sorted(changes, key=_in_order):
         # One agent may notice a silence before the instance's own agent restarts etcd, and another afterwards.
         # In "fell silent, started etcd, fell silent", the second silence is then the first again. So a silence is
         # compared with the last silence or answer, and not with whatever change came last.
@@ -97,6 +97,11 @@ def merged(changes: Iterable[Change]) -> tuple[Change, ...]:
                 last_silence[change.subject] = change
 
     return tuple(_without_repeated_errors(kept))
+
+
+def _in_order(change: Change) -> tuple[datetime, str, str, bool]:
+    """Return the sort key. An agent of another release may pass on a copy without `served_at`, which comes second."""
+    return change.at, change.subject, change.text, change.served_at is None
 
 
 def _without_repeated_errors(changes: Sequence[Change]) -> Iterator[Change]:
@@ -378,7 +383,10 @@ def _of_quorum(before: Summary, after: Summary) -> Iterator[Change]:
 
     subject = f"{me} {QUORUM}"
     if before.health is not Health.NO_QUORUM and after.health is Health.NO_QUORUM:
-        yield Change(after.at, subject, f"{me} sees no quorum", Event.NO_QUORUM)
+        served_at = None if after.outage is None else after.outage.served_at
+        yield Change(after.at, subject, f"{me} sees no quorum", Event.NO_QUORUM, served_at=served_at)
+    if before.health is Health.NO_QUORUM and after.health is Health.DEGRADED and after.no_quorum_since is not None:
+        yield Change(after.at, subject, f"{me} learns that other members have a quorum", Event.QUORUM_ELSEWHERE)
     # The text says "again", so a quorum must have confirmed the member list before. A first quorum is no return.
     if before.health is Health.NO_QUORUM and after.no_quorum_since is None and before.members_confirmed_at:
         yield Change(after.at, subject, f"{me} sees a quorum again", Event.QUORUM)

@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Callable
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -28,7 +29,7 @@ def test_the_newest_changes_are_kept_oldest_first(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("fields", [2, 5], ids=["without an event", "with one"])
 def test_the_largest_file_that_is_written_can_be_read(tmp_path: Path, fields: int) -> None:
-    history_file.write(tmp_path, [Change(AT, *["🔥" * 5000] * fields)] * 200)
+    history_file.write(tmp_path, [replace(Change(AT, *["🔥" * 5000] * fields), served_at=AT)] * 200)
     found = history_file.read(tmp_path)
     assert not isinstance(found, Unknown)
     assert (len(found), found[0].text[-1]) == (200, "…")

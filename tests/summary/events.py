@@ -22,8 +22,10 @@ def changes_of_each_event() -> list[Change]:
         replace(healthy, members=(a, b, replace(c, etcd=EtcdState.SILENT))),
         replace(healthy, members=(replace(a, role=Role.VOTER), b, c), health=Health.NO_QUORUM, no_quorum_since=NOW),
     ]
+    cut_off = replace(others[-1], health=Health.DEGRADED)
     upgraded = replace(healthy, members=(a, b, replace(c, etcd_version="3.9.0")))
     return [
+        *between(others[-1], cut_off),
         *Upgrades().after(healthy).after(upgraded).found,
         *(change for other in others for change in (*between(healthy, other), *between(other, healthy))),
         *(of_alert(A, alert, NOW) for alert in ("locked-out", None)),

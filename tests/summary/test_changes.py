@@ -15,7 +15,7 @@ from agent.model.decision.actions import Action, Decision, Outcome, Result
 from agent.model.host.disk import EtcdStopped
 from agent.summary.changes import between, merged, reasons_in
 from tests.kit.examples import cluster as ex
-from tests.kit.examples.cluster import MEMBERS, NOW, B, C, D
+from tests.kit.examples.cluster import MEMBERS, NOW, A, B, C, D
 from tests.kit.examples.rounds import round_of
 from tests.summary.events import changes_of_each_event
 from tests.summary.scene import Scene
@@ -106,3 +106,16 @@ def test_a_spot_notice_is_recorded_once(scene: Scene) -> None:
         scene.quiet_round(B, spot=SpotNotice(SpotAction.TERMINATE, NOW))
     told = [change.text for change in scene.agents[B].changes_so_far()]
     assert told == ["i-b got a spot interruption notice: AWS will terminate it"]
+
+
+def test_a_lost_quorum_is_recorded_with_its_last_answer_which_no_copy_erases(scene: Scene) -> None:
+    served_at = scene.summary(A).members_confirmed_at
+    scene.passes(10)
+    scene.loses(B)
+    scene.loses(C)
+    scene.reports(A, leader=None)
+    scene.quiet_round(A, local=scene.answers[A], membership=ex.TIMEOUT)
+    (lost,) = (change for change in scene.summary(A).changes if change.event == Event.NO_QUORUM)
+    assert served_at is not None
+    assert changes_in({"changes": [lost.clipped().to_document()]})[0].served_at == served_at
+    assert merged([replace(lost, served_at=None), lost]) == (lost,)

@@ -9,7 +9,8 @@ The timeline has four kinds of sources:
 - Auto Scaling's activities, which say why an instance was terminated (`departures.py`).
 
 A source may fail without hiding the others. This module reads the sources and prints the result. `timeline.py` turns
-each fact into an `Entry`, `merging.py` drops duplicates, and `phases.py` and `outage.py` time the last recovery.
+each fact into an `Entry`, `merging.py` drops duplicates, and `downtime.py` finds the outages. `phases.py` and
+`outage.py` time the last recovery.
 """
 
 from __future__ import annotations
@@ -24,8 +25,9 @@ from functools import partial
 
 from agent.bucket.client import S3Bucket
 from agent.bucket.recorded_changes import Recorded
-from agent.cli.history import departures, merging, outage, phases, settings, timeline
+from agent.cli.history import departures, downtime, merging, phases, settings, timeline
 from agent.cli.history.changes import agents_changes
+from agent.cli.history.outage import begin_of
 from agent.cli.history.phases import Recovery
 from agent.cli.history.timeline import Entry
 from agent.cli.shared import console
@@ -34,11 +36,11 @@ from agent.cli.shared.settings_arguments import add_settings_arguments, load_set
 from agent.cli.shared.times import EXAMPLES, read_time
 from agent.host import history_file
 from agent.model.aws.departure import Departure
-from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.generation import GenerationRecord, StoredAt
 from agent.model.bucket.recorded_changes import EXPIRES_AFTER, FOLDER
 from agent.model.change import IN_THE_RECORD, Change
 from agent.model.faults import try_read
-from agent.model.known import Unknown, UnknownReason, known_or
+from agent.model.known import Unknown, UnknownReason
 from agent.model.units import timestamp
 from agent.system.clock import SystemClock
 from agent.system.layout import table
@@ -80,6 +82,7 @@ agents are asked for them.
 
 From Auto Scaling: why each instance was terminated or put in Standby.
 
+Each outage has one line, with bounds for its time, and what was lost.
 The phases of the last recovery follow; in the text, only if its generation is
 shown. A ? stands for unknown.
 
@@ -99,6 +102,7 @@ class History:
     """The entries of all sources, and what is missing from them."""
 
     entries: list[Entry] = field(default_factory=list)
+    outages: list[downtime.Outage] = field(default_factory=list)
     last_recovery: Recovery | None = None
     unread: list[tuple[str, Unknown]] = field(default_factory=list)  # what is missing, and why
     any_read: bool = False  # whether any source could be read; otherwise the command fails
@@ -188,7 +192,8 @@ def show_history(args: argparse.Namespace) -> int:
     if args.json:
         unread = [{"what": what, "why": why.why, "detail": plain(why.detail)} for what, why in history.unread]
         document = {"changes": plain(shown), "older": older_count, "last_recovery": plain(history.last_recovery)}
-        console.result({**document, "unread": unread})
+        outages = [outage for outage in history.outages if shown_from is None or outage.at >= shown_from]
+        console.result({**document, "outages": plain(outages), "unread": unread})
     elif history.any_read:
         _print_table(shown, older_count)
         # If the operator has chosen a range, print the recovery's phases only if the lines reach back to it.
@@ -247,7 +252,7 @@ def _read(wiring: Wiring, most_objects: int, since: datetime | None) -> History:
     changes = _add_changes(history, on_instances, recorded, has_generations=has_generations)
     _add_losses(history, records, changes)
     _add_departures(history, departed.result(), records, changes)
-    _add_last_recovery(history, bucket, records, changes)
+    _add_recoveries(history, bucket, records, changes)
     return history
 
 
@@ -300,21 +305,29 @@ def _add_departures(
     history.entries += departures.entries(departed, readable, changes)
 
 
-def _add_last_recovery(
+def _add_recoveries(
     history: History, bucket: S3Bucket, records: Sequence[GenerationRecord | Unknown], changes: Sequence[Change]
 ) -> None:
-    """Set `history.last_recovery`, unless there was no recovery, or it is unknown which one was the last."""
-    record = phases.last_recovered(records)
-    if record is None:
-        return
+    """Add the outages, and the phases of the last recovery. Both end when S3 stored a generation's `formed.json`."""
+    readable = [record for record in records if isinstance(record, GenerationRecord)]
+    stored = try_read(partial(_stored_times, bucket, readable))
+    if isinstance(stored, Unknown):
+        history.add("the outages, and the last phase of the recovery", [stored])
 
-    # The last phase is timed by when S3 stored the record and `formed.json`.
-    stored = try_read(lambda: bucket.stored_at(record))
-    history.add("the last phase of the recovery", [stored] if isinstance(stored, Unknown) else [])
+    # Without all records, an outage that a recovery has ended would seem to have lost nothing.
+    elif len(readable) == len(records):
+        formed_at = {generation: times.formed for generation, times in stored.items() if times.formed is not None}
+        history.outages = downtime.outages_in(readable, formed_at, changes)
+        history.entries += map(downtime.entry, history.outages)
 
-    readable = [other for other in records if isinstance(other, GenerationRecord)]
-    begin = outage.begin_of(record, readable, changes)
-    history.last_recovery = phases.recovery_into(record, known_or(stored, None), begin)
+    if (last := phases.last_recovered(records)) is not None:
+        times = None if isinstance(stored, Unknown) else stored[last.generation]
+        history.last_recovery = phases.recovery_into(last, times, begin_of(last, readable, changes))
+
+
+def _stored_times(bucket: S3Bucket, records: Sequence[GenerationRecord]) -> dict[int, StoredAt]:
+    with ThreadPoolExecutor() as pool:
+        return dict(zip((record.generation for record in records), pool.map(bucket.stored_at, records), strict=True))
 
 
 def _or_unknown(read: Callable[[Wiring], Read], wiring: Wiring) -> Read:

@@ -31,6 +31,9 @@ def begin_of(record: GenerationRecord, records: Sequence[GenerationRecord], chan
     `record` is the one that the recovery wrote, and `records` are all readable records of the bucket. `changes` are the
     events that the agents saw, such as a new leader or a lost quorum.
     """
+    if record.provenance.stopped_at is not None:  # `recover` has stopped a cluster that served
+        return Begin(record.provenance.stopped_at, was_seen=True)
+
     # The outage began before the loss was proven, or at the latest before the record was written.
     until = record.provenance.proven_at or record.created_at
     before = [change for change in changes if change.at <= until]

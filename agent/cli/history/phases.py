@@ -60,7 +60,7 @@ def last_recovered(records: Sequence[GenerationRecord | Unknown]) -> GenerationR
         # older recovery could then be shown as the last one by mistake, so show none.
         if isinstance(record, Unknown) or record.is_rewritten:
             return None
-        if record.cause.kind in ("quorum-lost", "operator"):  # an automatic recovery, or the command `recover`
+        if record.is_recovery:
             return record
     return None
 
@@ -80,7 +80,8 @@ def _by_operator(record: GenerationRecord, begin: Begin | None) -> Phase:
     text = "until an operator's `recover` wrote the record"
     if begin is None:
         return Phase("operator", text)
-    return _phase("operator", f"from the loss {text}", begin.at, record.created_at, SEVERAL_CLOCKS)
+    since = "the loss" if record.provenance.stopped_at is None else "the stop of the writes"
+    return _phase("operator", f"from {since} {text}", begin.at, record.created_at, SEVERAL_CLOCKS)
 
 
 def _detection(writer: str, noticed_at: datetime | None, begin: Begin | None) -> Phase:

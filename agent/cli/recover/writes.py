@@ -66,6 +66,9 @@ def write_record(
     assert report.head is not None
     assert plan.undo is not None
 
+    # `history` dates the outage by this time.
+    record = replace(record, cause=record.cause.noting(Provenance(stopped_at=stopper.clock.wall())))
+
     # With a stop, the kept keys are merged only once the cluster's last state is known. The stopper calls `prepare` for
     # that merge, and then `with_kept` for the record to write.
     def with_kept(stopped: Stopped, kept: Locks) -> GenerationRecord:

@@ -143,6 +143,7 @@ class Provenance(_Stored):
     kept_prefixes: Sequence[str] | None = _at("kept.prefixes", _list(Document.text))
     # To make the source, `recover` added the kept keys to a snapshot. This is the manifest key of that snapshot.
     kept_in: str | None = _at("kept.in", Document.text)
+    stopped_at: datetime | None = _at("stopped_at", Document.time)  # just before it stopped the old cluster's writes
     gave_up: str | None = _at("gave_up", Document.text)  # the value of `--give-up`
 
     # `recover --records`. Apart from `serving_since`, the content of the two mappings is only for people.

@@ -244,7 +244,9 @@ def test_the_restore_is_measured_by_s3_or_is_unknown(machine: Machine, gateway: 
     gateway.spoil("formed.json", 403, s3_error("AccessDenied"), times=100)
     found = json.loads(machine.run("--json")[1])
     assert [each["seconds"] for each in found["last_recovery"]["phases"][1:]] == [30, 10, None]
-    assert [(each["what"], each["why"]) for each in found["unread"]] == [("the last phase of the recovery", "denied")]
+    assert [(each["what"], each["why"]) for each in found["unread"]] == [
+        ("the outages, and the last phase of the recovery", "denied")
+    ]
     assert [each["source"] for each in found["changes"] if each["subject"] == "generation"] == ["bucket"] * 2
 
 
