@@ -79,7 +79,11 @@ _KINDS = {kind.label: kind for kind in Kind if kind.label is not None}
 
 def line(kind: Kind, turn: Turn, at: datetime) -> Change:
     """Return the change that records this turn of a problem."""
-    return Change(at, f"{PROBLEM} {kind.label}", f"{_WORDS[turn]}: {kind.phrase}", turn)
+    return Change(at, _subject(kind), f"{_WORDS[turn]}: {kind.phrase}", turn)
+
+
+def _subject(kind: Kind) -> str:
+    return f"{PROBLEM} {kind.label}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,6 +145,22 @@ class ProblemHistory:
                 found.append(line(kind, Turn.ENDED, _after(last, since)))
 
         return ProblemHistory(tuple(found), shown, started_at, ever_shown, degrading_since, absent_since)
+
+
+def ended_with_their_agents(history: Sequence[Change], lost_at: datetime) -> Iterator[Change]:
+    """Yield an end for each problem that was open when all members were lost, and with them the agents' histories.
+
+    The new agents do not know that it was open. If they find it too, they record another beginning. These lines are
+    only for `history` to show, and are never stored.
+    """
+    for kind in _KINDS.values():
+        lines = [change for change in history if change.subject == _subject(kind)]
+        last = next((change for change in reversed(lines) if change.at <= lost_at), None)
+        following = next((change for change in lines if change.at > lost_at), None)
+        was_open = last is not None and last.turn in (Turn.BEGAN, Turn.RECURS)
+        # An instance without a member may have outlived the others, and recorded the true end.
+        if was_open and (following is None or following.turn is not Turn.ENDED):
+            yield Change(lost_at, _subject(kind), f"problem ended with the loss of all members: {kind.phrase}")
 
 
 def _lines_by_kind(history: Sequence[Change]) -> dict[Kind, list[Change]]:

@@ -27,6 +27,7 @@ from agent.bucket.client import S3Bucket
 from agent.bucket.recorded_changes import Recorded
 from agent.cli.history import departures, downtime, merging, phases, settings, timeline
 from agent.cli.history.changes import agents_changes
+from agent.cli.history.lost_instances import all_lost_by
 from agent.cli.history.outage import begin_of
 from agent.cli.history.phases import Recovery
 from agent.cli.history.timeline import Entry
@@ -231,7 +232,7 @@ def _read(wiring: Wiring, most_objects: int, since: datetime | None) -> History:
     bucket = try_read(lambda: wiring.bucket)
     if isinstance(bucket, Unknown):  # not even its client could be built, so only the agents' files remain
         history.add("the bucket", [bucket])
-        _add_changes(history, on_instances, Recorded(), has_generations=False)
+        _add_changes(history, on_instances, Recorded(), [bucket])
         return history
 
     with ThreadPoolExecutor() as pool:  # all at once, so that an unreachable bucket takes one timeout
@@ -248,8 +249,7 @@ def _read(wiring: Wiring, most_objects: int, since: datetime | None) -> History:
 
     # Besides its entries, the source "generations" has given the records, with an Unknown for each unreadable one.
     records = [item for item in futures["generations"].result() if not isinstance(item, Entry)]
-    has_generations = not any(isinstance(record, Unknown) for record in records)
-    changes = _add_changes(history, on_instances, recorded, has_generations=has_generations)
+    changes = _add_changes(history, on_instances, recorded, records)
     _add_losses(history, records, changes)
     _add_departures(history, departed.result(), records, changes)
     _add_recoveries(history, bucket, records, changes)
@@ -257,14 +257,19 @@ def _read(wiring: Wiring, most_objects: int, since: datetime | None) -> History:
 
 
 def _add_changes(
-    history: History, on_instances: Sequence[Change | Unknown], recorded: Recorded, *, has_generations: bool
+    history: History,
+    on_instances: Sequence[Change | Unknown],
+    recorded: Recorded,
+    records: Sequence[GenerationRecord | Unknown],
 ) -> list[Change]:
     """Add what agents and commands have recorded, and return the agents' changes.
 
-    `on_instances` comes from the agents' own files, and `recorded` from the bucket. `has_generations` says that all
-    generation records could be read.
+    `on_instances` comes from the agents' own files, and `recorded` from the bucket.
     """
-    changes = merging.of_agents((change for change in on_instances if isinstance(change, Change)), recorded.batches)
+    readable = [record for record in records if isinstance(record, GenerationRecord)]
+    has_generations = len(readable) == len(records)
+    in_files = (change for change in on_instances if isinstance(change, Change))
+    changes = merging.of_agents(in_files, recorded.batches, filter(None, map(all_lost_by, readable)))
 
     # `IN_THE_RECORD` are the subjects that a generation's record describes better, such as its creation. The agents'
     # changes on these subjects are shown only if a generation's record could not be read.

@@ -7,11 +7,27 @@ members, its member list may be as old as the last snapshot. The agents' changes
 from __future__ import annotations
 
 from collections.abc import Iterable
+from datetime import datetime
 
-from agent.model.bucket.generation import ReportedData
+from agent.model.bucket.generation import GenerationRecord, ReportedData
 from agent.model.bucket.provenance import Provenance
 from agent.model.change import Change
+from agent.model.documents import Document
 from agent.summary.changes import memberships_in
+
+
+def proof_in(record: GenerationRecord) -> Provenance:
+    """Return the record's proof of loss, the agents' or that of `recover`. Without one, its fields are None."""
+    noted = record.provenance
+    return Provenance.from_document(Document(noted.proof or {})) if record.cause.kind == "operator" else noted
+
+
+def all_lost_by(record: GenerationRecord) -> datetime | None:
+    """Return when new instances first found that no member's disk was left, or None if the record proves no such loss."""
+    reports = (proof_in(record).reports or {}).values()
+    if not reports or any(report.member_id for report in reports):
+        return None
+    return min(report.leaderless_since or record.created_at for report in reports)
 
 
 def fates(proof: Provenance, changes: Iterable[Change]) -> str:

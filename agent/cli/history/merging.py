@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 from agent.cli.history import timeline
 from agent.cli.history.timeline import Entry
@@ -21,19 +21,30 @@ from agent.model.bucket.recorded_changes import Batch, for_viewers
 from agent.model.change import TEXT_LENGTH, Change
 from agent.model.limits import clipped
 from agent.summary.changes import merged
+from agent.summary.problem_history import ended_with_their_agents
 
 CLOCKS_DIFFER_BY = timedelta(minutes=1)
 """An agent may seem to have noticed a change this long before the command that made it."""
 
 
-def of_agents(on_instances: Iterable[Change], batches: Iterable[Batch]) -> list[Change]:
-    """Return the agents' changes from their instances and from the bucket, each only once, and oldest first."""
+def of_agents(
+    on_instances: Iterable[Change], batches: Iterable[Batch], total_losses: Iterable[datetime] = ()
+) -> list[Change]:
+    """Return the agents' changes from their instances and from the bucket, each only once, and oldest first.
+
+    `total_losses` are the times at which all members were lost, oldest first. The open problems end there.
+    """
     # In the bucket, a change is shortened and lacks what may be a client's data, because the IAM policy "viewer" may
     # read it. `for_viewers` gives that form. Compare the changes in that form, and afterwards put back the full text
     # where an instance has it.
     full_versions = {for_viewers(change): change for change in on_instances}
     stored = (change for batch in batches if not batch.by for change in batch.changes)
-    return [full_versions.get(change, change) for change in merged({*full_versions, *stored})]
+    recorded = {*full_versions, *stored}
+
+    # The ends come before the merge, which would otherwise take a new agent's beginning for a copy of the old one.
+    for lost_at in total_losses:
+        recorded.update(ended_with_their_agents(sorted(recorded, key=lambda change: change.at), lost_at))
+    return [full_versions.get(change, change) for change in merged(recorded)]
 
 
 def of_commands(batches: Iterable[Batch]) -> list[Entry]:

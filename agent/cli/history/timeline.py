@@ -15,11 +15,10 @@ from datetime import datetime, timedelta
 from itertools import groupby
 from typing import Literal
 
-from agent.cli.history.lost_instances import fates
+from agent.cli.history.lost_instances import fates, proof_in
 from agent.cli.shared.snapshot_names import is_outside_the_bucket, parse_name
 from agent.model.bucket.catalogue import source_snapshot_of
 from agent.model.bucket.generation import REWRITTEN, GenerationRecord
-from agent.model.bucket.provenance import Provenance
 from agent.model.bucket.snapshot import (
     IMPORTED_GENERATION,
     MANIFEST,
@@ -29,7 +28,6 @@ from agent.model.bucket.snapshot import (
     SnapshotName,
 )
 from agent.model.change import CAUSES, GENERATION, REPLAY, SNAPSHOT, UNUSED_DATA, Change
-from agent.model.documents import Document
 from agent.model.limits import LOG_TEXT
 from agent.model.units import timestamp
 from agent.summary.changes import of_snapshot
@@ -91,11 +89,8 @@ def of_loss(
 
     `records` are all readable records of the bucket, and `changes` are the agents', oldest first.
     """
-    proof = record.provenance
-    prover = "the agents"
-    if record.cause.kind == "operator":
-        proof = Provenance.from_document(Document(proof.proof or {}))
-        prover = "`recover`"
+    proof = proof_in(record)
+    prover = "`recover`" if record.cause.kind == "operator" else "the agents"
     if proof.lost_generation is None or proof.reports is None or record.is_rewritten:
         return
 

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Any
 
 import pytest
 
 from agent.cli.history import timeline
+from agent.cli.history.lost_instances import all_lost_by
 from agent.model.bucket.generation import Cause
 from agent.model.change import Change, Event
 from tests.kit.examples.cluster import NOW, A, B, C, D, manifest, next_record, record
@@ -90,3 +91,11 @@ def test_a_member_counts_only_under_its_last_name(events: list[Any], said: str) 
 def test_an_operators_recovery_names_them_if_it_had_a_proof() -> None:
     cause = Cause("operator", {"by": "anna", "proof": proof(ended=dict.fromkeys((A, B, C), TERMINATED))})
     assert line(cause) == "`recover` proved that generation 1 had lost its quorum; i-a, i-b, i-c were terminated"
+
+
+@pytest.mark.parametrize(("member_id", "lost_by"), [(None, NOW), ("c", None)])
+def test_all_are_lost_only_if_no_report_is_of_a_member(member_id: str | None, lost_by: datetime | None) -> None:
+    reports = {D: NO_DATA, C: {"member_id": member_id, "leaderless_since": NOW.isoformat()}}
+    cause = Cause("quorum-lost", proof(reports=reports))
+    assert all_lost_by(replace(next_record(manifest()), created_at=NOW + timedelta(hours=1), cause=cause)) == lost_by
+    assert all_lost_by(LOST) is None

@@ -9,7 +9,9 @@ import pytest
 from agent.cli.history import merging, timeline
 from agent.cli.history.timeline import Entry
 from agent.model.bucket.recorded_changes import Batch, for_viewers
-from agent.model.change import HOLD, SNAPSHOT, Change
+from agent.model.change import HOLD, SNAPSHOT, Change, Turn
+from agent.summary.problem_history import line
+from agent.summary.problem_kinds import Kind
 from tests.kit.examples.cluster import NOW
 
 
@@ -55,3 +57,25 @@ def test_a_snapshot_on_demand_is_one_line_with_its_operator() -> None:
     taken = timeline.of_command(at(0, "taken", SNAPSHOT), "anna")
     for entries in ([*listed, taken], [taken, *listed]):
         assert [each.by for each in merging.once(entries)] == ["anna", None]
+
+
+@pytest.mark.parametrize(
+    ("recorded", "told"),
+    [
+        ({0: Turn.BEGAN}, ["began", "lost"]),
+        ({0: Turn.BEGAN, 70: Turn.BEGAN}, ["began", "lost", "began"]),
+        ({0: Turn.BEGAN, 70: Turn.ENDED}, ["began", "ended"]),
+        ({0: Turn.BEGAN, 10: Turn.ENDED}, ["began", "ended"]),
+    ],
+    ids=["open", "found again", "ended by a survivor", "ended before"],
+)
+def test_a_problem_does_not_outlast_all_of_its_agents(recorded: dict[int, Turn], told: list[str]) -> None:
+    changes = [line(Kind.DISK_LOW, turn, NOW + timedelta(seconds=at)) for at, turn in recorded.items()]
+    shown = merging.of_agents(changes, (), [NOW + timedelta(seconds=60)])
+    assert [change.event or "lost" for change in shown] == told
+
+
+def test_a_problem_ends_only_with_the_first_of_two_losses() -> None:
+    losses = [NOW + timedelta(days=day) for day in (1, 2)]
+    _, ended = merging.of_agents([line(Kind.BACKUPS_DENIED, Turn.BEGAN, NOW)], (), losses)
+    assert (ended.at, ended.text) == (losses[0], "problem ended with the loss of all members: S3 denies the backups")
