@@ -152,7 +152,7 @@ def _last_write_before(record: GenerationRecord, gaps: Sequence[_Gap], signs: Se
 
 
 def _lost_by(record: GenerationRecord) -> str:
-    """Return which acknowledged writes the recovery into this generation has lost. The first case that applies counts."""
+    """Return which acknowledged writes this recovery has lost. The first case that applies counts."""
     chosen = chosen_snapshot_of(record)
     if began_empty(record):
         return "every key"

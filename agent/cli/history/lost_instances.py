@@ -23,7 +23,7 @@ def proof_in(record: GenerationRecord) -> Provenance:
 
 
 def all_lost_by(record: GenerationRecord) -> datetime | None:
-    """Return when new instances first found that no member's disk was left, or None if the record proves no such loss."""
+    """Return when new instances first found no cluster, or None unless the record proves that no member was left."""
     reports = (proof_in(record).reports or {}).values()
     if not reports or any(report.member_id for report in reports):
         return None
