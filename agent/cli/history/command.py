@@ -232,7 +232,7 @@ def _read(wiring: Wiring, most_objects: int, since: datetime | None) -> History:
     bucket = try_read(lambda: wiring.bucket)
     if isinstance(bucket, Unknown):  # not even its client could be built, so only the agents' files remain
         history.add("the bucket", [bucket])
-        _add_changes(history, on_instances, Recorded(), [bucket])
+        _add_changes(history, on_instances, Recorded(), [], has_generations=False)
         return history
 
     with ThreadPoolExecutor() as pool:  # all at once, so that an unreachable bucket takes one timeout
@@ -249,9 +249,10 @@ def _read(wiring: Wiring, most_objects: int, since: datetime | None) -> History:
 
     # Besides its entries, the source "generations" has given the records, with an Unknown for each unreadable one.
     records = [item for item in futures["generations"].result() if not isinstance(item, Entry)]
-    changes = _add_changes(history, on_instances, recorded, records)
-    _add_losses(history, records, changes)
-    _add_departures(history, departed.result(), records, changes)
+    readable = [record for record in records if isinstance(record, GenerationRecord)]
+    changes = _add_changes(history, on_instances, recorded, readable, has_generations=readable == records)
+    _add_losses(history, readable, changes)
+    _add_departures(history, departed.result(), readable, changes)
     _add_recoveries(history, bucket, records, changes)
     return history
 
@@ -260,16 +261,17 @@ def _add_changes(
     history: History,
     on_instances: Sequence[Change | Unknown],
     recorded: Recorded,
-    records: Sequence[GenerationRecord | Unknown],
+    records: Sequence[GenerationRecord],
+    *,
+    has_generations: bool,
 ) -> list[Change]:
     """Add what agents and commands have recorded, and return the agents' changes.
 
-    `on_instances` comes from the agents' own files, and `recorded` from the bucket.
+    `on_instances` comes from the agents' own files, and `recorded` from the bucket. `has_generations` says that all
+    generation records could be read.
     """
-    readable = [record for record in records if isinstance(record, GenerationRecord)]
-    has_generations = len(readable) == len(records)
     in_files = (change for change in on_instances if isinstance(change, Change))
-    changes = merging.of_agents(in_files, recorded.batches, filter(None, map(all_lost_by, readable)))
+    changes = merging.of_agents(in_files, recorded.batches, filter(None, map(all_lost_by, records)))
 
     # `IN_THE_RECORD` are the subjects that a generation's record describes better, such as its creation. The agents'
     # changes on these subjects are shown only if a generation's record could not be read.
@@ -288,10 +290,9 @@ def _add_changes(
     return changes
 
 
-def _add_losses(history: History, records: Sequence[GenerationRecord | Unknown], changes: Sequence[Change]) -> None:
+def _add_losses(history: History, records: Sequence[GenerationRecord], changes: Sequence[Change]) -> None:
     """Add the entry of each proven loss, which needs both the records and the agents' changes."""
-    readable = [record for record in records if isinstance(record, GenerationRecord)]
-    losses = [entry for record in readable for entry in timeline.of_loss(record, readable, changes)]
+    losses = [entry for record in records for entry in timeline.of_loss(record, records, changes)]
     # Entries with the same time keep their order, and a loss may have the time of the next generation's creation.
     history.entries[:0] = losses
 
@@ -299,15 +300,14 @@ def _add_losses(history: History, records: Sequence[GenerationRecord | Unknown],
 def _add_departures(
     history: History,
     departed: Sequence[Departure] | Unknown,
-    records: Sequence[GenerationRecord | Unknown],
+    records: Sequence[GenerationRecord],
     changes: Sequence[Change],
 ) -> None:
     """Add Auto Scaling's causes. They only explain the other sources, so they do not count for `any_read`."""
     if isinstance(departed, Unknown):
         history.unread.append(("why instances were terminated", departed))
-        return
-    readable = [record for record in records if isinstance(record, GenerationRecord)]
-    history.entries += departures.entries(departed, readable, changes)
+    else:
+        history.entries += departures.entries(departed, records, changes)
 
 
 def _add_recoveries(
@@ -320,7 +320,7 @@ def _add_recoveries(
         history.add("the outages, and the last phase of the recovery", [stored])
 
     # Without all records, an outage that a recovery has ended would seem to have lost nothing.
-    elif len(readable) == len(records):
+    elif readable == records:
         formed_at = {generation: times.formed for generation, times in stored.items() if times.formed is not None}
         history.outages = downtime.outages_in(readable, formed_at, changes)
         history.entries += map(downtime.entry, history.outages)
