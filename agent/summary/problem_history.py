@@ -55,13 +55,14 @@ OFTEN_BRIEF = frozenset(
         Kind.NO_QUORUM,
         Kind.QUORUM_UNKNOWN,
         Kind.READ_UNREACHABLE,
+        Kind.READ_OURS,
         Kind.MEMBER_MISSING,
         Kind.MEMBERS_REPLACED,
         Kind.READ_DENIED,  # a read may fail just before the first backup does, whose problem then stands for both
     }
 )
 BRIEF = timedelta(seconds=10)
-"""An election, a restore or an agent's start shows the kinds in `OFTEN_BRIEF` for a moment. They must last so long."""
+"""The kinds in `OFTEN_BRIEF` must last so long. An election, a join, a restore or a start shows them for a moment."""
 
 FOUND_AGAIN_WITHIN = timedelta(seconds=90)
 """How long an agent may need after its start to find a problem again. Most reads must first fail for a minute."""

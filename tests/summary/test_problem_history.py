@@ -240,6 +240,15 @@ def test_a_member_without_a_leader_gets_a_line_unless_that_passes_at_once(scene:
     assert [second for second, _ in story(scene)] == [30, 50]
 
 
+@pytest.mark.parametrize("why", [UnknownReason.OURS, UnknownReason.DENIED, UnknownReason.NOT_ASKED])
+def test_a_member_that_cannot_be_asked_for_a_moment_is_no_problem(scene: Scene, why: UnknownReason) -> None:
+    scene.answers[C] = Unknown(why, "its etcd is starting")
+    all_look(scene)
+    scene.reports(C)
+    all_look(scene)
+    assert story(scene) == []
+
+
 def test_a_problem_that_flaps_gets_one_line_for_its_further_returns(scene: Scene) -> None:
     for _ in range(20):
         is_corrupt(scene, True)
