@@ -145,13 +145,13 @@ format: setup ## let ruff format and fix what it safely can
 	@$(BIN)/ruff check .
 
 .PHONY: demo
-demo: one-etcd setup ## a cluster forms, loses its leader, grows, loses its majority: in the lab, with a timeline (ETCD_LINE=3.7)
+demo: one-etcd setup ## a cluster forms, loses its leader, grows, loses its majority: in the lab, with a timeline (ETCD_LINE=3.6)
 	$(call STEP,demo: real etcd and an emulated AWS on this computer; about a minute$(comma) and Ctrl-C cleans up)
 	@$(CHOOSE_ETCD); exec $(BIN)/etcd-asg-agent lab demo --etcd "$$etcd"
 	@printf '\nNext: `make lab` starts a cluster that stays up, for you to break.\n'
 
 .PHONY: lab
-lab: one-etcd setup ## a cluster of three that stays up, with its status page and three things to try (ETCD_LINE=3.7)
+lab: one-etcd setup ## a cluster of three that stays up, with its status page and three things to try (ETCD_LINE=3.6)
 	$(call STEP,lab: real etcd and an emulated AWS on this computer)
 	@$(CHOOSE_ETCD); exec $(BIN)/etcd-asg-agent lab up --etcd "$$etcd"
 
@@ -180,7 +180,7 @@ simulate: setup ## SEEDS=1000 FIRST=0 JOBS=2 STEPS=6 ALSO=: whole fleets in virt
 	@$(BIN)/python -m tests.simulation --seeds $(SEEDS) --first $(FIRST) --jobs $(JOBS) $(STEPS:%=--steps %) $(if $(ALSO),--also $(ALSO)) $(KEPT)
 
 .PHONY: chaos
-chaos: setup ## real etcd broken in every way we know (CASE=name,name TIMES=3, RANDOM_MINUTES=60 SEED=7, ETCD_LINE=3.7)
+chaos: setup ## real etcd broken in every way we know (CASE=name,name TIMES=3, RANDOM_MINUTES=60 SEED=7, ETCD_LINE=3.6)
 	@$(TOOLS) check chaos
 	@$(GET_ETCD) $(ETCD_LINE)
 	@$(BIN)/python -m tools.chaos --case '$(CASE)' --times $(or $(TIMES),1) --random $(or $(RANDOM_MINUTES),0) --seed $(SEED) $(PART)
@@ -268,7 +268,7 @@ awscli: ## fetch AWS CLI 2 for the pages' commands and the benchmarks, into .cac
 	@rm -rf $(AWSCLI) && mkdir -p $(AWSCLI)/bin && ln -s ../../tools/aws/bin/aws $(AWSCLI)/bin/aws
 
 .PHONY: bench
-bench: setup ## how fast it forms, replaces and recovers, and what it costs (hours; ONLY='replacing idle', ETCD_LINE=3.7)
+bench: setup ## how fast it forms, replaces and recovers, and what it costs (hours; ONLY='replacing idle', ETCD_LINE=3.6)
 	@$(GET_ETCD) $(ETCD_LINE)
 	@$(MAKE) awscli
 	@$(BIN)/python -m tools.bench $(ONLY)

@@ -92,10 +92,10 @@ class Named:
 
 
 @contextmanager
-def named_cluster(desk: Desk, folder: Path) -> Iterator[Named]:
+def named_cluster(desk: Desk, folder: Path, line: str | None = None) -> Iterator[Named]:
     desk.instances(0)
     desk.tag()
-    with Cluster(versions.default().etcd, folder, [], _free_block()) as etcd:
+    with Cluster(versions.of_line(line or versions.default_line()).etcd, folder, [], _free_block()) as etcd:
         etcd.servers = [server := etcd.new_server()]
         ec2 = client("ec2")
         tags = [{"ResourceType": "instance", "Tags": [{"Key": "etcd-cluster", "Value": desk.cluster}]}]

@@ -232,10 +232,11 @@ def test_recover_does_not_believe_the_quorum_of_another_network(named: Named, ca
 
 @pytest.mark.tier("night")
 @pytest.mark.etcd
-def test_upgrade_plan_says_what_only_the_agents_know(named: Named, capsys) -> None:
-    named.start("ca")
-    named.record()
-    named.run("upgrade", "plan", "--to", "3.7.1", "--json")
+def test_upgrade_plan_says_what_only_the_agents_know(desk, tmp_path, capsys) -> None:
+    with named_cluster(desk, tmp_path, "3.6") as named:
+        named.start("ca")
+        named.record()
+        named.run("upgrade", "plan", "--to", "3.7.1", "--json")
     steps = json.loads(capsys.readouterr().out)["steps"]
     assert "raft log is unknown" not in str(steps)
     assert f"the files of {named.instance} were not checked" in str(steps[-1]["warnings"])

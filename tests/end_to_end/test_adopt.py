@@ -49,8 +49,9 @@ KINDS = (
     (Security.TLS, "3.5", 5), (Security.TLS, "3.6", 3),
     (Security.CERTIFICATE, "3.5", 3), (Security.CERTIFICATE, "3.6", 5),
     (Security.PASSWORD, "3.5", 5), (Security.PASSWORD, "3.6", 3),
+    (Security.TLS, "3.7", 3),
 )  # fmt: skip
-"""The protection, etcd's line and the group's size. Every pair of two values occurs."""
+"""The protection, etcd's line and the group's size. Every pair of two values occurs, except with etcd 3.7."""
 
 
 def adopt(scene: Scene) -> None:
