@@ -47,7 +47,7 @@ from werkzeug.serving import make_server
 
 from agent.lab import capacity_units, refusals
 from agent.lab.addresses import Block, claim_block
-from agent.lab.aws import account, foundation
+from agent.lab.aws import account, bucket_tags, foundation
 from agent.lab.aws.autoscaling import api as autoscaling_api
 from agent.lab.aws.autoscaling import attached_targets, hazards, lifecycle
 from agent.lab.aws.calls import USER, Call
@@ -104,6 +104,7 @@ class Cloud:
         )
         archives.install(lambda: self.pace if "slow-restores" in refusals.read(self.spec.refusals) else None)
         object_lock.install()
+        bucket_tags.install()
         images.install()
         instance_ids.install(spec.first_ids)
         enforcement.install()
