@@ -26,7 +26,7 @@ from tests.kit.lab.shell import type_on
 from tests.kit.load import Writer
 from tests.kit.manual.pages import Block, tokens
 from tests.kit.releases import LAST_RELEASE
-from tests.kit.terraform import EXAMPLE, OLDEST, Terraform, TerraformFailed, emulated, example_in, network_of
+from tests.kit.terraform import EXAMPLE, NEWEST, OLDEST, Terraform, TerraformFailed, emulated, example_in, network_of
 
 pytestmark = [
     pytest.mark.delivery,
@@ -89,6 +89,15 @@ def test_the_readmes_cluster_admits_only_clients_with_a_certificate(tmp_path: Pa
         findings = {finding["check"]: finding for finding in json.loads(report)["findings"]}
         assert findings["etcd-version"]["level"] == "ok", findings["etcd-version"]
         assert [each for each in terraform.changes() if each["type"] == "aws_s3_bucket"] == [], "the mark stays"
+
+
+def test_the_newest_provider_marks_a_new_bucket_too(tmp_path: Path) -> None:
+    """It sends the tags with the request that creates the bucket."""
+    terraform, only_the_bucket = example_in(tmp_path, NEWEST), "-target=module.etcd.aws_s3_bucket.this"
+    with running_lab(strict_account(), tmp_path / "lab") as lab:
+        (terraform.folder / "terraform.tfvars.json").write_text(json.dumps(network_of(lab)))
+        terraform("apply", *UNASKED, only_the_bucket)
+        assert terraform.changes(only_the_bucket) == []
 
 
 def test_a_cluster_with_the_old_default_must_name_it_and_then_keeps_its_clients(tmp_path: Path) -> None:
