@@ -135,6 +135,7 @@ class Provenance(_Stored):
     why: str | None = _at("why", Document.text)
     proof: Mapping[str, object] | None = _at("proof", Document.mapping)  # a proof of loss as above, if one held
     source: str | None = _at("from", Document.text)  # the value of `--from`
+    is_other_data: bool | None = _at("other_data", Document.flag)  # an import, not known to be of the last generation
     point: Mapping[str, object] | None = _at("point", Document.mapping)  # of `--at`, as `--json` prints it
     point_asked: str | None = _at("point.asked", Document.text)  # the operator's time or revision, in words
     point_generation: int | None = _at("point.generation", Document.integer)

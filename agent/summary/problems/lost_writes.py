@@ -17,6 +17,8 @@ from agent.model.units import timestamp
 from agent.summary.views import Generation
 
 NOTHING_LOST = "No acknowledged write was lost: the recovery had the kept volume of every voter."
+BACKLOG = "If uploads to S3 were still catching up then, earlier writes are lost too"
+"""The bucket does not say whether they were, and the agents that knew may be gone."""
 
 
 def after_recovery(head: Generation, now: datetime) -> Step | str:
@@ -35,6 +37,8 @@ def after_recovery(head: Generation, now: datetime) -> Step | str:
         return NOTHING_LOST
     if head.chosen_revision is not None:
         return f"As requested, `recover --at` went back to revision {head.chosen_revision}, and undid later writes."
+    if head.is_other_data:
+        return "As requested, `recover --from` replaced all of the earlier data."
 
     period, doubts = _period(head, now)
     which = f"check which writes were lost {period}"
@@ -60,7 +64,7 @@ def _period(head: Generation, now: datetime) -> tuple[str, list[str]]:
         period, doubts = f"before {end}", ["How far back is unknown"]
     else:
         period = f"between {timestamp(start, now)} and {end}"
-        doubts = ["If the log archive was behind, look further back"] if is_of_a_chunk else []
+        doubts = [BACKLOG] if is_of_a_chunk else []
 
     # Only the agents' proof shows that the old members had stopped. Any other serves until it reads the new record.
     if head.cause != "quorum-lost" or head.excluded:

@@ -15,7 +15,7 @@ from tests.kit.examples.cluster import NOW, A, B, C
 EARLIER = NOW - timedelta(minutes=2)
 REPORTS = {A: UsedReport(member_id="a", leaderless_since=NOW - timedelta(minutes=1), position=LogPosition(7, 900, 900))}
 UNKNOWN = "before 12:00:00 UTC. How far back is unknown."
-BY_A_CHUNK = "between 11:58:00 UTC and 12:00:00 UTC. If the log archive was behind, look further back."
+BY_A_CHUNK = "between 11:58:00 UTC and 12:00:00 UTC. If uploads to S3 were still catching up then, earlier writes"
 
 
 def archive_up_to(term: int, index: int) -> Provenance:
@@ -40,6 +40,11 @@ def archive_up_to(term: int, index: int) -> Provenance:
         ("survivor i-a", archive_up_to(8, 850), UNKNOWN),
         ("operator", Provenance(), f"{UNKNOWN} If an old member still served then"),
         ("operator", Provenance(point={"revision": 7}), "As requested, `recover --at` went back to revision 7"),
+        (
+            "operator",
+            Provenance(is_other_data=True),
+            "As requested, `recover --from` replaced all of the earlier data",
+        ),
     ],
 )
 def test_the_advice_follows_the_source(scene, source, noted, said):

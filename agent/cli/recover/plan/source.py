@@ -134,6 +134,8 @@ class Source:
         place = name if replayed is None else replace(name, generation=replayed.base.generation)
 
         def terms(facts: RecoveryReport, _: GenerationNumber) -> Terms:
+            if manifest.imported is not None:
+                return _import_terms(manifest.imported, name.revision, facts)
             return Terms(losses=tuple(_snapshot_losses(manifest, place.generation, facts)))
 
         return Source(
@@ -155,8 +157,15 @@ class Source:
     @staticmethod
     def of_unread_file(url: str) -> Source:
         """Return the source for a file in S3 that does not fit on this machine, so that its contents are unknown."""
-        option = shlex.join(("--from", url))
-        return Source(lambda *_: Terms((f"COMES BACK: what is in {url}", "LOST: every later write")), option)
+        comes_back = f"COMES BACK: what is in {url}"
+
+        def terms(facts: RecoveryReport, _: GenerationNumber) -> Terms:
+            # The file may be another cluster's.
+            if _has_had_a_cluster(facts):
+                return Terms((_all_is_lost(facts), comes_back))
+            return Terms((comes_back, "LOST: every later write"))
+
+        return Source(terms, shlex.join(("--from", url)))
 
 
 # ---- the terms of a source in the cluster's own bucket ---------------------------------------------------------------
@@ -182,15 +191,30 @@ def _point_terms(point: Reached, facts: RecoveryReport, _: GenerationNumber) -> 
     )
 
 
+def _import_terms(imported: Imported, revision: int, facts: RecoveryReport) -> Terms:
+    """Return the terms for imported data. Its `revision` limits the loss only if it is of the newest generation."""
+    comes_back = f"COMES BACK: {imports.describe(imported, revision)}"
+    is_of_newest = facts.head is not None and imported.generation == facts.head.generation
+    if is_of_newest or not _has_had_a_cluster(facts):
+        return Terms((comes_back, f"LOST: what was written after revision {revision}"))
+    return Terms((_all_is_lost(facts), comes_back), provenance=Provenance(is_other_data=True))
+
+
+def _has_had_a_cluster(facts: RecoveryReport) -> bool:
+    return facts.head is not None or bool(facts.answers)
+
+
+def _all_is_lost(facts: RecoveryReport) -> str:
+    """Return the first line of a plan whose data may have nothing in common with the cluster's, as in a clone."""
+    present = f"ALL keys, users and passwords that {facts.policy.cluster} has now"
+    return f"LOST: {present}; only what this data has takes their place"
+
+
 def _snapshot_losses(manifest: Manifest, generation: GenerationNumber, facts: RecoveryReport) -> Iterator[str]:
     """Yield what comes back with this snapshot, and what is lost. `generation` is the one that it is a state of."""
     name = manifest.name
     head = facts.head
     lost = f"LOST: what was written after revision {name.revision}"
-    if manifest.imported is not None:
-        yield from (f"COMES BACK: {imports.describe(manifest.imported, name.revision)}", lost)
-        return
-
     age = duration(facts.observed.now - name.taken_at)
     yield f"COMES BACK: {name}, taken {age} ago by {manifest.instance}"
     if manifest.replayed is not None:
@@ -263,7 +287,8 @@ def _copy_terms(
 
     losses = tuple(copies.consequences(copy, state, number, facts.observed.wall))
     if facts.head is not None and is_new_site:
-        losses += (f"this site's generation {facts.head.generation} is REPLACED: all that was written here is lost",)
+        replaced = f"this site's generation {facts.head.generation} is REPLACED: all that was written here is lost"
+        losses = (replaced, *losses)
 
     warnings = [*moved_warning(facts.head, copy.old_site), *copies.warnings(copy, state)]
 

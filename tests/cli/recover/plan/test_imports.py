@@ -132,6 +132,33 @@ def test_other_data_replaces_everything_whatever_its_revision(generation: int | 
     assert warning.endswith(f"it replaces ALL of generation 1, which {A} has to revision 900 or later")
 
 
+@pytest.mark.parametrize(
+    "source",
+    [
+        Source.of_snapshot(an_import(111, generation=None), is_stored=False),
+        Source.of_snapshot(an_import(111, generation=7), is_stored=False),
+        Source.of_unread_file("s3://b/k"),
+    ],
+)
+def test_the_plan_of_a_clone_begins_with_what_the_target_loses(source: Source) -> None:
+    first, second, *rest = plan_recovery(living(), source, (), True).consequences
+    assert first == "LOST: ALL keys, users and passwords that prod has now; only what this data has takes their place"
+    assert second.startswith("COMES BACK")
+    assert not [line for line in rest if line.startswith("LOST")]
+
+
+def test_a_first_cluster_loses_only_the_later_writes_of_its_source() -> None:
+    nothing = replace(NO_DATA, head=None)
+    assert Source.of_unread_file("s3://b/k").terms(nothing, 1).losses[1] == "LOST: every later write"
+    terms = Source.of_snapshot(an_import(111, generation=None)).terms(nothing, 1)
+    assert terms.losses[1] == "LOST: what was written after revision 111"
+
+
+def test_the_record_says_whether_other_data_has_replaced_everything() -> None:
+    assert planned(living(), an_import(generation=None)).terms.provenance.is_other_data
+    assert not planned(living(), an_import()).terms.provenance.is_other_data
+
+
 def test_an_empty_bucket_has_nothing_to_compare() -> None:
     plan = planned(replace(seeing_too(NO_DATA, manifest=None), head=None, listed=()), an_import(generation=None))
     assert (plan.generation, plan.warnings) == (1, ())

@@ -153,7 +153,7 @@ def test_an_empty_first_generation_fences_nothing() -> None:
 
 def test_the_plan_for_a_url_states_no_age() -> None:
     found = planned(recovery_report_of(all_terminated()), Source.of_unread_file("s3://b/k"), bumps=None)
-    assert found.consequences[:2] == ("COMES BACK: what is in s3://b/k", "LOST: every later write")
+    assert found.consequences[1] == "COMES BACK: what is in s3://b/k"
     assert found.bump_revision == 800 + BUMP, "the revision of the file is not known yet"
 
 
