@@ -113,14 +113,18 @@ class Causes:
 
     @property
     def first(self) -> Cause | None:
-        """The cause to report, or None. One that blocks a repair comes first, and then one that stops the snapshots."""
+        """The cause to report, or None. First come those that stop a hook, block a repair, or stop the snapshots."""
         # A denial counts at once. Any other fault may be a passing one, and must be confirmed.
         confirmed = (
             series.cause
             for series in self.series.values()
             if series.cause.entry == DENIED_ENTRY or series.last_at - series.first_at >= CONFIRMED_AFTER
         )
-        return min(confirmed, key=lambda cause: (not cause.blocks, not cause.stops_snapshots), default=None)
+        return min(
+            confirmed,
+            key=lambda cause: (not cause.stops_hook, not cause.blocks, not cause.stops_snapshots),
+            default=None,
+        )
 
 
 def has_stayed_up(observed: Observation, memory: Memory) -> bool:
@@ -292,7 +296,10 @@ def _of_action(action: actions.Action, trouble: Unknown | None) -> Cause | None:
     is_local = trouble.why is UnknownReason.OURS and not isinstance(action, actions.HeartbeatHook)
     starts_or_stops = isinstance(action, actions.StartEtcd | actions.StopEtcd)
     lasts = _is_denied_by_aws(trouble) or is_local or starts_or_stops
-    return _of_failure(trouble, blocks=not isinstance(action, NO_REPAIR)) if lasts else None
+    cause = _of_failure(trouble, blocks=not isinstance(action, NO_REPAIR)) if lasts else None
+    if cause is not None and isinstance(action, actions.CompleteHook) and _is_denied_by_aws(trouble):
+        return replace(cause, stops_hook=True)
+    return cause
 
 
 def _is_denied_by_aws(fact: object) -> bool:

@@ -238,6 +238,15 @@ def test_a_denial_in_a_whole_cluster_is_one_problem_that_ends_by_itself(scene: S
     assert scene.summary().problems == ()
 
 
+@pytest.mark.parametrize(
+    ("action", "verdict"),
+    [(CompleteHook(Transition.LAUNCHING), "Degraded:"), (ProtectFromScaleIn(True), "Healthy, but")],
+)
+def test_a_denied_hook_degrades_a_whole_cluster(scene: Scene, action: object, verdict: str) -> None:
+    scene.plays(ex.a_healthy_three(C), Decision(action, "it is due"), Result(Outcome.REFUSED, EXACT, DENIED))
+    assert scene.summary().verdict.startswith(f"{verdict} {C} needs an operator")
+
+
 def test_no_agent_is_said_to_bring_back_an_etcd_that_runs(scene: Scene) -> None:
     scene.answers[C] = ex.SILENT
     scene.summary()
