@@ -7,7 +7,7 @@ revision that etcd must have reached, and the reason why the entries ended early
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from agent.archive.search import chunk_with, needs_restore
 from agent.interfaces import ChunkStore
@@ -26,7 +26,10 @@ class Cursor:
     already. The cursor's last entry is the one that the header `end` names as its chunk's last (`end.end.index`).
     """
 
-    def __init__(self, store: ChunkStore, end: ChunkHeader, index: int) -> None:
+    def __init__(
+        self, store: ChunkStore, end: ChunkHeader, index: int, on_index: Callable[[int], None] = lambda _: None
+    ) -> None:
+        self._on_index = on_index  # is told the current entry's index after each portion of a chunk
         self.index = index  # of the current entry
         self.least_revision = 0  # etcd must have at least this revision once it has applied the current entry
         self.taken_bytes = 0  # the size of all entries taken, plus `ENTRY_OVERHEAD_BYTES` for each
@@ -87,6 +90,7 @@ class Cursor:
             # A header states the revision after its chunk's last entry. It says nothing about the middle of the chunk.
             if self.index == header.end.index:
                 self.least_revision = header.revision
+            self._on_index(self.index)
 
     def close(self) -> None:
         self._chunks.close()

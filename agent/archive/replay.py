@@ -17,7 +17,7 @@ Throughout, `base` is the snapshot that a replay starts from, and `wanted` is th
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import closing
+from contextlib import AbstractContextManager, closing, nullcontext
 from dataclasses import dataclass, replace
 from typing import Generic
 
@@ -61,6 +61,8 @@ class Replayer(Generic[D]):
     load: Callable[[Manifest], D]  # downloads and verifies a snapshot, and refuses one that needs a newer etcd
     # Reads a generation's record, which gives its start; None: it has none. `load` must be able to make a start, too.
     record: Callable[[GenerationNumber], GenerationRecord | None] = lambda _: None
+    # Shows the progress of applying so many entries (0: unknown). Its callback takes the number applied so far.
+    watch: Callable[[int], AbstractContextManager[Callable[[int], None]]] = lambda _: nullcontext(lambda _: None)
 
     # ---- to the archive's end ----------------------------------------------------------------------------------------
 
@@ -386,7 +388,8 @@ class Replayer(Generic[D]):
         start = Replay(database, base, max(database.index, base.raft_index), None, wanted)
         if is_repeat:
             start = replace(start, database=database.skipping_reads(), doubt=WITHOUT_READS)
-        with closing(Stages(self.store, start)) as stages:
+        entries = 0 if isinstance(point, AtRevision) else wanted.end.index - start.index  # no header places a revision
+        with self.watch(entries) as on_entries, closing(Stages(self.store, start, on_entries)) as stages:
             replay = stages.run(point) if stages.fits_the_snapshot() else None
 
         # The replay may have refused a transaction whose read fails, although the cluster had applied it. A single

@@ -8,6 +8,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Generic, TypeVar
@@ -59,10 +60,11 @@ class Replay(Generic[D]):
 class Stages(Generic[D]):
     """Applies a series' entries to one loaded snapshot, stage by stage. `start` is that snapshot without entries."""
 
-    def __init__(self, store: ChunkStore, start: Replay[D]) -> None:
+    def __init__(self, store: ChunkStore, start: Replay[D], on_entries: Callable[[int], None] = lambda _: None) -> None:
         self._store = store
+        self._on_index = lambda index: on_entries(index - start.index)
         self._done = start  # the result of the last good stage
-        self._cursor = Cursor(store, start.wanted, start.index)
+        self._cursor = Cursor(store, start.wanted, start.index, self._on_index)
 
     def close(self) -> None:
         self._cursor.close()
@@ -139,4 +141,4 @@ class Stages(Generic[D]):
         """Discard the stage, and move the cursor back to the last good one."""
         stage.database.discard()
         self._cursor.close()
-        self._cursor = Cursor(self._store, self._done.wanted, self._done.index)
+        self._cursor = Cursor(self._store, self._done.wanted, self._done.index, self._on_index)

@@ -27,7 +27,7 @@ from agent.cli.shared.progress import progress
 from agent.cli.shared.scratch import scratch_directory
 from agent.cli.shared.snapshot_names import resolve_name
 from agent.cli.snapshot.point_argument import Selector
-from agent.cli.snapshot.point_replay import reach
+from agent.cli.snapshot.point_replay import reach, replayer_with_progress
 from agent.cli.snapshot.states import choose
 from agent.decide.recovery.replay import archive_beyond
 from agent.etcd.files import bolt, space_alarms
@@ -225,7 +225,7 @@ class BackupStates:
         """
         folder = self.cleanup.enter_context(room_for_etcd(self.live, "a replay of the log archive"))
         tasks = self.backups.clients.archive_tasks(folder)
-        replayer = self.cleanup.enter_context(tasks.replayer(on_bytes=lambda _: None))
+        replayer = self.cleanup.enter_context(replayer_with_progress(tasks))
         return tasks, replace(replayer, listed=known_or(self.observed.snapshots, ()))
 
     def _replayed(

@@ -13,13 +13,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from agent.archive.search import last_rollback, valid_manifests
 from agent.cli.shared import console
 from agent.cli.shared.local_programs import room_for_etcd
-from agent.cli.shared.progress import progress
+from agent.cli.shared.progress import OnBytes, counting, progress
 from agent.cli.snapshot import clocks
 from agent.cli.snapshot.point_argument import describe_point
 from agent.cli.snapshot.points import Reached, gap_warnings, generation_at, newest_before, oldest_hint, replay_option
@@ -49,6 +50,24 @@ class ReplayedPoint:
 
 
 @contextmanager
+def replayer_with_progress(tasks: ArchiveTasks) -> Iterator[Replayer[ScratchDatabase]]:
+    """Provide the replayer for a command. It shows a bar while it fetches a snapshot, and one for the entries."""
+    move_bar: OnBytes  # of the snapshot that is being fetched. The replayer may try several
+
+    def on_bytes(done: int) -> None:
+        move_bar(done)
+
+    with tasks.replayer(on_bytes) as replayer:
+
+        def load(base: Manifest) -> ScratchDatabase:
+            nonlocal move_bar
+            with progress("fetching the snapshot", base.size_bytes) as move_bar:
+                return replayer.load(base)
+
+        yield replace(replayer, load=load, watch=partial(progress, "replaying", unit=counting("entries")))
+
+
+@contextmanager
 def replay_with(clients: Wiring, point: Point) -> Iterator[ReplayedPoint]:
     """Run `replay_to` in a scratch folder of this machine. That needs etcd and its restore tool, but no member."""
     with (
@@ -65,7 +84,7 @@ def replay_to(tasks: ArchiveTasks, point: Point) -> Iterator[ReplayedPoint]:
     Nothing is uploaded unless the caller calls `store`, which works only within the `with` block. Raise Refused if
     exactly this point cannot be reached.
     """
-    with tasks.replayer(on_bytes=lambda _: None) as replayer:
+    with replayer_with_progress(tasks) as replayer:
         replay, reached = reach(tasks, replayer, point)
         tasks.release_free_pages(replay)  # a defragmentation: etcd counts free pages against its quota
         size_bytes, contents = tasks.measure(replay)

@@ -25,7 +25,7 @@ from agent.cli.shared import console, scratch
 from agent.cli.shared.local_programs import room_for_etcd
 from agent.cli.snapshot import clocks
 from agent.cli.snapshot.point_argument import Selector, describe_point
-from agent.cli.snapshot.point_replay import reach
+from agent.cli.snapshot.point_replay import reach, replayer_with_progress
 from agent.cli.snapshot.points import generation_at, newest_before, oldest_after, oldest_hint, replay_option
 from agent.cli.snapshot.reach import has_no_chunk_between, periods
 from agent.etcd.files import space_alarms
@@ -326,7 +326,7 @@ class States:
         with ExitStack() as stack:
             with room_for_etcd(self._clients, "a replay of the log archive") as folder:
                 tasks = self._clients.archive_tasks(folder)
-                with tasks.replayer(on_bytes=lambda _: None) as replayer:
+                with replayer_with_progress(tasks) as replayer:
                     replay = run(tasks, replayer)
                     # The outer `stack` owns the file, so the file stays open when the two inner blocks end.
                     with scratch.refusing():

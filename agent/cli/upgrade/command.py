@@ -27,6 +27,7 @@ from agent.cli.shared import console
 from agent.cli.shared.cluster import read_newest_formed, read_statuses, serving_cluster, urls_of
 from agent.cli.shared.confirming import name_subject
 from agent.cli.shared.exit_codes import EXIT_FAILED
+from agent.cli.shared.progress import progress
 from agent.cli.shared.recording import changed
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.upgrade import plan
@@ -391,8 +392,8 @@ class Downgrader:
             if isinstance(cluster, plan.Running) and stage is plan.Downgrade.DONE:
                 return self._verify(cluster)
 
-            if (progress := _progress(cluster, stage, older)) != last_shown:
-                console.say(last_shown := progress)
+            if (line := _progress(cluster, stage, older)) != last_shown:
+                console.say(last_shown := line)
             if not wait and stage in (plan.Downgrade.REPLACING, plan.Downgrade.SNAPSHOT_DUE):
                 return 0
             self.pause()
@@ -401,7 +402,8 @@ class Downgrader:
         """Download and check the newest snapshot, which is of the older version, and print the result."""
         manifest = cluster.observed.manifest
         assert isinstance(manifest, Manifest)  # the stage DONE requires it
-        self.store.verify(manifest, lambda _: None)  # the callback ignores the progress
+        with progress("verifying the snapshot", manifest.size_bytes) as on_bytes:
+            self.store.verify(manifest, on_bytes)
         console.say(f"Done: every member runs etcd {dotted(min(cluster.lines))}.")
         console.say(f"Verified: {manifest.name}, for etcd {manifest.etcd_version}.")
         return 0

@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING
 from agent.cli.recover.opened import import_manifest, store_import
 from agent.cli.recover.plan.locks import Comparison, Keep, is_faithful, layout_of, shows_layout
 from agent.cli.shared.progress import progress
+from agent.cli.snapshot.point_replay import replayer_with_progress
 from agent.etcd.files import bolt, kept_keys, space_alarms
 from agent.host.scratch import translate_copy_errors, working_folder
 from agent.host.scratch_database import require_room
@@ -86,10 +87,9 @@ class Databases:
         Raise Refused rather than provide an earlier state, whose locks could be outdated.
         """
         with ExitStack() as files:
-            with progress("replaying the log archive for the present locks", 0) as on_bytes:
-                replayer = files.enter_context(self.tasks.replayer(on_bytes))
-                # `to_end` returns None if the log archive adds nothing to the newest snapshot.
-                replay = None if last is None else replayer.to_end(last)
+            replayer = files.enter_context(replayer_with_progress(self.tasks))
+            # `to_end` returns None if the log archive adds nothing to the newest snapshot.
+            replay = None if last is None else replayer.to_end(last)
             if replay is not None and replay.stopped:  # it has ended early, as at a gap
                 raise Refused(f"the log archive cannot be replayed to its end: {replay.stopped}", UnknownReason.FAILED)
             if replay is not None:
