@@ -512,13 +512,12 @@ def _remedy(error: aws.ClientError, request: ApiCall) -> tuple[str, Denial | Non
 
     explicit_deny = DENIED_BY.search(message)
     not_allowed = NOT_ALLOWED_BY.search(message)
-    futile = "no Allow in your own policy helps" if request.by_a_person else "no Allow in the instance role helps"
     beyond_the_role = None if request.by_a_person else Denial(role_can_help=False)
     statement, sid = _statement(error, request)
 
     # 2. Another kind of policy lacks an Allow, such as a permissions boundary.
     if not_allowed is not None:
-        return f"{futile}: the {not_allowed[1]} must allow {statement}", beyond_the_role
+        return f"the {not_allowed[1]} must allow {statement}", beyond_the_role
 
     # 3. The caller's own policy lacks an Allow, or AWS has given no reason. A response to HEAD never has one.
     # The cause may then be a Deny, which no Allow overrides.
@@ -532,7 +531,9 @@ def _remedy(error: aws.ClientError, request: ApiCall) -> tuple[str, Denial | Non
 
     # 4. A policy has an explicit Deny, which overrides every Allow.
     who = "your identity" if request.by_a_person else "the role"
-    remedy = f"{futile}: exempt {who} from the explicit Deny in the {explicit_deny[1] or 'policy that has it'}"
+    remedy = f"exempt {who} from the explicit Deny in the {explicit_deny[1] or 'policy that has it'}"
+    if request.action == "ec2:CreateVolume":
+        remedy += "; if that demands tags, add them to the launch template's tags for volumes instead"
     if request.action == "s3:PutObject":
         remedy += "; if that demands an encryption header, set storage.encryption or storage.kms_key_id"
     return remedy, beyond_the_role

@@ -40,7 +40,7 @@ RESTORABLE_FOR = timedelta(seconds=30)
 outage."""
 
 # Why a log archive that ships cannot be replayed.
-NO_SNAPSHOT = "it continues no snapshot yet"
+NO_SNAPSHOT = "its writes can be restored only after the next snapshot"
 LACKS_CHUNKS = "chunks are missing from the bucket, so it needs a new snapshot"
 
 

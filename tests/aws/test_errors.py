@@ -107,6 +107,11 @@ def test_what_only_an_operator_may_do_is_never_added_to_the_role() -> None:
     assert "use an operator's credentials (`iam-policy --for operator`)" in said
 
 
+def test_a_denied_volume_names_the_tags_of_the_launch_template() -> None:
+    said = told(ApiCall("ec2", "CreateVolume"), "with an explicit deny in a service control policy")
+    assert "denied: exempt the role from the explicit Deny in the service control policy; if that demands tags" in said
+
+
 def test_a_denied_upload_names_the_encryption_setting() -> None:
     assert "storage.encryption" in advice("with an explicit deny")
     assert "storage.encryption" not in advice("with an explicit deny", "GetObject")

@@ -163,7 +163,7 @@ def test_chunks_protect_nothing_before_the_first_snapshot(scene: Scene) -> None:
     scene.passes(1)
     all_report(scene, State.SHIPPING, COMPLETE, snapshots=(), manifest=None)
     assert scene.summary().backups.protected is False
-    assert line(scene, "log archive") == "waiting: it continues no snapshot yet"
+    assert line(scene, "log archive") == "waiting: its writes can be restored only after the next snapshot"
 
 
 def test_a_later_snapshot_limits_the_loss(scene: Scene) -> None:
@@ -174,7 +174,7 @@ def test_a_later_snapshot_limits_the_loss(scene: Scene) -> None:
 def test_a_series_that_continues_no_sound_snapshot_saves_nothing(scene: Scene) -> None:
     all_report(scene, State.SHIPPING, replace(COMPLETE, series=replace(SERIES, first_index=900)))
     assert found(scene) == (SNAPSHOT_AGE, State.WAITING)
-    assert line(scene, "log archive") == "waiting: it continues no snapshot yet"
+    assert line(scene, "log archive") == "waiting: its writes can be restored only after the next snapshot"
     scene.has_snapshots(ex.a_snapshot(bad=True), ex.a_snapshot(ex.snapshot_name(700)))
     all_report(scene, State.SHIPPING, COMPLETE, snapshots=scene.listed)
     assert found(scene)[1] is State.WAITING

@@ -37,7 +37,8 @@ def confirm(plan: RecoveryPlan | Records, operator: Operator, here: ThisMachine)
     # The flags do not suffice, so the operator must be asked. That is impossible with `--yes`, or without a terminal.
     if operator.yes or operator.prompt is None:
         way = "pass --yes and --replace-living-cluster to do it anyway"
-        raise Refused(f"this may replace a live cluster ({plan.risk}): {way}" if plan.risk else NO_TERMINAL)
+        replaces = "replaces" if _is_known_to_serve(plan) else "may replace"
+        raise Refused(f"this {replaces} a live cluster ({plan.risk}): {way}" if plan.risk else NO_TERMINAL)
 
     if plan.risk:
         _warn(plan)
@@ -47,6 +48,10 @@ def confirm(plan: RecoveryPlan | Records, operator: Operator, here: ThisMachine)
         raise Declined("nothing was done: it was not confirmed")
 
 
+def _is_known_to_serve(plan: RecoveryPlan | Records) -> bool:
+    return isinstance(plan, RecoveryPlan) and plan.serves
+
+
 def _warn(plan: RecoveryPlan | Records) -> None:
     """Print what is at stake if the cluster is alive."""
     if isinstance(plan, RecoveryPlan) and plan.is_lossless:  # a planned move to another site
@@ -54,7 +59,8 @@ def _warn(plan: RecoveryPlan | Records) -> None:
     else:
         # A plan that writes exclusions names no source: the agents then replace the cluster themselves.
         what = "EXCLUDE INSTANCES OF" if plan.exclusions else "REPLACE"
-        console.note("", f"YOU ARE ABOUT TO {what} A CLUSTER THAT MAY BE ALIVE: {plan.risk}.")
+        which = "A LIVE CLUSTER" if _is_known_to_serve(plan) else "A CLUSTER THAT MAY BE ALIVE"
+        console.note("", f"YOU ARE ABOUT TO {what} {which}: {plan.risk}.")
         # `plan.stops` is the cluster whose writes the command stops first. Without a stop, the old cluster goes on
         # acknowledging writes until its agents read the new record.
         is_stopped = isinstance(plan, RecoveryPlan) and plan.stops is not None

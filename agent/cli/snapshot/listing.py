@@ -135,7 +135,8 @@ def _period_lines(reach: list[Period] | Unknown) -> Iterator[str]:
     if isinstance(reach, Unknown):
         yield one_line(f"points in time for --at: {reach}")
         return
-    yield f"points in time for --at:{'' if reach else ' none, because the log archive continues no snapshot'}"
+    none = " none, because the log archive has no snapshot to be replayed on"
+    yield f"points in time for --at:{'' if reach else none}"
     for period in reach:
         # Round both up to a whole second. `--at` uses the last chunk up to its time, so a time that was rounded down
         # would miss the period's first or last chunk.

@@ -117,7 +117,7 @@ def _why_it_is_due(s: Situation, record: GenerationRecord, listed: tuple[ListedS
     if age is None:
         return f"generation {record.generation} has no snapshot yet"
     if archive_needs_snapshot(observed, observed.manifest):
-        return "the log archive has started from scratch, and continues no snapshot yet"
+        return "the log archive has started from scratch, and needs a snapshot to be replayed on"
 
     # The interval in force is shorter than the configured one only while the log archive is overdue. `timedelta(0)`
     # asks for the interval of the first voter, which does not wait for its turn.

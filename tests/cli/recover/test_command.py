@@ -307,7 +307,7 @@ def test_a_living_cluster_is_confirmed_by_its_name(words: str, code: int, capsys
     assert isinstance(operator.prompt, Typing)
     assert operator.prompt.asked == ["Type the cluster's name to go on: "]
     err = capsys.readouterr().err
-    assert "YOU ARE ABOUT TO REPLACE A CLUSTER THAT MAY BE ALIVE: a quorum answers" in err
+    assert "YOU ARE ABOUT TO REPLACE A LIVE CLUSTER: a quorum answers" in err
     assert len(desk.written) == (1 if code == 0 else 0)
 
 
@@ -322,7 +322,7 @@ def test_exclusions_are_written(capsys: pytest.CaptureFixture[str]) -> None:
         (1, Exclusion(each, "ticket 4711", "alice@desk", case.observed.now, POSITION.end)) for each in (B, C)
     ]
     out, err = capsys.readouterr()
-    assert "YOU ARE ABOUT TO EXCLUDE INSTANCES OF" in err
+    assert "YOU ARE ABOUT TO EXCLUDE INSTANCES OF A CLUSTER THAT MAY BE ALIVE" in err
     assert f"wrote generations/000001/excluded/{B}-7-1000.json" in out
     assert "The agents take it from here." in out
 

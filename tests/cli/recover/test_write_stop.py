@@ -136,7 +136,7 @@ def test_a_cluster_whose_archive_lacks_its_last_entry_is_not_disturbed(archived:
 
 def test_a_cluster_is_stopped_only_once_its_archive_continues_a_snapshot() -> None:
     world = World(series=replace(SERIES, first_chunk=LAST.number, first_index=LAST.first_index))
-    with pytest.raises(Unavailable, match=r"continues no snapshot.*`snapshot take`"):
+    with pytest.raises(Unavailable, match=r"has no snapshot to be replayed on.*`snapshot take`"):
         recover_living(world)
     assert steps(world) == ["snapshot"]
 

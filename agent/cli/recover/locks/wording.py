@@ -41,8 +41,7 @@ def kept_lines(compared: Comparison, keep: Keep) -> Iterator[str]:
     yield f"KEPT with their leases, as they are last known or when writes stop: {kept}"
 
     if changes := compared.changes(compared.kept(keep)):
-        count = counted(len(changes), "of these keys differs, and does", "of these keys differ, and do")
-        yield f"{count} not go back. Otherwise:"
+        yield f"keeping them prevents {counted(len(changes), 'change')} that the restore would make:"
         yield from _listed(compared, changes)
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
@@ -70,6 +71,7 @@ def test_a_dry_run_shows_the_plan_of_the_prompt(capsys: Capture) -> None:
     assert FakeLockDatabases().at(operator=answering(), dry_run=True) == 0
     plan, _, _ = capsys.readouterr().out.rpartition("\nNothing was done")
     assert "KEPT with their leases" in plan
+    assert re.search(rf"keeping them prevents \d+ changes? that the restore would make:\n.*{re.escape(LEADER)}", plan)
     assert FakeLockDatabases().at(operator=answering("", "prod")) == 0
     assert capsys.readouterr().out.startswith(plan)
 
