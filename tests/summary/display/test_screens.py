@@ -124,7 +124,7 @@ def test_an_agent_without_a_summary_is_shown_without_a_verdict(capsys: pytest.Ca
 
 
 def test_foreign_text_is_escaped_in_the_terminal_and_the_page(scene: Scene, capsys: pytest.CaptureFixture[str]) -> None:
-    scene.aws.put(Hold("<b>anna\x1b[2J\nHealthy", "`<script>`\udc80", NOW))
+    scene.aws.put(Hold("<b>anna\x1b[2J\nHealthy", "`<script>`\udc80\u202e", NOW))
     with serving(scene) as port:
         main(status(port))
         page = get(port, "/")
@@ -132,6 +132,7 @@ def test_foreign_text_is_escaped_in_the_terminal_and_the_page(scene: Scene, caps
     assert "&lt;b&gt;anna" in page
     assert "<b>" not in page
     assert "<script" not in page
+    assert not {"\x1b", "\u202e"} & set(page)
 
 
 def on_a_terminal(words: list[str], until: bytes, times: int = 1, **environment: str) -> tuple[bytes, int]:
