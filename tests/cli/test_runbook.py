@@ -146,6 +146,11 @@ def test_words_and_pasted_errors_find_their_entries(given: list[str], best: str,
     assert best in printed(capsys, *given).partition("\n\n")[0]
 
 
+@pytest.mark.parametrize("name", ["quarantine", "disk-full", "docs/tasks/tls"])
+def test_a_slash_at_the_end_changes_nothing(name: str, capsys: Capture) -> None:
+    assert printed(capsys, f"{name}/") == printed(capsys, name)
+
+
 @pytest.mark.parametrize(
     ("given", "best"),
     [

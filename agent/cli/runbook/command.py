@@ -96,7 +96,7 @@ def _runbook(args: argparse.Namespace) -> int:
 def _page_and_anchor(given: str) -> tuple[Path, str]:
     """Return the page and the anchor that a name, a path or a URL means. The anchor is "" for a whole page."""
     place, hash_mark, anchor = given.partition("#")
-    name = place.rpartition("/")[2]
+    name = place.rstrip("/").rpartition("/")[2] or place  # an empty name would mean the whole runbook
 
     # A title, or a pasted message. A message may end in a folder such as /tls, which must not be taken for that page.
     if " " in given and not hash_mark and "." not in name:
