@@ -43,8 +43,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     deleting.add_argument("--yes", action="store_true", help="do not ask for confirmation")
     for verb, command in ((listing, _list), (deleting, _delete)):
         add_settings_arguments(verb)
-        verb.add_argument("--json", action="store_true", help="print JSON")
         verb.set_defaults(command=command)
+    listing.add_argument("--json", action="store_true", help="print JSON")
+    console.add_recorded_json(deleting)
 
 
 def _settings(args: argparse.Namespace) -> Settings:
@@ -73,6 +74,7 @@ def _list(args: argparse.Namespace) -> int:
 
 def _delete(args: argparse.Namespace) -> int:
     """Delete the named entries after confirmation. A symbolic link is removed, not followed."""
+    console.record(deleted=[])
     settings = _settings(args)
     selected = _select(settings.etcd.data_root, args.names)
 
@@ -87,17 +89,15 @@ def _delete(args: argparse.Namespace) -> int:
     )
 
     # Record and print each deletion at once, so that a later failure does not hide it.
-    for entry in selected:
+    for count, entry in enumerate(selected, start=1):
         with durable_files.refusing(f"deleting {entry.path}"):
             if not entry.path.is_symlink() and entry.path.is_dir():
                 shutil.rmtree(entry.path)
             else:
                 entry.path.unlink()
+        console.record(deleted=_as_json(selected[:count]))
         changed("quarantine", f"`quarantine delete` deleted {entry.path.name}")
-        if not args.json:
-            console.say(f"deleted {_line(entry)}")
-    if args.json:
-        console.result({"deleted": _as_json(selected)})
+        console.say(f"deleted {_line(entry)}")
 
     return 0
 

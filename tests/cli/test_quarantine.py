@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import io
 import json
 import math
 import os
 import subprocess
 import sys
+from contextlib import redirect_stderr
 from pathlib import Path
 
 import pytest
@@ -79,6 +81,23 @@ def test_only_what_is_named_is_deleted_and_no_link_is_followed(root: Path) -> No
     assert main(words(root, "delete", first, f"{first}/", "link", "--yes")) == 0
     assert names(root) == [second]
     assert (root / "data" / "member" / "db").exists()
+
+
+def test_the_json_names_what_was_deleted_before_a_failure(root: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    first, second = names(root)
+
+    class Colleague(io.StringIO):
+        """Moves the second folder away as soon as the first is reported."""
+
+        def write(self, text: str) -> int:
+            if text.startswith("deleted"):
+                (root / "quarantine" / second).rename(root / "moved")
+            return len(text)
+
+    with redirect_stderr(Colleague()):
+        assert main(words(root, "delete", first, second, "--yes", "--json")) == 1
+    result = json.loads(capsys.readouterr().out)
+    assert (result["ok"], [each["name"] for each in result["deleted"]]) == (False, [first])
 
 
 @pytest.mark.parametrize("wrong", ["", ".", "..", "../data", "{root}/data", "missing"])
