@@ -44,6 +44,8 @@ LOG_TEXT = Limit("one text in the log or in /status", 16384, "characters")
 
 SETTINGS_FILE = Limit("the settings file", 256 * KIB)
 SETTINGS_KEYS = Limit("sections and settings in the file", 500, "keys")
+SETTING_TEXT = Limit("a text or a path in a setting", 1024, "characters")
+SETTING_ENTRIES = Limit("a list or a table in a setting", 50, "entries")
 PEM_FILE = Limit("a certificate or key file", MIB)
 PASSWORD = Limit("a password", KIB)
 

@@ -17,6 +17,7 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Protocol
 
+from agent.model.limits import SETTING_ENTRIES, SETTING_TEXT
 from agent.model.quantities import NotAQuantity, read_duration, read_size
 from agent.model.window import NotAWindow, Window
 from agent.settings import toml as settings_toml
@@ -75,7 +76,7 @@ class Text:
     expected: str
     pattern: str = r".+"
     refuse: str | None = None
-    max_length: int = 1024
+    max_length: int = SETTING_TEXT.most
     normal: Callable[[str], str] = str
     """Turns another spelling into the normal form, as the functions of `spellings.py` do."""
     causes: tuple[tuple[str, str], ...] = ()
@@ -346,7 +347,7 @@ class AbsolutePath:
     def read(self, raw: object) -> Path | None:
         if raw == "" and self.optional:
             return None
-        if not isinstance(raw, str) or not raw.isprintable() or len(raw) > 1024:
+        if not isinstance(raw, str) or not raw.isprintable() or len(raw) > SETTING_TEXT.most:
             raise InvalidValue(self.expected)
         path = Path(raw)
         if not path.is_absolute() or ".." in path.parts or path == Path("/"):
@@ -408,7 +409,7 @@ class TextList:
 
     expected: str
     each: Text  # validates an entry. The entry is kept as it was given, so its `normal` has no effect
-    max_entries: int = 50
+    max_entries: int = SETTING_ENTRIES.most
 
     def read(self, raw: object) -> tuple[str, ...]:
         if isinstance(raw, str):

@@ -18,6 +18,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from agent.model.documents import within_nesting_limit
+from agent.model.limits import SETTING_ENTRIES
 from agent.settings import toml as settings_toml
 from agent.settings.kinds import InvalidValue, Text, quoted
 
@@ -47,7 +48,7 @@ class Table:
     value: Text  # the kind of each value
     why_refused: Callable[[str], str] | None = None
     """Returns why a valid name is refused, or ""."""
-    max_entries: int = 50
+    max_entries: int = SETTING_ENTRIES.most
     exact_values: bool = True
     """Whether a value must keep its exact spelling, as a tag's must.
 
