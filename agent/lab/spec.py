@@ -173,6 +173,11 @@ class LabSpec:
         return replace(self, pace=replace(self.pace, **changes))
 
     @property
+    def name_in_settings(self) -> str:
+        """The cluster's name for the agents and for `--cluster`. The lab's own resources are named after `cluster`."""
+        return str(self.settings.get("cluster", {}).get("name", self.cluster))
+
+    @property
     def balancer_name(self) -> str:
         return f"{self.cluster}.{DOMAIN}".lower()
 

@@ -13,6 +13,11 @@ def test_a_spec_survives_json() -> None:
     assert LabSpec.from_json(spec.to_json()) == spec
 
 
+def test_the_settings_can_rename_the_cluster() -> None:
+    assert LabSpec().name_in_settings == "lab"
+    assert LabSpec(settings={"cluster": {"name": "staging"}}).name_in_settings == "staging"
+
+
 @given(st.integers(0, 100), st.integers(1, 5))
 def test_shares_are_even(total: int, parts: int) -> None:
     split = shares(total, parts)

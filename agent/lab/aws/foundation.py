@@ -112,7 +112,7 @@ def _storage(spec: LabSpec) -> dict[str, Any]:
 def _owner(spec: LabSpec) -> Owner:
     """Return the cluster's name and its place in S3, as the agents' settings have them."""
     storage = _storage(spec)
-    return Owner.of(spec.settings.get("cluster", {}).get("name", spec.cluster), storage["bucket"], storage["prefix"])
+    return Owner.of(spec.name_in_settings, storage["bucket"], storage["prefix"])
 
 
 def grant(endpoint: str, spec: LabSpec, role: str = ROLE) -> None:

@@ -55,10 +55,14 @@ def welcome(lab: Lab, *, default_folder: Path) -> Iterator[str]:
         yield f"  {command} {words + flag:<{width + len(flag)}}  # {why}"
 
 
+def _spec(lab: Lab) -> LabSpec:
+    return LabSpec.from_json((lab.folder / sweep.SPEC).read_text())
+
+
 def _by_name(lab: Lab) -> Iterator[str]:
     variables = f"AWS_ENDPOINT_URL={lab.endpoint} AWS_ACCESS_KEY_ID={OPERATOR_KEY} AWS_SECRET_ACCESS_KEY=lab"
     yield "To name the cluster, as on your own machine:"
-    yield f"  {variables} {program()} status --cluster {lab.status()['cluster']} --region {lab.region}"
+    yield f"  {variables} {program()} status --cluster {shlex.quote(_spec(lab).name_in_settings)} --region {lab.region}"
 
 
 def _endpoint(lab: Lab, on_any: str, flag: str) -> Iterator[str]:
@@ -67,7 +71,7 @@ def _endpoint(lab: Lab, on_any: str, flag: str) -> Iterator[str]:
     yield f"  It is the load balancer. The name server at {address}:{port} knows it as {balancer.name}:{ETCD_PORT}."
     if lab.servers():
         yield "  It reaches only the agents' members, so it works once they have joined the old cluster."
-    if LabSpec.from_json((lab.folder / sweep.SPEC).read_text()).settings.get("tls", {}).get("mode") == "ca":
+    if _spec(lab).settings.get("tls", {}).get("mode") == "ca":
         yield f'  A client needs a certificate: {on_any} tls issue --client me --machine mine --out "$PWD/me"{flag}'
     yield ""
 

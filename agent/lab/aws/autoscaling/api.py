@@ -57,6 +57,14 @@ class Backend(models.AutoScalingBackend):
             group.set_desired_capacity((group.desired_capacity or 0) - 1)
         return begin_terminating(group, member, "an instance was taken out of service in response to a user request.")
 
+    def exit_standby_instances(self, group_name: str, instance_ids: list[str]) -> Any:
+        """Handle ExitStandby. moto would put the instances in service at once, without their launching hooks."""
+        activities = super().exit_standby_instances(group_name, instance_ids)
+        for instance_id in instance_ids:
+            _, member = self.require(instance_id)
+            member.lifecycle_state = "Pending"
+        return activities
+
     def delete_auto_scaling_group(self, group_name: str) -> None:
         """Delete a group and terminate its remaining instances."""
         group = self.autoscaling_groups.get(group_name)

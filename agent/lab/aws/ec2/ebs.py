@@ -164,7 +164,8 @@ class Ebs:
         token = sent.get("ClientToken", "")
         if token in self._tokens:
             before, volume = self._tokens[token]
-            if before != sent:
+            # EC2 gives the same error for the token of a volume that was deleted.
+            if before != sent or volume.phase == "deleting" or volume.id not in self._ec2.volumes:
                 raise EC2ClientError("IdempotentParameterMismatch", "The client token was used with other parameters.")
             return ActionResult(volume)
 

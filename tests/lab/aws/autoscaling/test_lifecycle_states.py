@@ -52,6 +52,20 @@ def test_data_on_the_root_volume_is_lost_with_it(cloud: Lab) -> None:
         cloud.replace_root_volume(instance.id)
 
 
+# ---- Standby ---------------------------------------------------------------------------------------------------------
+
+
+def test_an_instance_that_leaves_standby_waits_for_the_launching_hook(cloud: Lab) -> None:
+    (instance,) = launch(cloud, 1)
+    autoscaling, which = cloud.aws("autoscaling"), {"AutoScalingGroupName": GROUP, "InstanceIds": [instance.id]}
+    autoscaling.enter_standby(**which, ShouldDecrementDesiredCapacity=True)
+    put_hook(cloud, "LAUNCHING")
+    autoscaling.exit_standby(**which)
+    wait_state(cloud, instance, "Pending:Wait")
+    complete(cloud, instance, "CONTINUE")
+    wait_state(cloud, instance, "InService")
+
+
 # ---- warm pools ------------------------------------------------------------------------------------------------------
 
 

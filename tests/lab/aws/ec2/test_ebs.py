@@ -93,6 +93,13 @@ def test_a_client_token_creates_one_volume(cloud: Lab) -> None:
     assert refusal(lambda: create(cloud, ClientToken="once", Size=2)) == "IdempotentParameterMismatch"
 
 
+def test_the_client_token_of_a_deleted_volume_is_refused(cloud: Lab) -> None:
+    volume = create(cloud, ClientToken="spent")
+    wait_state(cloud, volume, "available")
+    cloud.aws("ec2").delete_volume(VolumeId=volume)
+    assert refusal(lambda: create(cloud, ClientToken="spent")) == "IdempotentParameterMismatch"
+
+
 def test_volumes_stay_stuck_until_the_fault_ends(cloud: Lab) -> None:
     (instance,), ec2 = launch(cloud, 1), cloud.aws("ec2")
     with cloud.refusing("stuck-creating"):
