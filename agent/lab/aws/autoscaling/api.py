@@ -65,6 +65,14 @@ class Backend(models.AutoScalingBackend):
             member.lifecycle_state = "Pending"
         return activities
 
+    def enter_standby_instances(self, group_name: str, instance_ids: list[str], should_decrement: bool) -> Any:
+        """Handle EnterStandby, and record its activities, which moto only returns."""
+        for name in instance_ids:
+            group, _ = self.require(name)
+            cause = f"instance {name} was moved to standby in response to a user request."
+            group.begin(f"Moving EC2 instance to Standby: {name}", cause).end()
+        return super().enter_standby_instances(group_name, instance_ids, should_decrement)
+
     def delete_auto_scaling_group(self, group_name: str) -> None:
         """Delete a group and terminate its remaining instances."""
         group = self.autoscaling_groups.get(group_name)

@@ -192,6 +192,8 @@ def test_a_protected_instance_or_one_in_standby_is_awaited_ignored_or_replaced(
     autoscaling, which = cloud.aws("autoscaling"), {**NAMED, "InstanceIds": [spared.id]}
     if preference == "StandbyInstances":
         autoscaling.enter_standby(**which, ShouldDecrementDesiredCapacity=True)
+        newest = autoscaling.describe_scaling_activities(**NAMED)["Activities"][0]
+        assert newest["Description"] == f"Moving EC2 instance to Standby: {spared.id}"
     else:
         autoscaling.set_instance_protection(**which, ProtectedFromScaleIn=True)
     start_refresh(cloud)
