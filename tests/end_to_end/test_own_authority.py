@@ -178,7 +178,10 @@ def test_the_authority_is_rotated_under_load_with_no_more_than_one_member_away(
 
     with old.writing() as load:
         with at_most_one_etcd_is_down(three):
-            wait_until(lambda: all_members(three, trusts=[1, 2], shows=[1]), 150, "all to trust both")
+            waited = by_operator(three, "tls", "rotate", "--dry-run", "--wait", "150s")
+        assert "does not trust CA 2 yet" in waited.stderr
+        assert "It is safe now" in waited.stdout
+        assert all_members(three, trusts=[1, 2], shows=[1])
         assert all(started[name] != pids for name, pids in etcd_processes(three).items()), "each was restarted"
 
         assert by_operator(three, "tls", "rotate").returncode == 0

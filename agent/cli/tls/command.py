@@ -31,9 +31,11 @@ from agent.cli.shared.cluster import read_newest, require_newest, require_one_qu
 from agent.cli.shared.confirming import name_subject
 from agent.cli.shared.exit_codes import EXIT_USAGE
 from agent.cli.shared.on_an_instance import require_an_instance
+from agent.cli.shared.operator_input import timeout_argument
 from agent.cli.shared.reachability import reached_urls, run_it_there, why_unreachable
 from agent.cli.shared.recording import changed
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
+from agent.cli.shared.waiting import wait_for
 from agent.cli.shared.whoami import whoami
 from agent.cli.tls import client_records, plan
 from agent.cli.tls.handshakes import check_members
@@ -51,6 +53,7 @@ from agent.model.commands import PROGRAM, command_line
 from agent.model.etcd.cluster import Membership
 from agent.model.faults import NothingChanged, Refused, Unavailable, try_read
 from agent.model.host.certificates import Authorities, IssuedCertificates
+from agent.model.ids import ClientUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.model.settings.combinations import Feature, clash, of_handover, of_tls, those
 from agent.model.units import timestamp
@@ -79,7 +82,7 @@ and rotate it. During a change of tls.mode, `status` shows how far each member
 is, and the next step. See docs/tasks/tls.md."""
 ROTATE = """\
 Takes the next of three steps if the handshakes of all members show that it is
-safe, or names those that are not ready:
+safe. Otherwise it names those that are not ready, and can --wait:
  1. Create the next CA. Both are trusted, and the old one issues. Each etcd
     restarts once, one at a time. The new CA is encrypted with tls.kms_key_id,
     which the agents must have too.
@@ -150,6 +153,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     forget.add_argument("--machine", metavar="NAME", help="only its certificate on this machine (default: on all)")
     rotate = verb("rotate", _rotate, "take the next step of a CA rotation", ROTATE)
     rotate.add_argument("--dry-run", action="store_true", help="only show the next step and whether it is safe")
+    rotate.add_argument(
+        "--wait", type=timeout_argument, metavar="DURATION", help="wait this long for the members, such as 15m"
+    )
     init = verb("init", _init, "create the CA for a cluster that has none, or only an expired one")
     init.add_argument("--number", type=int, metavar="N", help=NUMBER_HELP)
     for recorded_verb in (bundle, issue, forget, rotate, init):
@@ -460,8 +466,8 @@ def _rotate(args: argparse.Namespace) -> int:
 
     # 2. Show the next step, and what it waits for. A replaced generation's handshakes say nothing about the members.
     newest = read_newest(clients.bucket)
-    members = check_members(require_newest(_membership(clients), newest), settings.etcd.peer_port, keys)
-    number, step, waits = plan.next_step(authorities, members)
+    membership = require_newest(_membership(clients), newest)
+    number, step, waits = plan.next_step(authorities, check_members(membership, settings.etcd.peer_port, keys))
     warnings = list(_shut_out_by(step, clients))
     console.record(authority=number, step=step, waits=list(waits), warnings=warnings, changed=False)
     console.say(str(authorities), f"next step: {STEP_TEXT[step].format(number)}")
@@ -471,8 +477,14 @@ def _rotate(args: argparse.Namespace) -> int:
 
     if waits or args.dry_run:
         _print_clients_need("Before it", step, authorities, keys)
+    if waits and args.wait is None:
+        message = f"not yet, and nothing was changed: {'; '.join(waits)}. Repeat the command later, or add --wait 15m"
+        raise Unavailable(UnknownReason.FAILED, message)
     if waits:
-        raise Unavailable(UnknownReason.FAILED, "not yet, and nothing was changed: " + "; ".join(waits))
+        # The CAs are not read again. So if another operator takes this step meanwhile, this run takes no further one.
+        awaited = partial(_awaited, clients, membership.via, authorities, keys)
+        wait_for(awaited, SystemClock(), args.wait, "Nothing was changed")
+        console.record(waits=[])
     if args.dry_run:
         console.say("It is safe now for the members; nothing was changed.")
         return 0
@@ -493,6 +505,13 @@ def _rotate(args: argparse.Namespace) -> int:
     _print_clients_need("Before you rotate again", NEXT_STEP.get(step), authorities, keys)
     _print_warnings(_shut_out_by(NEXT_STEP.get(step), clients))
     return 0
+
+
+def _awaited(clients: Wiring, via: ClientUrl, authorities: Authorities, keys: Mapping[int, Keys]) -> Sequence[str]:
+    """Return what the next step waits for now. The members are read again, because one may have been replaced."""
+    newest = read_newest(clients.bucket)
+    membership = require_newest(clients.etcd.membership(via), newest)
+    return plan.next_step(authorities, check_members(membership, clients.settings.etcd.peer_port, keys)).waits
 
 
 def _check_key(clients: Wiring, authorities: Authorities) -> None:

@@ -88,11 +88,9 @@ def next_step(authorities: Authorities, members: Sequence[Handshakes | Unchecked
     # A member that could not be checked blocks every step.
     unchecked = [f"{member.name}: {member.why}" for member in members if isinstance(member, Unchecked)]
     checked = [member for member in members if isinstance(member, Handshakes)]
-    trust_others = [
-        f"{member.name} still trusts {numbers_text(member.trusts)}" for member in checked if member.trusts != trusted
-    ]
+    trust_others = [_wrong_trust(member, trusted) for member in checked if member.trusts != trusted]
     show_others = [
-        f"{member.name} shows a certificate of {numbers_text(member.shows)}"
+        f"{member.name} does not present certificates of CA {newest} yet"
         for member in checked
         if member.shows != {newest}
     ]
@@ -107,6 +105,13 @@ def next_step(authorities: Authorities, members: Sequence[Handshakes | Unchecked
 
     # 3. The old CA may be dropped once no member presents a certificate of it.
     return RotationStep(newest, "alone", (*unchecked, *show_others))
+
+
+def _wrong_trust(member: Handshakes, trusted: frozenset[int]) -> str:
+    """Return how the CAs that the member's etcd has loaded differ from those that it should trust."""
+    if missing := trusted - member.trusts:
+        return f"{member.name} does not trust {numbers_text(missing)} yet"
+    return f"{member.name} still trusts a CA other than {numbers_text(trusted)}"
 
 
 def shut_out_warnings(afterwards: ClientRecords | Unknown, now: datetime) -> list[str]:

@@ -164,3 +164,15 @@ def test_the_last_step_names_the_clients_that_it_shuts_out_and_those_that_are_un
     assert possible.endswith("cannot be read: app/unread")
     assert "is unknown" in shut_out_warnings(TIMEOUT, NOW)[0]
     assert shut_out_warnings({}, NOW) == []
+
+
+@pytest.mark.parametrize(
+    ("authorities", "late", "said"),
+    [
+        (BOTH, seen("i-c", {1}, {1}), "i-c does not trust CA 2 yet"),
+        (TWO, seen("i-c", {0, 2}, {2}), "i-c still trusts a CA other than CA 2"),
+        (ISSUING, seen("i-c", {1, 2}, {1, 2}), "i-c does not present certificates of CA 2 yet"),
+    ],
+)
+def test_a_wait_names_what_is_missing(authorities: Authorities, late: Handshakes, said: str) -> None:
+    assert next_step(authorities, [late]).waits == (said,)
