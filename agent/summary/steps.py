@@ -104,7 +104,9 @@ def take_snapshot(summary: Summary) -> Step:
 
 
 def start_agent(*instances: str) -> Step:
-    effect = "it starts the agent. `journalctl -u etcd-asg-agent` says why it exited"
+    # On the image, an agent never starts if its data volume is refused or not attached. Only those units log why.
+    logs = "journalctl -u etcd-asg-agent -u etcd-data-volume -u etcd-kept-volume"
+    effect = f"it starts the agent. `{logs}` says why it did not run"
     return advice.run("systemctl start etcd-asg-agent", *instances, effect=effect)
 
 

@@ -11,6 +11,7 @@ from agent.model.aws.fleet import Transition
 from agent.model.bucket.generation import ReportedData
 from agent.model.bucket.snapshot import Origin
 from agent.model.decision.actions import (
+    AlertOperator,
     CompleteHook,
     Decision,
     HeartbeatHook,
@@ -21,9 +22,10 @@ from agent.model.decision.actions import (
     Wait,
 )
 from agent.model.decision.advice import exclusion, repair
-from agent.model.decision.reasons import Blocker
+from agent.model.decision.reasons import Blocker, Reason
 from agent.model.decision.tasks import TakeSnapshot, TaskEnded
 from agent.model.etcd.members import Damaged
+from agent.model.hold import Hold
 from agent.model.host.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage, StartFailure, StartFailureKind
 from agent.model.host.tls import LocalTls, TlsFileContents
 from agent.model.known import NOT_ASKED, Denial, Unknown, UnknownReason
@@ -286,3 +288,22 @@ def test_an_agent_is_awaited_only_while_its_instance_boots(launched_at: object, 
     for name in (A, B):
         scene.plays(ex.a_healthy_three(name).seeing(membership=members, fleet=scene.listing, answers=ex.answers(A, B)))
     assert scene.summary().advice[0].do == do
+
+
+ALERT = Decision(AlertOperator("install a newer etcd", Reason.DOWNGRADE), "the installed etcd is too old")
+
+
+@pytest.mark.parametrize("entry", [(), (ex.unstarted(C),)], ids=["without a member", "with an unstarted learner"])
+@pytest.mark.parametrize("obstacle", ["none", "alert", "hold", "stuck", "no answer", "no first round"])
+def test_only_an_instance_without_an_obstacle_is_called_joining(scene: Scene, entry, obstacle: str) -> None:
+    members = ex.membership(ex.voter(A), ex.voter(B), *entry)
+    scene.answers[C] = ex.SILENT
+    scene.quiet_round(C, ALERT if obstacle == "alert" else IDLE, membership=members, local=NOT_ASKED)
+    states = {"stuck": AgentState.STUCK, "no answer": AgentState.UNKNOWN, "no first round": AgentState.STARTING}
+    scene.states[C] = states.get(obstacle, AgentState.RUNNING)
+    scene.waits_for[C] = "its data volume" if obstacle == "no first round" else ""
+    scene.passes(1)
+    scene.quiet_round(A, membership=members, hold=Hold("ops", "work", scene.now) if obstacle == "hold" else None)
+
+    problems = [problem.what for problem in scene.summary(A, watched=False).problems]
+    assert any("is joining" in what for what in problems) == (obstacle == "none"), problems

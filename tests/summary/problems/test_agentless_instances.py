@@ -132,3 +132,10 @@ def test_a_jump_host_is_not_awaited_as_a_missing_voter(tagged):
     assert lack.what == "the cluster has 3 of 5 wanted voters"
     assert "launch an instance" in lack.todo
     assert stray.label == LABEL
+
+
+def test_an_agent_that_never_started_may_lack_its_volume(scene: Scene) -> None:
+    scene.listing = ex.fleet(*map(ex.instance, (A, B, C, D)), desired=5)
+    scene.passes(20)
+    scene.summary()  # it finds the instance, and the next one asks its agent
+    assert "-u etcd-data-volume -u etcd-kept-volume`" in scene.summary().todo
