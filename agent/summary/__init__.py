@@ -13,6 +13,7 @@ A summary is made in five steps:
 
 The other modules:
 
+    access.py          finds the endpoints, the TLS mode and the state of authentication
     steps.py           the steps of advice that several problems share
     foreign_advice.py  limits the advice in another agent's view, which may be outdated or forged
     revivals.py        words the agents' starts and reboots of a stopped or hung majority

@@ -23,6 +23,7 @@ from agent.model.aws.standing import Grade
 from agent.model.etcd.cluster import MemberStatus, quorum_of
 from agent.model.hold import Hold, in_force
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
+from agent.summary.access import access
 from agent.summary.booting import booting_until
 from agent.summary.evidence import Evidence, Target, targets
 from agent.summary.intake.rounds import KnownMember
@@ -106,6 +107,7 @@ def summarise(evidence: Evidence, before: Summary | None) -> Summary:
         defragmentation=_waiting_defragmentation(evidence, leader),
         retried=tuple(sorted(evidence.failed_reads.union(*(view.retried for view in evidence.recent_views)))),
         outage=outage,
+        access=access(evidence),
     )
     return without_unwanted_terminations(with_verdict(summary, evidence, before), evidence)
 

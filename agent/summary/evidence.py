@@ -24,7 +24,7 @@ from agent.model.ids import ClientUrl
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.policy import Policy
 from agent.summary.intake.rounds import KnownMember, Roster
-from agent.summary.values import ClientCertificates, Vanished
+from agent.summary.values import Authentication, ClientCertificates, Vanished
 from agent.summary.views import AgentAnswer, AgentView, Facts, Machine, Recovery, TlsView
 
 RECENT = timedelta(seconds=30)
@@ -77,6 +77,7 @@ class Evidence:
     answered_at: tuple[tuple[str, datetime], ...] = ()  # each member's last answer to this agent, by member ID
     s3_time: datetime | None = None  # what S3's clock shows at `now`
     client_certificates: ClientCertificates | None = None  # None: the cluster has no CA of its own
+    authentication: Authentication | None = None  # etcd's last answer; None: it has given none
     own_notice: Notice | None = None  # why this instance has no usable certificate, by this process's own rounds
     prerequisites: Prerequisites = field(default_factory=Prerequisites)  # what a new instance needs in AWS
 

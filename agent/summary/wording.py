@@ -204,6 +204,8 @@ def cells(row: values.Row, summary: values.Summary) -> tuple[Text, ...]:
         in_ec2 = Text(ec2)
     else:
         in_ec2 = Text(ec2, Tone.BAD, todo=f"Nothing is urgent, but {row.instance} is {ec2}.")
+    if row.is_in_standby:
+        in_ec2 = in_ec2._replace(text=f"{in_ec2.text}, Standby")
 
     if row.role is values.Role.NONE:
         of_member = (Text("-"), Text("-"), Text("-"))
@@ -290,7 +292,7 @@ def facts(summary: values.Summary) -> Iterator[tuple[str, Text]]:
         by = f", by {summary.handover.by}" if summary.handover.by else ""
         yield "handover", Text(f"{summary.handover.direction.value}: {summary.handover.phase.replace('-', ' ')}{by}")
     if summary.voters is not None:
-        yield "voters", _voters(summary.voters, summary.generation)
+        yield "voters", _voters(summary.voters, summary)
         # Without a quorum, it would mean nothing to say which zones may fail.
         if summary.no_quorum_since is None:
             yield "zones", _zones(summary.voters)
@@ -301,6 +303,8 @@ def facts(summary: values.Summary) -> Iterator[tuple[str, Text]]:
         yield from _backups(summary)
     if summary.defragmentation is not None:
         yield from (("maintenance", line) for line in _defragmentation(summary.defragmentation, summary.at))
+    if summary.access is not None and not summary.stands_aside and summary.moved_to is None:
+        yield "endpoint", _access(summary.access, summary.at)
     if summary.client_certificates is not None:
         yield from (("clients", line) for line in _clients(summary.client_certificates, summary))
 
@@ -313,10 +317,14 @@ def facts(summary: values.Summary) -> Iterator[tuple[str, Text]]:
         yield "hold", Text("unknown" if summary.holds is None else f"none{_age(summary.hold_read_at, summary.at)}")
 
 
-def _voters(voters: values.Voters, generation: int | None) -> Text:
-    present = f"{voters.present - voters.unmanaged} present" + (
-        f" and {voters.unmanaged} unmanaged" if voters.unmanaged else ""
-    )
+def _voters(voters: values.Voters, summary: values.Summary) -> Text:
+    present = f"{voters.present - voters.unmanaged} present"
+    if in_standby := sum(row.votes and row.is_in_standby for row in summary.members):
+        present += f" ({in_standby} in Standby)"
+    if voters.unmanaged:
+        present += f" and {voters.unmanaged} unmanaged"
+
+    generation = summary.generation
     counts = f"{'?' if voters.wanted is None else voters.wanted} wanted, {present}, {voters.answering} answering"
     return Text(f"{counts}, {quorum_of(voters.present)} needed" + (f" (generation {generation})" if generation else ""))
 
@@ -448,6 +456,18 @@ def _defragmentation(waiting: values.WaitingDefragmentation, now: datetime) -> I
     if waiting.has_missed_a_window:
         text = "a window was missed: see `etcd-asg-agent runbook EtcdDatabaseFragmented`"
         yield Text(text, Tone.WARNING, is_lasting=True)
+
+
+def _access(access: values.Access, now: datetime) -> Text:
+    """Return the line `endpoint`, with the state of TLS and authentication."""
+    modes = {"off": "no TLS", "ca": "TLS with the cluster's CA", "files": "TLS with your own CA"}
+    tls = "the TLS mode is changing" if access.tls_mode is None else modes.get(access.tls_mode, "TLS")
+    if access.tls_mode == "ca" and access.other_names:
+        tls += f", also for {' and '.join(access.other_names)}"
+
+    known = access.authentication
+    state = "unknown" if known is None else f"{'on' if known.is_on else 'off'}{_age(known.read_at, now)}"
+    return Text(f"{', '.join(access.endpoints)}; {tls}; authentication {state}")
 
 
 def _clients(certificates: values.ClientCertificates, summary: values.Summary) -> Iterator[Text]:

@@ -175,18 +175,21 @@ def test_the_authority_is_rotated_under_load_with_no_more_than_one_member_away(
     too_early = by_operator(three, "tls", "rotate")
     assert too_early.returncode == 1
     assert "nothing was changed" in too_early.stderr
+    too_short = by_operator(three, "tls", "rotate", "--wait", "1s")
+    assert re.search("not done after .* does not trust CA 2 yet", too_short.stderr), too_short.stderr
 
     with old.writing() as load:
         with at_most_one_etcd_is_down(three):
-            waited = by_operator(three, "tls", "rotate", "--dry-run", "--wait", "150s")
-        assert "does not trust CA 2 yet" in waited.stderr
-        assert "It is safe now" in waited.stdout
-        assert all_members(three, trusts=[1, 2], shows=[1])
+            wait_until(lambda: all_members(three, trusts=[1, 2], shows=[1]), 150, "all to trust both")
         assert all(started[name] != pids for name, pids in etcd_processes(three).items()), "each was restarted"
 
         assert by_operator(three, "tls", "rotate").returncode == 0
         before = etcd_processes(three)
-        wait_until(lambda: all_members(three, trusts=[1, 2], shows=[2]), 60, "the new one to issue")
+        assert "It is safe now" in by_operator(three, "tls", "rotate", "--dry-run", "--wait", "50s").stdout
+        assert all_members(three, trusts=[1, 2], shows=[2])
+        screen = on_machine(three, three.instances()[0], "status").stdout
+        assert "a CA rotation is under way: CA 2 issues" in screen
+        assert "; TLS with the cluster's CA; authentication off" in screen, screen
         new = issue(three, tmp_path / "new")
         assert new.etcdctl("put", "by", "the new one").returncode == 0
         assert etcd_processes(three) == before, "issuing needs no restart"

@@ -21,7 +21,10 @@ from agent.cli.doctor.known import known
 from agent.cli.doctor.machine import Machine
 from agent.cli.doctor.remedies import remedy_for
 from agent.model.aws.fleet import Fleet, Group
+from agent.model.aws.lifecycle import exit_standby
 from agent.model.aws.partial_listing import Unlisted
+from agent.model.commands import command_line
+from agent.model.decision.advice import AS_ADMINISTRATOR
 from agent.model.etcd.cluster import voter_target
 from agent.model.known import Unknown, UnknownReason
 from agent.model.observation import OPERATOR, Me
@@ -197,7 +200,6 @@ def _fleet(facts: DiscoveryFacts) -> Iterator[Finding]:
         return
 
     fleet = facts.fleet
-    wanted = fleet.desired_capacity
     groups = ", ".join(map(_describe_group, fleet.groups)) or "no group"
     # `live` has every instance that can come back with its disk, so unlike `up` it includes stopped ones.
     yield ok(check, f"by {by}: {', '.join(instance.id for instance in fleet.live)}; {groups}")
@@ -206,7 +208,7 @@ def _fleet(facts: DiscoveryFacts) -> Iterator[Finding]:
     # An `uncounted` group gives its capacity in weights, vCPUs or memory, which says nothing about the number of
     # voters. `hazards.py` reports such a group.
     if not any(group.uncounted for group in fleet.groups):
-        yield from _capacity(wanted)
+        yield from _capacity(fleet)
 
 
 def _describe_group(group: Group) -> str:
@@ -214,18 +216,27 @@ def _describe_group(group: Group) -> str:
     return f"{group.name} ({group.desired_capacity} desired{unit})"
 
 
-def _capacity(wanted: int) -> Iterator[Finding]:
+def _capacity(fleet: Fleet) -> Iterator[Finding]:
     """Check that the desired capacity tolerates the loss of a voter. A fleet that is scaled to zero has no finding."""
+    wanted = fleet.desired_capacity
     if not wanted:
         return
 
     check = "capacity"
     voters = voter_target(wanted)  # 1, 2, 3, 5 or 7; any further instances do not vote
-    on_standby = f" and {wanted - voters} on standby" if wanted > voters else ""
-    summary = f"{wanted} desired: {counted(voters, 'voter')}{on_standby}"
+    further = f" and {wanted - voters} without a vote" if wanted > voters else ""
+    summary = f"{wanted} desired: {counted(voters, 'voter')}{further}"
 
     may_fail = (voters - 1) // 2  # so many voters can fail while a majority remains
-    if may_fail == 0:
+    in_standby = [instance for instance in fleet.live if instance.is_on_standby]
+    if may_fail == 0 and in_standby:
+        # Standby has lowered the capacity, and its end raises it again. Raising it by hand would add instances.
+        group = in_standby[0].group or "GROUP"
+        command = command_line(*exit_standby(group, (each.id for each in in_standby if each.group == group)))
+        impact = "the group replaces no instance in Standby, so the cluster shrinks if one is lost"
+        fix = f"keep the capacity. When the work is done and they run, end Standby {AS_ADMINISTRATOR}: `{command}`"
+        yield warning(check, f"{wanted} desired, and {len(in_standby)} in Standby", impact, fix)
+    elif may_fail == 0:
         impact = "the cluster stops if a single voter fails"
         yield warning(check, summary, impact, "set the desired capacity to 3 or 5 (with several groups, their sum)")
     else:

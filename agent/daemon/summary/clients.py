@@ -23,6 +23,7 @@ from agent.model.bucket.client_record import ClientRecords
 from agent.model.bucket.notice import Notice
 from agent.model.containment import OnException, Where, attempt, reraise
 from agent.model.faults import try_read
+from agent.model.ids import ClientUrl
 from agent.model.known import Unknown, UnknownReason, known_or
 from agent.summary.values import AgentState
 from agent.summary.views import (
@@ -65,6 +66,7 @@ class SummaryClients:
     s3_time: Callable[[], datetime | None] = lambda: None  # S3's clock, from earlier answers; it makes no request
     notices: Callable[[], tuple[Notice, ...]] | None = None  # None: the cluster uses no TLS
     client_records: Callable[[], ClientRecords] | None = None  # None: the cluster has no CA of its own
+    authenticates: Callable[[ClientUrl], bool] | None = None  # None: etcd is not asked whether authentication is on
     healing: HealingCheck | None = None  # None: a replacement's needs are not checked, as in a command's own summary
 
     def begin(self, read: Callable[[], T]) -> Future[T | Unknown]:
@@ -114,8 +116,10 @@ def summary_clients(wiring: InstanceWiring, on_exception: OnException = reraise)
     chunks = wiring.chunks if policy.archive_interval else None  # an interval of 0 switches the log archive off
     copy_check = CopyCheck(replication, wiring.bucket, chunks, policy.archive_interval)
 
+    etcd = wiring.new_etcd(NullCounter())  # its calls do not count in the metrics
     return SummaryClients(
-        etcd=wiring.new_etcd(NullCounter()),  # its calls do not count in the metrics
+        etcd=etcd,
+        authenticates=etcd.authenticates,
         bucket=wiring.bucket,
         cloud=wiring.new_cloud(wiring.me),
         agent=ask_agent,

@@ -19,7 +19,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from enum import StrEnum
 
-from agent.model.aws.lifecycle import IN_WARM_POOL, TERMINATING_OR_IN_WARM_POOL, LifecyclePhase, phase_of
+from agent.model.aws.lifecycle import IN_WARM_POOL, STANDBY, TERMINATING_OR_IN_WARM_POOL, LifecyclePhase, phase_of
 from agent.model.hold import Hold
 from agent.model.ids import InstanceId
 
@@ -121,7 +121,7 @@ class Instance:
 
     @property
     def is_on_standby(self) -> bool:
-        return self.lifecycle in ("EnteringStandby", "Standby")
+        return self.lifecycle in STANDBY
 
     @property
     def in_warm_pool(self) -> bool:

@@ -6,7 +6,7 @@ subset: the steady state that the instance is heading for.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from enum import Enum, auto
 
 
@@ -78,3 +78,12 @@ def phase_of(state: object) -> LifecyclePhase | None:
 def awaits_a_hook(state: str | None) -> bool:
     """Return whether Auto Scaling is waiting for a lifecycle hook to be completed or to time out."""
     return state in PHASES and state is not None and state.endswith(":Wait")
+
+
+STANDBY = frozenset({"EnteringStandby", "Standby"})
+"""The states of an instance that an operator has taken out of service. Its group does not replace it."""
+
+
+def exit_standby(group: str, instances: Iterable[str]) -> tuple[str, ...]:
+    """Return the words of the command that returns instances to service. It raises the desired capacity for each."""
+    return "aws", "autoscaling", "exit-standby", "--auto-scaling-group-name", group, "--instance-ids", *instances

@@ -322,6 +322,7 @@ def _tls(observed: Observation, memory: Memory) -> views.TlsView | None:
     )
 
     refusal = tls.unexplained_client_refusal(observed.wall)
+    issued = known_or(observed.issued, None)
     return views.TlsView(
         client_fault=observed.tls_fault(Port.CLIENT),
         peer_fault=observed.tls_fault(Port.PEER),
@@ -336,6 +337,8 @@ def _tls(observed: Observation, memory: Memory) -> views.TlsView | None:
         reload_changes_to=other_minor_installed(observed) if memory.etcd.must_reload else "",
         is_agents_fault=refusal is not None and refusal.is_of_agent,
         is_unanswered=refusal is not None and refusal.unanswered,
+        trusted=() if issued is None else issued.authorities.trusted,
+        issuer=0 if issued is None else issued.authorities.issuer,
     )
 
 
@@ -497,6 +500,7 @@ def machines_fact(fleet: FleetDescription, members: Collection[str], now: dateti
             hook=_hook(instance),
             retained_at_timeout=fleet.may_retain(instance),
             outsider=instance.outsider,
+            standby_in=instance.group if instance.is_on_standby else None,
         )
         for instance in ranked[:MAX_INSTANCES]
     )

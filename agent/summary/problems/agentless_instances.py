@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from agent.model.aws.fleet import BOOTS_WITHIN, InstanceState
-from agent.model.aws.lifecycle import LifecyclePhase, phase_of
+from agent.model.aws.lifecycle import STANDBY, LifecyclePhase, phase_of
 from agent.model.decision.advice import AS_ADMINISTRATOR, Step, repair, start, terminate
 from agent.model.policy import Policy
 from agent.summary import steps
@@ -106,7 +106,7 @@ def _comes_or_goes(machine: Machine, evidence: Evidence) -> bool:
 
 def _is_own(machine: Machine, summary: Summary, evidence: Evidence) -> bool:
     """Return whether the instance's group has a member or an agent. The group of one on standby is not known."""
-    if machine.lifecycle in ("EnteringStandby", "Standby"):
+    if machine.lifecycle in STANDBY:
         return True
     of_cluster = {row.instance for row in summary.members if row.member is not None or row.agent not in _NO_ANSWER}
     own_groups = {other.group for other in evidence.machines if other.instance in of_cluster}

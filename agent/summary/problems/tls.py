@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
+from agent.model.commands import PROGRAM
 from agent.model.decision.advice import Step, repair, run, wait
 from agent.model.units import duration, timestamp
 from agent.summary.evidence import Evidence
@@ -137,6 +138,34 @@ def due_restarts(evidence: Evidence) -> Iterator[Problem]:
         step = replace(wait(AGENTS, "restart one etcd at a time", RELOADS_WITHIN), instances=tuple(due))
 
     yield Kind.RELOAD_WAITS.problem(what, detail, instances=due, degrades=False).advising(step)
+
+
+def of_rotation(evidence: Evidence) -> Iterator[Problem]:
+    """Yield a rotation of the cluster's CA that has begun, with its next step.
+
+    It goes by the agents' certificates, and so needs no read of Parameter Store. They follow a step within minutes.
+    Until they do, the advice is that of the step before, and `tls rotate` refuses because the members are not ready.
+    """
+    known = (tls for tls in evidence.tls.values() if tls.trusted)
+    furthest = max(known, key=lambda tls: (tls.issuer, tls.trusted[0], tls.trusted[-1]), default=None)
+    if furthest is None or len(furthest.trusted) == 1:
+        return
+
+    old, new = furthest.trusted[0], furthest.trusted[-1]
+    if furthest.issuer != new:
+        state = f"CA {new} is trusted, and CA {furthest.issuer} still issues"
+        prepare = repair("give each client both CAs", by_hand=(PROGRAM, "tls", "bundle"))
+        is_prepared, effect = "all clients have them", f"CA {new} then issues"
+    else:
+        state = f"CA {new} issues, and CA {old} is still trusted"
+        issue = (PROGRAM, "tls", "issue", "--client", "NAME", "--out", "DIR")
+        prepare = repair(f"give each client a certificate of CA {new}", by_hand=issue)
+        is_prepared, effect = "all clients have one", f"certificates of CA {old} are then refused"
+
+    # The command must reach the peer port, which is usually open only to members.
+    effect = f"{effect}; {AS_OPERATOR}"
+    rotate = run((PROGRAM, "tls", "rotate"), evidence.instance, effect=effect, only_if=is_prepared, as_operator=True)
+    yield Kind.ROTATION.problem(f"a CA rotation is under way: {state}", degrades=False).advising(prepare, rotate)
 
 
 def _affected(evidence: Evidence, text: Callable[[TlsView], str]) -> _Affected | None:

@@ -83,6 +83,14 @@ def test_discovery(seen: DiscoveryFacts, expected: dict[str, Level]) -> None:
     assert not_ok(discovery.check(seen)) == expected
 
 
+def test_a_capacity_that_standby_has_lowered_is_not_to_be_raised() -> None:
+    in_standby = (replace(instance(number), lifecycle="Standby") for number in (2, 3))
+    fleet = Fleet((instance(1), *in_standby), (Group("etcd", 1),))
+    (found,) = (each for each in discovery.check(replace(SEEN, fleet=fleet)) if each.check == "capacity")
+    assert found.found == "1 desired, and 2 in Standby"
+    assert "exit-standby --auto-scaling-group-name etcd --instance-ids i-00000002 i-00000003" in found.fix
+
+
 def test_weighted_capacity_and_a_partial_listing_are_explained() -> None:
     weighted = replace(FLEET, groups=(Group("etcd", 6, uncounted="its desired capacity counts weights"),))
     found = {each.check: each for each in discovery.check(replace(SEEN, fleet=weighted))}

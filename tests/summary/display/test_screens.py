@@ -67,6 +67,7 @@ Last known members, confirmed 4 min ago. EC2 was read 4 min ago.
        log archive  off: snapshots.archive_interval is 0
            at risk  the writes of the last 9 min would be lost if all disks were lost now
       restore test  passed 65 min ago
+          endpoint  http://10.0.0.1:2379, http://10.0.0.2:2379, http://10.0.0.3:2379; no TLS; authentication unknown
               hold  none (read 4 min ago)
           instance  i-b
       last changes  09:00:00 UTC  generation 1 was created as the first cluster

@@ -7,6 +7,7 @@ from datetime import timedelta
 
 import pytest
 
+from agent.model.host.certificates import Authorities, IssuedCertificates
 from agent.model.host.tls import PeerTls, Port, Refusal
 from agent.model.known import Unknown, UnknownReason
 from agent.summary.values import AgentState, Health
@@ -144,3 +145,32 @@ def test_no_renewal_is_promised_if_the_authority_ends_too(left: int, authority_l
             ex.a_healthy_three(name).with_policy(issues_certificates=True).seeing(tls=tls, snapshots=scene.listed)
         )
     assert advice in scene.summary().todo
+
+
+def has_issued(scene: Scene, name: str, trusted: tuple[int, ...], issuer: int) -> None:
+    issued = IssuedCertificates(Authorities(trusted, issuer), name, "", scene.now, scene.now + DAY, scene.now + DAY)
+    scene.quiet_round(name, tls=local_tls(), issued=issued)
+
+
+@pytest.mark.parametrize(
+    ("issuer", "state", "verb"),
+    [(1, "CA 2 is trusted, and CA 1 still issues", "bundle"), (2, "CA 2 issues, and CA 1 is still trusted", "issue")],
+)
+def test_a_rotation_is_shown_by_the_agent_that_is_furthest(scene: Scene, issuer: int, state: str, verb: str) -> None:
+    scene.quiet_round(A, tls=local_tls())  # it names no CA, as an agent of release 0.7.0
+    has_issued(scene, B, (1,), 1)
+    assert scene.summary().problems == ()
+
+    has_issued(scene, C, (1, 2), issuer)
+    s = scene.summary()
+    assert s.verdict == f"Healthy, but a CA rotation is under way: {state}."
+    assert f"`etcd-asg-agent tls {verb}" in s.todo
+    # A script takes the steps without a condition, and must not shut clients out.
+    assert [step.command[1:] for step in s.advice if step.only_if] == [("tls", "rotate")]
+    assert scene.exported() == set()
+
+
+def test_no_further_step_is_advised_once_an_agent_has_seen_the_last(scene: Scene) -> None:
+    has_issued(scene, B, (1, 2), 2)
+    has_issued(scene, C, (2,), 2)
+    assert scene.summary().problems == ()

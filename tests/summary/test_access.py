@@ -1,0 +1,73 @@
+"""The row `endpoint` of `status`: where clients connect, and whether TLS and authentication are on."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+from typing import Any
+
+import pytest
+
+from agent.model.aws.dns import DnsNames
+from agent.model.ids import ClientUrl
+from agent.summary import wording
+from tests.kit.examples import cluster as ex
+from tests.kit.examples.cluster import A, B, C, local_tls
+from tests.summary.scene import NO_ANSWER, Scene
+
+VOTERS = ", ".join(map(ex.client, (A, B, C)))
+CA = {"client_scheme": "https", "issues_certificates": True}
+
+
+def row(scene: Scene, *answers: bool | Exception, watched: bool = True) -> str:
+    """Return the row after a refresh in which etcd has these answers about authentication, and uses them all."""
+    remaining = list(answers)
+
+    def authenticates(_endpoint: ClientUrl) -> bool:
+        if isinstance(answer := remaining.pop(), Exception):
+            raise answer
+        return answer
+
+    summary = scene.agents[B].refresh(replace(scene.witnesses, authenticates=authenticates), watched=watched)
+    assert summary is not None
+    assert remaining == []
+    return dict(wording.facts(summary))["endpoint"].text
+
+
+@pytest.mark.parametrize(
+    ("settings", "said"),
+    [
+        ({}, f"{VOTERS}; no TLS"),
+        ({"client_scheme": "https"}, f"{VOTERS}; TLS with your own CA"),
+        (
+            CA | {"certificate_names": ("etcd.acme", "*.acme")},
+            f"{VOTERS}; TLS with the cluster's CA, also for etcd.acme",
+        ),
+        (
+            CA | {"dns": DnsNames("etcd.acme.", timedelta(seconds=5)), "certificate_names": ("etcd.acme",)},
+            "https://etcd.acme:2379; TLS with the cluster's CA",
+        ),
+        (CA | {"tls_also": "off"}, f"{VOTERS}; the TLS mode is changing"),
+    ],
+)
+def test_the_row_follows_the_settings(settings: dict[str, Any], said: str) -> None:
+    scene = Scene(first_rounds=False)
+    scene.plays(ex.a_healthy_three(B).with_policy(**settings))
+    assert row(scene) == f"{said}; authentication unknown"
+
+
+def test_an_agent_without_tls_sees_that_another_has_begun_a_change(scene: Scene) -> None:
+    scene.quiet_round(C, tls=local_tls())
+    assert "; the TLS mode is changing;" in row(scene)
+
+
+def test_etcd_is_asked_only_for_an_operator_and_an_old_answer_has_its_age(scene: Scene) -> None:
+    scene.confirmed = ex.membership(*map(ex.voter, (A, B, C)))
+    assert row(scene, watched=False).endswith("authentication unknown")
+    assert row(scene, False).endswith("authentication off")
+    scene.passes(5)
+    assert row(scene).endswith("authentication off")
+    scene.passes(10)
+    assert row(scene, True).endswith("authentication on")
+    scene.passes(120)
+    assert row(scene, NO_ANSWER).endswith("authentication on (read 2 min ago)")
