@@ -219,8 +219,8 @@ packages: ## .deb, .rpm and etcd for each distribution and processor, into dist/
 TAG :=
 
 .PHONY: release
-release: ## wheel, sdist, packages, SBOMs and SHA256SUMS, into dist/release (PACKAGES as above; TAG=vX.Y.Z checks version and changelog)
-	@packer/package/release $(if $(TAG),--tag "$$TAG") $(PACKAGES)
+release: ## wheel, sdist, packages, SBOMs, etcd and SHA256SUMS, into dist/release (PACKAGES as above; TAG=vX.Y.Z checks version and changelog)
+	@packer/package/release $(if $(TAG),--tag "$$TAG") --etcd $(PRODUCTION_LINE) $(PACKAGES)
 
 .PHONY: stored-data
 stored-data: etcd setup ## run a release in the lab, and save what it stores as the tests' fixtures (RELEASE=X.Y.Z; needs root)

@@ -36,10 +36,11 @@ def build_release(arch: str, into: Path) -> None:
     """Run `make release` in a copy, because it replaces dist/release."""
     shutil.rmtree(into, ignore_errors=True)
     committed = subprocess.check_output(["git", "log", "-1", "--format=%ct"], cwd=ROOT, text=True).strip()
+    defaults = {"SOURCE_DATE_EPOCH": committed, "ETCD_BUILDS_DIR": str(ROOT / ".cache/etcd-builds")}
     with tempfile.TemporaryDirectory() as folder:
         copy_checkout(Path(folder))
         command = ["make", "release", f"PACKAGES=--target debian12 --arch {arch}"]
-        subprocess.run(command, cwd=folder, env={"SOURCE_DATE_EPOCH": committed, **os.environ}, check=True)
+        subprocess.run(command, cwd=folder, env=defaults | os.environ, check=True)
         shutil.move(Path(folder, "dist/release"), into)
 
 

@@ -13,6 +13,7 @@ from agent import __version__
 from tests.delivery.paths import DEBIAN_12
 from tests.delivery.releases import ARCH
 from tests.kit.checkout import ROOT
+from tests.kit.etcd.versions import PRODUCTION_LINE, pinned
 
 SCRIPT = "packer/package/release"
 BUILT = DEBIAN_12.folder / "release"
@@ -20,6 +21,7 @@ WHEEL = f"etcd_asg_agent-{__version__}-py3-none-any.whl"
 SDIST = f"etcd_asg_agent-{__version__}.tar.gz"
 PACKAGE = f"etcd-asg-agent_{__version__}-1.debian12_{ARCH}.deb"
 SBOM = f"{PACKAGE}.cdx.json"
+ETCD = f"etcd_{pinned(PRODUCTION_LINE)}_{ARCH}.tar.gz"
 
 
 @pytest.fixture
@@ -69,13 +71,14 @@ def test_a_mistake_is_one_line_and_changes_nothing(checkout: Path, arguments: st
 
 
 def test_a_fitting_tag_reaches_the_build_whose_failure_leaves_no_earlier_files(checkout: Path) -> None:
-    assert error_of(checkout, "--tag", "v1.2.3", "--target", "debian1").startswith("build: no target")
+    arguments = ("--tag", "v1.2.3", "--etcd", PRODUCTION_LINE, "--target", "debian1")
+    assert error_of(checkout, *arguments).startswith("build: no target")
     assert not (checkout / "dist/release").exists()
 
 
 @pytest.mark.delivery
 def test_the_checksums_cover_exactly_the_files_of_a_release() -> None:
-    names = sorted((PACKAGE, SBOM, WHEEL, SDIST))
+    names = sorted((PACKAGE, SBOM, WHEEL, SDIST, ETCD))
     assert {each.name for each in BUILT.iterdir()} == {"SHA256SUMS", *names}
     assert (BUILT / "SHA256SUMS").read_bytes() == subprocess.check_output(["sha256sum", *names], cwd=BUILT)
 
