@@ -104,14 +104,13 @@ def reach(now):
 def test_the_backups_reach_as_far_as_the_pages_say():
     """The reach is shortest with a day's first snapshot, and longest with its last."""
     first, last = (reach(NOW.replace(hour=hour, minute=minute)) for hour, minute in ((0, 0), (23, 59)))
-    least, most = (each[0] // timedelta(hours=1) for each in (first, last))
+    assert [each[0].days for each in (first, last)] == [5, 5]
     days = [each[1].days for each in (first, last)]
 
-    assert re.search(rf"{least} to {most} hours +{days[0]} to {days[1]} days", text("backups.md"))
-    assert f"{least} to {most} hours" in text("log-archive.md")
+    assert re.search(rf" 5 days +{days[0]} to {days[1]} days", text("backups.md"))
+    assert "by default five days" in text("log-archive.md")
     for page in ("restore.md", "concepts.md", *BOTH):
-        assert f"the last {least} hours" in text(page)
-    assert f"each of the past {days[1]} days" in text("restore.md")
+        assert "the last five days" in text(page)
 
 
 @pytest.mark.parametrize("page", [*BOTH, "costs.md"])
