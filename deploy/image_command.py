@@ -55,9 +55,9 @@ def options_of(given: argparse.Namespace) -> Options:
     if options.private and not options.subnet:
         raise Failed("Nothing was built. --private needs a subnet that this machine can reach: pass it as --subnet.")
 
-    # A cluster whose images were built by Packer itself has Terraform's files here, but no record.
+    # A cluster whose images were built by Packer itself has no record here, but the files of some deployment tool.
     former = image_options.recorded_in(given.into)
-    may_have_a_cluster = bool(image_options.image_in(given.into)) or any(given.into.glob("*.tf"))
+    may_have_a_cluster = any(given.into.glob("[!.]*"))
     options = image_etcd.with_its_line(options, former, may_have_a_cluster=may_have_a_cluster)
     if former:
         say(f"The options, with those of {given.into / OPTIONS_FILE}: {options}")

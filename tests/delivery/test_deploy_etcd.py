@@ -61,7 +61,9 @@ def test_a_line_that_the_record_does_not_show_is_asked_for(former: Options) -> N
         with_its_line(with_etcd(""), former, may_have_a_cluster=True)
 
 
-@pytest.mark.parametrize(("file", "text"), [(IMAGE_FILE, 'image_id = "ami-1"\n'), ("main.tf", "")])
+@pytest.mark.parametrize(
+    ("file", "text"), [(IMAGE_FILE, 'image_id = "ami-1"\n'), ("main.tf", ""), ("main.tofu", ""), ("terragrunt.hcl", "")]
+)
 def test_a_folder_that_may_have_a_cluster_but_has_no_record_is_asked(file: str, text: str, tmp_path: Path) -> None:
     (tmp_path / file).write_text(text)
     command = [sys.executable, "-S", ROOT / "deploy/image", "eu-west-1", "--var=session_manager=true"]
