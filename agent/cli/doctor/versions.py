@@ -205,7 +205,8 @@ def _patch_advice(installed: Number) -> str:
     return (
         f"install the newest etcd {dotted(line)}, at least {fixed}: build the image with `deploy/image` and "
         f"--var etcd='--etcd {dotted(line)}', or run `install-etcd --version {dotted(line)} --from DIR` "
-        "with the folder of `make packages`, and restart etcd (docs/tasks/upgrade.md#known-bugs-of-etcd)"
+        f"with the folder of `make packages ETCD_LINE={dotted(line)}`, and restart etcd "
+        "(docs/tasks/upgrade.md#known-bugs-of-etcd)"
     )
 
 

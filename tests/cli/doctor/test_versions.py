@@ -88,6 +88,7 @@ def test_the_advice_has_the_options_that_install_a_release_without_known_bugs(ve
     line = fixed.rpartition(".")[0]
     assert f"at least {fixed}" in fix
     assert f"`install-etcd --version {line} --from DIR`" in fix
+    assert f"`make packages ETCD_LINE={line}`" in fix
     assert f"--var etcd='--etcd {line}'" in fix
     assert "install" not in found(replace(GOOD, etcd=fixed), "etcd-version").fix
 
