@@ -50,7 +50,7 @@ resource "aws_s3_bucket" "this" {
 
     postcondition {
       condition     = local.tls_is_named || try(self.tags["etcd-asg-agent:first-tls"], "off") == "ca"
-      error_message = "This cluster was not created with today's default, tls = \"ca\", and a sudden change of the mode would cut off its members and clients. If you have just removed a line for tls, put it back. Otherwise add this line to the module's arguments, or to the example's variables:\n\n  tls = \"${try(self.tags["etcd-asg-agent:first-tls"], "off")}\"\n\nTo turn TLS on afterwards, see docs/tasks/tls.md#change-the-mode."
+      error_message = "This cluster was not created with today's default, tls = \"ca\", and a sudden change of the mode would cut off its members and clients. If you have just removed a line for tls, put it back. Otherwise add this line to the module's arguments, or to the example's variables:\n\n  tls = \"${try(self.tags["etcd-asg-agent:first-tls"], "off")}\"\n\nThat mode is taken from the bucket's tag etcd-asg-agent:first-tls, and is off if the tag is missing or ignored. If the cluster runs with another mode, write that one: `etcd-asg-agent config show --cluster ${var.name}` prints it. To turn TLS on afterwards, see docs/tasks/tls.md#change-the-mode."
     }
 
     postcondition {
