@@ -29,4 +29,4 @@ repos:
         name: shellcheck (where it is installed)
         entry: bash -c 'command -v shellcheck >/dev/null || exit 0; shellcheck "$@"' --
         language: system
-        files: ^(packer/install-etcd|\.ci/.*|tools/get_etcd)$
+        files: ^(packer/install-etcd|\.ci/.*|tools/[a-z0-9_]+)$
