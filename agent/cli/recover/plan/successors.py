@@ -9,6 +9,7 @@ The conditions that the agents check themselves come from their `start_condition
 - A source that is too old for their etcd refuses every plan: the operator can convert it only before a record names it.
 - What cannot be known is only ever a warning.
 - An etcd that is newer than the supported lines must not come in with a first cluster, or in place of a living one.
+- A new site with a newer line than the old site's refuses a planned move. A failover cannot wait, and only warns.
 
 `facts.installations` has what each agent says of its own etcd, disk and login. An agent that is missing there has not
 been reached, or has not said it. `backup` is the inspection of the source, and `access` is from this command's
@@ -36,6 +37,8 @@ from agent.model.etcd.cluster import quorum_of
 from agent.model.etcd.installation import Installation
 from agent.model.etcd.versions import (
     UPGRADE_THE_AGENT,
+    dotted,
+    is_newer_minor,
     is_step_to_untested,
     is_untested,
     minor_of,
@@ -103,10 +106,17 @@ def check_successors(
     if (is_at_stake or facts.head is None) and (newcomers := _untested_newcomers(members, facts, source, backup)):
         return Refusal(f"{'; '.join(newcomers)}: {UPGRADE_THE_AGENT}, or install an older etcd there")
 
+    # A new image has the newest line by default, and the old site cannot take upgraded data back.
+    upgrades = _upgrades_of_the_old_site(members, facts, source) if plan.terms.is_new_site else []
+    if upgrades and plan.terms.is_move_ahead:
+        advice = "Upgrade afterwards. If the old site has been upgraded already, run `snapshot take` there"
+        return Refusal(f"a planned move keeps etcd's minor version: {'; '.join(upgrades)}. {advice}")
+
     # The plan goes on. What could not be checked is mentioned only if a living cluster is at stake.
     of_backup = _warnings_of_backup(members, plan, facts, backup, access)
     doubts = _doubts(facts, members, _needed_version(source, backup), access) if is_at_stake else ()
-    return (*obstacles, *_untested_warnings(members, facts), *map(_describe_end, expiring), *of_backup, *doubts)
+    of_versions = (*upgrades, *_untested_warnings(members, facts))
+    return (*obstacles, *of_versions, *map(_describe_end, expiring), *of_backup, *doubts)
 
 
 def _may_end_a_living_cluster(plan: RecoveryPlan) -> bool:
@@ -249,7 +259,24 @@ def _by_instances(lines_of: Mapping[InstanceId, Sequence[str]]) -> Iterator[str]
         yield f"on {', '.join(name for name, lines in lines_of.items() if line in lines)}, {line}"
 
 
-# ---- an etcd that is newer than the supported lines ------------------------------------------------------------------
+# ---- an etcd that is newer than the old site's, or than the supported lines ------------------------------------------
+
+
+def _upgrades_of_the_old_site(members: Sequence[InstanceId], facts: RecoveryReport, source: Source) -> list[str]:
+    """Return a line for each etcd of the successors whose line is newer than that of the source's writer."""
+    old_line = minor_of(source.etcd_version)
+    if old_line is None:
+        return []
+
+    old = dotted(old_line)
+    fix = f"to keep that line, give this site an image with etcd {old} (docs/tasks/image.md#which-etcd)"
+    installed = {name: facts.etcd_versions.get(name, "") for name in members}
+    lines = {
+        name: [f"etcd {version} would upgrade the old site's data of etcd {old}: {fix}"]
+        for name, version in installed.items()
+        if is_newer_minor(version, source.etcd_version)
+    }
+    return list(_by_instances(lines))
 
 
 def _untested_newcomers(

@@ -95,8 +95,25 @@ def test_a_minority_whose_etcd_is_too_new_is_only_named():
     assert f"on {A}, etcd 3.7.5 is installed" in text_of(outcome)
 
 
+NEXT = replace(FIT, etcd_version="3.6.18")
+
+
 def test_a_source_of_the_previous_version_is_restored():
-    assert checked(new_site(*[replace(FIT, etcd_version="3.6.18")] * 3), MOVED).warnings == ()
+    assert checked(lost_with(NEXT, NEXT), LATEST).warnings == checked(lost_with(FIT, FIT), LATEST).warnings
+
+
+def test_a_planned_move_upgrades_no_data():
+    why = checked(new_site(FIT, NEXT, FIT), MOVED).why
+    assert f"on {B}, etcd 3.6.18 would upgrade the old site's data of etcd 3.5" in why
+    assert "an image with etcd 3.5" in why
+    assert checked(new_site(NEXT, NEXT, NEXT), replace(MOVED, etcd_version="")).warnings == (), "unknown is not older"
+
+
+@pytest.mark.parametrize(
+    "copy", [{"way": OldSiteIs.FENCED}, {"move": Move("s3://new/prod", 9)}], ids=["lost", "fenced"]
+)
+def test_a_failover_says_that_it_upgrades_the_data(copy):
+    assert "would upgrade the old site's data" in text_of(checked(new_site(NEXT, NEXT, NEXT, **copy), MOVED))
 
 
 def test_the_file_counts_if_its_manifest_names_the_writers_newer_version():
