@@ -11,17 +11,26 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 
 from agent.cli.history.timeline import Entry, chosen_snapshot_of
 from agent.model.bucket.generation import FIRST_GENERATION, GenerationRecord
 from agent.model.bucket.snapshot import IMPORTED_GENERATION
-from agent.model.change import Change, Event, Turn
+from agent.model.change import PROBLEM, Change, Event, Turn
+from agent.model.etcd.cluster import quorum_of
 from agent.model.units import timestamp
-from agent.summary.changes import shows_a_quorum
-from agent.summary.intake.lost_writes import archived_at, backup_at, began_empty, had_every_volume, wholly_lost
+from agent.summary.changes import memberships_in, shows_a_quorum
+from agent.summary.intake.lost_writes import (
+    archived_at,
+    backup_at,
+    began_empty,
+    had_every_volume,
+    outage_at,
+    wholly_lost,
+)
 from agent.summary.problem_kinds import Kind
+from agent.summary.wording import listed
 
 OUTAGE = "outage"
 
@@ -37,7 +46,8 @@ class Outage:
     began_after: datetime | None  # None: unknown
     ended_by: datetime | None  # None: no end is recorded
     lost: str  # which acknowledged writes it has cost, in words
-    only_seen_by: str | None = None  # this instance may merely have been cut off from a quorum that went on
+    only_seen_by: tuple[str, ...] | None = None
+    """The members that saw it, if they are a minority. They may merely have been cut off from a quorum that went on."""
 
 
 @dataclass(slots=True)
@@ -47,7 +57,7 @@ class _Gap:
     noticed_at: datetime
     last_sign: datetime | None  # among the changes before it
     served_at: datetime | None = None  # when a quorum last answered, if an agent has recorded that
-    witnesses: set[str] = field(default_factory=set)  # the first word of the subject of each change that tells of it
+    witnesses: set[str] = field(default_factory=set)  # the members' instances; a problem's line names none
     ended_by: Change | None = None
 
     @property
@@ -67,22 +77,26 @@ def outages_in(
 
     # A generation that never formed has ended no outage. Its successor's line covers that time.
     outages = []
+    unformed: list[GenerationRecord] = []  # the recoveries since the last generation that formed
     for record in records:
         formed = formed_at.get(record.generation)
         if formed is None and record is not records[-1]:
+            unformed += [record] if record.is_recovery else []
             continue
-        its_gaps = [gap for gap in gaps if _leads_to(gap, record, formed)]
+        attempts, unformed = [*unformed, record], []
+        its_gaps = [gap for gap in gaps if _leads_to(gap, attempts[0], formed)]
         gaps = [gap for gap in gaps if gap not in its_gaps]
         if record.is_recovery and record.generation > FIRST_GENERATION:
             ended_at = None if formed is None else max(formed, record.created_at)  # S3 rounds its time down
-            began_after = _last_write_before(record, its_gaps, signs)
-            outages.append(_outage(record.created_at, began_after, ended_at, _lost_by(record)))
+            began_after = _last_write_before(attempts[0], its_gaps, signs)
+            outages.append(_outage(record.created_at, began_after, ended_at, _lost_by_all(attempts)))
 
-    return sorted([*outages, *map(_without_a_recovery, gaps)], key=lambda outage: outage.at)
+    outages += (_without_a_recovery(gap, _size_at(gap.noticed_at, records, changes)) for gap in gaps)
+    return sorted(outages, key=lambda outage: outage.at)
 
 
 def _gaps_in(changes: Sequence[Change]) -> Iterator[_Gap]:
-    """Yield each time without a quorum, unless only an instance that was cut off has seen it."""
+    """Yield each time without a quorum, unless only instances that were cut off have seen it."""
     gap: _Gap | None = None
     last_sign = None
     silent = set[str]()  # the instances that did not answer while a quorum did
@@ -95,10 +109,11 @@ def _gaps_in(changes: Sequence[Change]) -> Iterator[_Gap]:
 
         if _begins_a_gap(change) and change.instance not in silent:
             gap = gap or _Gap(change.at, last_sign)
-            gap.witnesses.add(change.instance)
+            gap.witnesses |= {change.instance} - {PROBLEM}
             gap.served_at = _latest(gap.served_at, change.served_at)
-        elif gap is not None and change.event == Event.SILENT and gap.witnesses == {change.instance}:
-            gap = None  # the only witness was cut off
+        elif gap is not None and change.event == Event.SILENT and change.instance in gap.witnesses:
+            gap.witnesses.remove(change.instance)  # it was cut off
+            gap = gap if gap.witnesses else None
         elif gap is not None and _ends(gap, change):
             gap.ended_by = change
             yield gap
@@ -145,10 +160,20 @@ def _last_write_before(record: GenerationRecord, gaps: Sequence[_Gap], signs: Se
     if gaps and gaps[0].served_at is not None:
         return gaps[0].began_after
 
-    # No member saw the loss. The backups' end is then a sign of life too.
-    until = min([record.provenance.proven_at or record.created_at, *(gap.noticed_at for gap in gaps)])
+    # No change dates the last answer. The backups' end is a sign of life too, unless a survivor shipped it leaderless.
+    noticed = (record.provenance.proven_at or record.created_at, outage_at(record), *(gap.noticed_at for gap in gaps))
+    until = min(filter(None, noticed))
     times = (*signs, backup_at(record), archived_at(record))
     return _latest(*(at for at in times if at is not None and at <= until))
+
+
+def _lost_by_all(attempts: Sequence[GenerationRecord]) -> str:
+    """Return what these successive recoveries have lost. None but the last has formed."""
+    *earlier, last = attempts
+    # An operator chooses the data anew. The agents go on from the attempt before, so its loss stands.
+    if not earlier or last.cause.kind == "operator":
+        return _lost_by(last)
+    return f"{_lost_by_all(earlier)}, and any write to generation {earlier[-1].generation}"
 
 
 def _lost_by(record: GenerationRecord) -> str:
@@ -169,23 +194,30 @@ def _lost_by(record: GenerationRecord) -> str:
     return f"any write after revision {chosen.revision}" + (f", of {timestamp(saved_at)}" if saved_at else "")
 
 
-def _without_a_recovery(gap: _Gap) -> Outage:
-    end = gap.ended_by
-    if end is None:
-        return _outage(gap.noticed_at, gap.began_after, None, "not known yet")
-
-    may_be_cut_off = end.event == Event.QUORUM_ELSEWHERE and gap.witnesses == {end.instance}
-    lost = "nothing that the members' disks had"
-    return _outage(gap.noticed_at, gap.began_after, end.at, lost, end.instance if may_be_cut_off else None)
+def _size_at(at: datetime, records: Sequence[GenerationRecord], changes: Sequence[Change]) -> int:
+    """Return how many members the cluster had then, as far as its record and the changes since that record show."""
+    record = next((record for record in reversed(records) if record.created_at <= at), None)
+    meanwhile = (change for change in changes if (record is None or record.created_at < change.at) and change.at <= at)
+    return max(0 if record is None else len(record.founders), sum(memberships_in(meanwhile).values()))
 
 
-def _outage(
-    noticed_at: datetime, began_after: datetime | None, ended_at: datetime | None, lost: str, witness: str | None = None
-) -> Outage:
+def _without_a_recovery(gap: _Gap, size: int) -> Outage:
+    if gap.ended_by is None:
+        outage = _outage(gap.noticed_at, gap.began_after, None, "not known yet")
+    else:
+        outage = _outage(gap.noticed_at, gap.began_after, gap.ended_by.at, "nothing that the members' disks had")
+
+    is_proven = len(gap.witnesses) >= quorum_of(size)
+    return outage if is_proven else replace(outage, only_seen_by=tuple(sorted(gap.witnesses)))
+
+
+def _outage(noticed_at: datetime, began_after: datetime | None, ended_at: datetime | None, lost: str) -> Outage:
     """Return the outage with its bounds widened, and rounded outwards."""
+    if began_after is not None and ended_at is not None and began_after > ended_at + MARGIN:
+        began_after = None  # a clock is wrong
     earliest = None if began_after is None else (began_after - MARGIN).replace(microsecond=0)
     latest = None if ended_at is None else (ended_at + MARGIN + timedelta(seconds=1)).replace(microsecond=0)
-    return Outage(ended_at or noticed_at, earliest, latest, lost, witness)
+    return Outage(ended_at or noticed_at, earliest, latest, lost)
 
 
 def _latest(*times: datetime | None) -> datetime | None:
@@ -198,9 +230,13 @@ def entry(outage: Outage) -> Entry:
     since = "an unknown time" if began is None else f"{timestamp(began, outage.at)} at the earliest"
     until = ", and no end is recorded" if ended is None else f" until {timestamp(ended, outage.at)} at the latest"
     length = "" if began is None or ended is None else f" of at most {_rounded_up(ended - began)}"
-    doubt = f", unless only {outage.only_seen_by} was cut off" if outage.only_seen_by else ""
+    doubt = "" if outage.only_seen_by is None else f", unless only {_were(outage.only_seen_by)} cut off"
     text = f"OUTAGE{length}: no write was possible from {since}{until}{doubt}. Lost: {outage.lost}"
     return Entry(outage.at, OUTAGE, text)
+
+
+def _were(witnesses: Sequence[str]) -> str:
+    return f"{listed(witnesses) if witnesses else 'the agents that saw it'} {'was' if len(witnesses) == 1 else 'were'}"
 
 
 def _rounded_up(length: timedelta) -> str:

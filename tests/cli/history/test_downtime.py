@@ -87,6 +87,31 @@ def test_a_lone_witness_that_hears_of_a_quorum_may_have_been_cut_off() -> None:
     assert "unless" not in entry(*outages(lost, seen(4, A, Event.NO_QUORUM, 0), heard)).text
 
 
+@pytest.mark.parametrize("silent_at", [5, 20])
+def test_two_instances_that_were_cut_off_are_no_outage(silent_at: int) -> None:
+    lost = [seen(3, name, Event.NO_QUORUM, 0) for name in (B, C)]
+    silent = [seen(silent_at, name, Event.SILENT) for name in (B, C)]
+    assert outages(*lost, *silent, seen(900, C, Event.QUORUM)) == []
+
+
+def test_only_a_majority_of_witnesses_proves_an_outage() -> None:
+    two = [seen(3, B, Event.NO_QUORUM, 0), seen(4, C, Event.NO_QUORUM, 0), seen(13, C, Event.QUORUM)]
+    assert "unless" not in entry(*outages(*two)).text
+    assert "unless only i-c was cut off" in entry(*outages(*two[1:])).text, "too briefly for the others to notice"
+
+    joined = [Change(second(-99), f"{name} role", "", Event.IS_VOTER, name) for name in (A, B, C, "i-d", "i-e")]
+    assert "unless only i-b and i-c were cut off" in entry(*outages(*joined, *two)).text
+
+
+def test_a_new_instance_that_reaches_no_member_proves_no_outage() -> None:
+    (outage,) = outages(leads(-500), line(Kind.NO_QUORUM, Turn.BEGAN, second(3)))
+    assert "unless only the agents that saw it were cut off" in entry(outage).text
+
+
+def test_a_sign_of_life_from_a_fast_clock_is_no_bound() -> None:
+    assert bounds(outages(seen(3, A, Event.NO_QUORUM, 90), seen(40, A, Event.QUORUM))) == [(None, 46)]
+
+
 def test_a_recovery_ends_the_outage_that_the_survivor_saw_and_not_an_earlier_one() -> None:
     earlier = [seen(-600, A, Event.NO_QUORUM, -603), seen(-590, A, Event.QUORUM)]
     found = outages(*earlier, seen(3, A, Event.NO_QUORUM, -20), seen(112, A, Event.QUORUM), into=REPLAYED)
@@ -105,6 +130,22 @@ def test_a_generation_that_never_formed_is_part_of_the_next_ones_outage() -> Non
     third = replace(REPLAYED, generation=3, created_at=second(400))
     found = outages_in([FIRST, REPLAYED, third], {1: second(-8990), 3: second(410)}, [seen(3, A, Event.NO_QUORUM, 0)])
     assert bounds(found) == [(-5, 416)]
+
+
+def test_a_restore_that_never_formed_still_dates_the_outage_and_names_its_loss() -> None:
+    restored = recovered("operator", stopped_at=second(80).isoformat(), point={"revision": 700})
+    third = replace(REPLAYED, generation=3, created_at=second(400))
+    after_the_stop = [seen(95, A, Event.NO_QUORUM, 92)]
+    (outage,) = outages_in([FIRST, restored, third], {1: second(-8990), 3: second(410)}, after_the_stop)
+    assert bounds([outage]) == [(75, 416)]
+    assert outage.lost == "the writes after revision 700, as requested, and any write to generation 2"
+
+
+def test_a_chunk_that_a_survivor_shipped_without_a_leader_is_no_sign_of_life() -> None:
+    """The survivor's own changes have expired, or were not read."""
+    survivor = {"member_id": "a1", "leaderless_since": second(-30).isoformat()}
+    shipped_late = recovered(**REPLAYED.cause.evidence, reports={A: survivor})
+    assert bounds(outages(leads(-500), into=shipped_late)) == [(-505, 116)]
 
 
 def test_the_outage_of_a_restore_begins_with_its_write_stop() -> None:
