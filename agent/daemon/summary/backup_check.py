@@ -28,7 +28,7 @@ from agent.model.round import Round
 from agent.summary.problems.vanished.retention import least, retention_of, with_retention
 from agent.summary.problems.vanished.snapshots import Listing, lost_snapshots, time_before_loss
 from agent.summary.values import Vanished
-from agent.summary.views import Retention
+from agent.summary.views import LEAST_POSSIBLE, Retention
 
 STATED_FOR = timedelta(days=1)
 """How long the problem lasts after the last finding. New snapshots do not end it: they bring no earlier state back."""
@@ -117,6 +117,10 @@ class BackupCheck:
         of_chunks = None if news.checked is None else self._chunks.judge(news.checked, policy, now)
         of_snapshots = self._lost_snapshots(news.listings, policy, now)
         self.found = _merged((self.found, of_chunks, *of_snapshots, *heard), now)
+
+        # `LEAST_POSSIBLE` stands for an agent that has not answered. A mere restart must not end the watch of chunks.
+        if news.listings and retention != LEAST_POSSIBLE:
+            self._chunks.forget_expirable(news.listings[-1], with_retention(self._policy, retention))
 
         # Let `_least_retention` rise again, or one low value would hide losses for ever. The next comparison begins at
         # the newest listing, which was made between the previous refresh and this one. So only those two count.

@@ -31,6 +31,7 @@ from agent.summary.problems.vanished.chunks import (
     must_exist,
     needed_chunks,
     time_before_failed_test,
+    without_expirable,
 )
 from agent.summary.problems.vanished.snapshots import Listing
 from agent.summary.values import Vanished
@@ -138,6 +139,11 @@ class ChunkCheck:
                 valid = {snapshot.name for snapshot in observed.snapshots if snapshot.sound}
                 first_chunks = self._noted.first_chunks
                 self._noted.first_chunks = {name: chunk for name, chunk in first_chunks.items() if name in valid}
+
+    def forget_expirable(self, listing: Listing, policy: Policy) -> None:
+        with self._lock:
+            if self._noted is not None:
+                self._noted.first_chunks = without_expirable(self._noted.first_chunks, listing.snapshots, policy)
 
     def begin_if_due(
         self, listing: Listing, policy: Policy, store: ChunkStore, bucket: Bucket, start: Start, now: datetime

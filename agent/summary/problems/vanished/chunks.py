@@ -31,6 +31,16 @@ def needed_chunks(first_chunks: FirstChunks, listed: Sequence[ListedSnapshot], p
     return sorted(chunk for name, chunk in first_chunks.items() if name in starts)
 
 
+def without_expirable(first_chunks: FirstChunks, listed: Sequence[ListedSnapshot], policy: Policy) -> FirstChunks:
+    """Return the first chunks without those that an agent may expire now. A later snapshot than the listed ones stays.
+
+    A daily snapshot outlives its chunks. After a rise of `keep_hourly` it counts as an hourly one, and would need them.
+    """
+    counted = counted_by_retention(listed)
+    expirable = counted - certain_starts(counted, policy)
+    return {name: chunk for name, chunk in first_chunks.items() if name not in expirable}
+
+
 def must_exist(chunk: ChunkId, needed: Sequence[ChunkId]) -> bool:
     """Return whether retention keeps this chunk: it keeps each needed one, and all later ones of that generation."""
     return any(first.generation == chunk.generation and first.number <= chunk.number for first in needed)
