@@ -122,7 +122,12 @@ def test_a_data_volume_file_with_which_a_release_ran_names_the_same_device(tmp_p
             device = released["asked_for"](file)
         except released["GivenUp"]:
             continue
-        if device and "#" not in device:
+        assignments = [line for line in lines if line.strip().startswith(("DEVICE", "export DEVICE"))]
+        if device and assignments[-1].startswith("export") and not assignments[-1].endswith(device):
+            # The release ignored that `export`. The changelog has the step: remove one of the two lines.
+            with pytest.raises(data_volume.GivenUp, match="Remove one of these lines"):
+                data_volume.asked_for(file)
+        elif device and "#" not in device:
             assert data_volume.asked_for(file) == device, lines
             ran += 1
     assert ran > 500
