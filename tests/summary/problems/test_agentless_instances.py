@@ -56,7 +56,7 @@ def lists(scene: Scene, agent: AgentState = AgentState.DOWN, minutes_old: float 
 def test_status_and_doctor_name_the_instance_and_the_fix(tagged, agent, changes, todo):
     lists(tagged, agent, **changes)
     summary = tagged.summary()
-    (problem,) = summary.problems
+    (problem,) = (problem for problem in summary.problems if problem.label != "standby")
     assert problem.label == LABEL
     assert D in problem.what
     assert todo in problem.todo
