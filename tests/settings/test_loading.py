@@ -97,7 +97,8 @@ def test_every_default_survives_being_written() -> None:
 def test_the_keys_and_defaults_in_the_released_file_stay_true() -> None:
     """An upgrade keeps the settings file, so instances still have this one."""
     path = Path(__file__).with_name("released_config.toml")
-    assert _assignments(path.read_text()) <= _assignments(example())
+    changed_defaults = {("[snapshots]", "#keep_hourly = 24")}  # each has its upgrade step in the changelog
+    assert _assignments(path.read_text()) - _assignments(example()) == changed_defaults
 
 
 def _assignments(config: str) -> set[tuple[str, str]]:

@@ -132,7 +132,7 @@ def _read_order(clients: Wiring, agents: Agents, wanted: Sequence[str]) -> _Orde
 
     # Find the settings that came from `--set` or from the environment. An operator may expect those of etcd to reach
     # the members, so the plan warns that they do not.
-    given = [key for key in clients.settings.origins if clients.settings.is_only_of_this_process(key)]
+    given = [key for key in clients.settings.given if clients.settings.is_only_of_this_process(key)]
     return _Order(targets, summary, (*plan.effects(targets, answers, given), *notices.doubts))
 
 

@@ -200,7 +200,7 @@ class TestExpiry:
         action = with_snapshots(*self.many).action_as(ExpireSnapshots)
         assert self.many[-1].name not in action.names
         assert 0 < len(action.names) < len(self.many) - 24
-        assert action.names[0] == self.many[0].name, "the oldest first, however many go in one round"
+        assert action.names[0] == self.many[1].name, "the oldest first, but the start of the log archive stays"
 
     @pytest.mark.parametrize("seen_by", [A, C])
     def test_other_voters_do_not(self, seen_by: InstanceId) -> None:
