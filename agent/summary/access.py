@@ -9,7 +9,7 @@ from agent.summary.values import Access
 def access(evidence: Evidence) -> Access | None:
     """Return the endpoints, the TLS mode and the state of authentication. None: no member is known."""
     policy = evidence.policy
-    endpoints = tuple(sorted(member.client_url for member in evidence.roster.members if not member.is_learner))
+    endpoints = tuple(sorted(str(member.client_url) for member in evidence.roster.members if not member.is_learner))
     if not endpoints:
         return None
 
@@ -17,7 +17,7 @@ def access(evidence: Evidence) -> Access | None:
     other_names = tuple(name for name in policy.certificate_names if not name.startswith("*"))
     if policy.dns is not None:
         published = policy.dns.name.removesuffix(".")
-        endpoints = (policy.client_url(published),)
+        endpoints = (str(policy.client_url(published)),)
         other_names = tuple(name for name in other_names if name != published)
 
     # At the first step from plain text, an instance that has not been replaced yet has no `tls.also`.

@@ -84,3 +84,7 @@ def test_the_ends_of_an_agents_reasons():
     assert without_blockers("no quorum answers; recovery waits for i-a: it is silent") == "no quorum answers"
     assert awaited_at_start(f"{NO_VIEW_YET}{WAITS_FOR}IMDS\n") == "IMDS"
     assert awaited_at_start(NO_VIEW_YET) == ""
+
+
+def test_a_move_is_about_both_instances() -> None:
+    assert {A, B} <= Change(NOW, "1f role", "", Event.TOOK_OVER, B, A).names

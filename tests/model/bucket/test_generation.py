@@ -9,11 +9,18 @@ from datetime import timedelta
 import pytest
 
 from agent.decide.formation.first_generation import record_of
-from agent.model.bucket.generation import Cause, Claim, GenerationRecord
+from agent.model.bucket.generation import REWRITTEN, Cause, Claim, GenerationRecord
 from agent.model.ids import GenerationNumber
 from tests.kit.examples.cluster import NOW, OLD_NONCE, A, D, next_record, ready_to_restore, record
 
 HEAD = next_record()
+
+
+@pytest.mark.parametrize(
+    ("kind", "is_recovery"), [("quorum-lost", True), ("operator", True), ("first", False), (REWRITTEN, False)]
+)
+def test_only_the_agents_and_the_operator_recover(kind: str, is_recovery: bool) -> None:
+    assert replace(HEAD, cause=Cause(kind, {})).is_recovery is is_recovery
 
 
 def test_the_index_follows_the_clock_and_fits_a_float() -> None:

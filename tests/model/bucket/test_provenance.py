@@ -34,6 +34,7 @@ STORED = {
     "why": "",
     "proof": {"generation": 1},
     "from": "latest",
+    "other_data": True,
     "point": {"asked": "revision 5", "generation": 1, "revision": 5},
     "stopped_at": AT,
     "kept": {"locks": False, "prefixes": ["/a"], "in": "a key"},
