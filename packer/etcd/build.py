@@ -5,7 +5,8 @@ LINE/go.mod pins one release of each line, and LINE/go.sum verifies every module
 too, and toolchain.sum verifies it. So no Go must be installed, and the proxy need not be trusted.
 Each archive is built once: .cache/etcd-builds, or ETCD_BUILDS_DIR, keeps it until a pin changes.
 
-GOPROXY names another proxy than proxy.golang.org. Like deploy/, this runs with Python 3.9, on Linux and macOS.
+GOPROXY names your own proxy, as does the setting of an installed Go.
+Like deploy/, this runs with Python 3.9, on Linux and macOS.
 """
 
 from __future__ import annotations
@@ -37,8 +38,9 @@ PROGRAMS = {"etcd": "server", "etcdctl": "etcdctl", "etcdutl": "etcdutl"}
 FLAGS = ("-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-gcflags=all=-dwarf=false")
 """No path or commit of this machine gets in. Debug information would only slow the build: stack traces keep names."""
 
-DEFAULT_PROXY = "https://proxy.golang.org"
-PROXY_ADVICE = f"If this machine cannot reach {DEFAULT_PROXY}, set https_proxy, or set GOPROXY to a mirror of it."
+GO_DOWNLOADS = "https://go.dev/dl/mod"
+"""Where Go's makers publish its releases as modules. The proxies get them from there."""
+PROXY_ADVICE = "If this machine has no direct way to the internet, set https_proxy, or set GOPROXY to your own proxy."
 
 
 class Failed(Exception):
@@ -75,7 +77,7 @@ def build(line: str, arch: str, work: Path) -> None:
         "GOFLAGS": "-mod=readonly -modcacherw",
         "GOOS": "linux",
         "GOPATH": str(work / "modules"),
-        "GOPROXY": _proxy(),
+        "GOPROXY": _own_proxies(),
         "GOTOOLCHAIN": "local",
         "GOWORK": "off",
     }
@@ -104,7 +106,7 @@ def _toolchain(work: Path) -> Path:
     _say(f"downloading Go ({version.partition('-')[2]})")
     with TemporaryDirectory(dir=work) as new:
         file = Path(new, "go.zip")
-        _download(f"{_proxy()}/{module}/@v/{version}.zip", file)
+        _download(f"{_source_of_go()}/{module}/@v/{version}.zip", file)
         if module_checksum(file) != checksum:
             raise Failed(
                 f"The downloaded Go does not have the checksum {checksum}, so it was not run. "
@@ -124,7 +126,7 @@ def _toolchain(work: Path) -> Path:
 
 
 def module_checksum(file: Path) -> str:
-    """Return a module's checksum as go.sum and sum.golang.org state it, or "" if the file is no complete archive."""
+    """Return a module's checksum as go.sum states it, or "" if the file is no complete archive."""
     try:
         with zipfile.ZipFile(file) as archive:
             names = sorted(archive.namelist())
@@ -134,10 +136,18 @@ def module_checksum(file: Path) -> str:
     return "h1:" + base64.b64encode(hashlib.sha256(listing.encode()).digest()).decode()
 
 
-def _proxy() -> str:
-    """Return the first proxy in GOPROXY. Its keywords, such as `direct`, do not apply: Go is in no repository."""
-    named = [each for each in re.split(r"[,|]", os.environ.get("GOPROXY", "")) if "://" in each]
-    return named[0].rstrip("/") if named else DEFAULT_PROXY
+def _own_proxies() -> str:
+    """Return this machine's GOPROXY. An installed Go also knows what `go env -w` has set. "" leaves Go's default."""
+    given = os.environ.get("GOPROXY", "")
+    if given or shutil.which("go") is None:
+        return given
+    return subprocess.run(["go", "env", "GOPROXY"], capture_output=True, text=True, check=False).stdout.strip()
+
+
+def _source_of_go() -> str:
+    """Return the first of this machine's proxies. Keywords such as `direct` do not apply: Go is in no repository."""
+    named = [each for each in re.split(r"[,|]", _own_proxies()) if "://" in each]
+    return named[0].rstrip("/") if named else GO_DOWNLOADS
 
 
 def _download(url: str, file: Path) -> None:

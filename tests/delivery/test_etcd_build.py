@@ -90,6 +90,13 @@ def test_only_the_pinned_go_is_run(trouble, said: str, checkout: Checkout) -> No
     assert list(checkout.into.iterdir()) == []
 
 
+def test_the_proxy_of_an_installed_go_is_used(checkout: Checkout) -> None:
+    (installed := checkout.root / "go").write_text(f"#!/bin/sh\necho file://{checkout.root}/proxy,direct\n")
+    installed.chmod(0o755)
+    done = checkout.build(GOPROXY="", PATH=f"{checkout.root}:{os.defpath}")
+    assert done.returncode == 0, done.stderr
+
+
 def test_a_failed_build_shows_gos_message_and_leaves_no_archive(checkout: Checkout) -> None:
     done = checkout.build(FAILS="yes")
     assert done.returncode == 1
