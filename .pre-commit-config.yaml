@@ -20,7 +20,7 @@ repos:
         types_or: [python, pyi]
         pass_filenames: false
       - id: layers
-        name: the layers of docs/architecture.md
+        name: the layers of contributing/architecture.md
         entry: .venv/bin/lint-imports --no-logo --cache-dir .cache/import-linter
         language: system
         types: [python]

@@ -10,9 +10,6 @@ const CLAUSE_CHARACTERS = 60;
 // By a page's name in the navigation, or else its tab's. The first pages, the tasks and the runbook weigh 1.
 const WEIGHTS = { Home: 0.8, Reference: 0.8, "How it works": 0.6, Benchmarks: 0.4, Changelog: 0.3 };
 
-// The URLs of the pages that are not searched. They are built only so that links lead there.
-const FOR_CONTRIBUTORS = /\/(architecture|how-it-works\/(design|data-files))\.html/;
-
 // An operator's phrase, and the manual's words. It is replaced in the query, because its own words mean something else.
 const PHRASES = [
   [/\b(turn|switch|power)\w* (off(?= (\w+ ){0,2}cluster)|(\w+ ){0,2}cluster off)\b/gi, "shut the cluster down"],
@@ -44,8 +41,7 @@ function tokens(html) {
   });
 }
 
-function build(items) {
-  const sections = items.map(item => (FOR_CONTRIBUTORS.test(item.location) ? { ...item, title: "", text: "" } : item));
+function build(sections) {
   sectionWords = sections.map(({ title, text }) => tokens(`${title} ${text}`).join(" "));
   const names = ({ location, text }) => (location.includes("/operate.html") ? [...text.matchAll(DESCRIBED)] : []);
   entryOfName = new Map(sections.flatMap((section, id) => names(section).map(found => [tokens(found[1]).join(" "), id])));

@@ -7,7 +7,6 @@ exclude_docs: |
   /site.yml
   /search.js
 
-# The users' pages. The architecture and the design are built too, so that links lead there, but are neither listed nor searched.
 nav:
   - Home: index.md
   - Get started:

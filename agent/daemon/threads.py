@@ -1,6 +1,7 @@
-"""Starts the threads that run beside the loop for as long as the agent does. docs/architecture.md lists their jobs.
+"""Starts the threads that run beside the loop for as long as the agent does.
 
 They exist so that a slow call never delays a round, and a slow round never delays them.
+contributing/architecture.md lists their jobs.
 
 - A thread's `run` function loops until the agent stops. After an exception, it logs that and goes on.
 - Only `last shipment` and `stop-deadline` do not loop: each waits for the stop, and then works once.

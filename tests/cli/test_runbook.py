@@ -64,7 +64,7 @@ def test_every_page_that_a_message_names_can_be_printed(capsys: Capture) -> None
         ('runbook="docs/operate.md#disk-full"', "A disk is full"),
         ("(docs/operate.md#disk-full).", "A disk is full"),
         ("No member serves. See docs/operate.md#etcdnoquorum", "No quorum"),
-        ("/my files/docs/architecture.md", "Architecture"),
+        ("/my files/docs/get-started/concepts.md", "Concepts"),
         ("#disk-full", "A disk is full"),
         ("DISK_FULL", "A disk is full"),
         ("etcdnoquorum", "No quorum"),
@@ -74,8 +74,8 @@ def test_every_page_that_a_message_names_can_be_printed(capsys: Capture) -> None
         ("denied", "An agent cannot read AWS, etcd or its disk"),
         ("when-it-calls-a-human", "When an operator is needed"),
         ("http://10.0.0.1:9379/runbook", "Runbook"),
-        ("architecture", "Architecture"),
-        ("docs/architecture.md#one-round", "One round"),
+        ("concepts", "Concepts"),
+        ("docs/tasks/everyday.md#hold", "Hold"),
     ],
 )
 def test_an_entry_is_found_as_it_was_copied(given: str, title: str, capsys: Capture) -> None:
@@ -107,7 +107,7 @@ def test_the_alerts_are_printed_unchanged(capsys: Capture) -> None:
     [
         ("disk-ful", "Did you mean 'disk-full'?"),
         ("EtcdNoQorum", "Did you mean 'etcdnoquorum'?"),
-        ("architecture.md#one-rund", "architecture.md has no entry 'one-rund'. Did you mean 'one-round'?"),
+        ("tls.md#clents", "tls.md has no entry 'clents'. Did you mean 'clients'?"),
         ("operate.md#deleted", "has no entry"),
         ("../README.md", "has no entry"),
         ("zz\nzz", "has no entry 'zz\\nzz'. `etcd-asg-agent runbook` lists"),

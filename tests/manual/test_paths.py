@@ -78,7 +78,7 @@ def test_every_link_outside_the_manual_leads_to_a_file_and_its_anchor(name: str)
 
 
 def test_the_tour_names_functions_and_tests_that_exist() -> None:
-    tour = (ROOT / "docs/architecture.md").read_text(encoding="utf-8")
+    tour = (ROOT / "contributing/architecture.md").read_text(encoding="utf-8")
     functions = re.findall(r"`(?:\w+\.)?(\w+)` in `([\w/]+\.py)`", tour)
     tests = re.findall(r"^- Test: `(\w+)`", tour, re.MULTILINE)
     assert functions

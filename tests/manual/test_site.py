@@ -18,7 +18,6 @@ from tests.kit.manual.site import build
 pytestmark = pytest.mark.tier("push")
 
 PAGES = [path.relative_to(ROOT / "docs") for path in MANUAL.values()]
-FOR_CONTRIBUTORS = {"architecture.md", "how-it-works/design.md", "how-it-works/data-files.md"}
 
 
 def structure(html):
@@ -47,15 +46,14 @@ def test_the_site_has_every_page_with_the_same_anchors_and_elements(tmp_path):
 def test_the_navigation_and_the_index_have_the_users_pages_and_no_other():
     in_navigation = re.findall(r"- (?:.*: )?(\S+\.md)$", (ROOT / "docs/site.yml").read_text(), re.MULTILINE)
     in_index = {"index.md", *re.findall(r"\]\(([^)#]+\.md)", MANUAL["index.md"].read_text())}
-    for_users = set(map(str, PAGES)) - FOR_CONTRIBUTORS
+    for_users = set(map(str, PAGES))
     assert sorted(in_navigation) == sorted({*for_users, "CHANGELOG.md"})
     assert in_index == {*for_users, "../CHANGELOG.md"}
 
 
 def test_the_contributors_guide_leads_to_each_of_their_pages():
     linked = re.findall(r"\]\(([^)#]+)", (ROOT / "CONTRIBUTING.md").read_text())
-    pages = [*ROOT.glob("contributing/*.md"), *(ROOT / "docs" / page for page in FOR_CONTRIBUTORS)]
-    assert not set(pages) - {ROOT / each for each in linked}
+    assert not set(ROOT.glob("contributing/*.md")) - {ROOT / each for each in linked}
 
 
 def test_a_broken_link_or_anchor_fails_the_build(tmp_path):
@@ -69,7 +67,6 @@ def test_a_broken_link_or_anchor_fails_the_build(tmp_path):
 
 
 SEARCHED = {
-    **{page: {"Election": "An election, and an election."} for page in FOR_CONTRIBUTORS},
     "index.md": {"Questions": "How do I do this, and what is the way?"},
     "operate.md": {
         "Out of memory": "Choose a larger instance.",
@@ -118,7 +115,7 @@ BEST_HITS = {
     "frozen": "Hung instances",  # the second of its synonyms
     "certifica": "Certificates",
     "certifcates": "Certificates",
-    "election": "The leader changes",  # no contributors' page is searched
+    "election": "The leader changes",
     "what is the proper way to reboot?": "Hung instances",  # the words of asking do not count
     "procedure": "The proper way",  # unless the query has no others
     "add a node": "Growth",  # a rare word weighs no more than its common synonym

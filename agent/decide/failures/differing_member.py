@@ -3,7 +3,7 @@
 A majority is not always right, because wrong data spreads to each member that copies a wrong leader. So the member
 leaves only if its agent saw it agree with the very voters that now contradict it, and their metrics show that none
 has got another database since. Then either this member has changed, or a quorum has changed in the same way.
-docs/how-it-works/design.md, section 7.1, has the proof and its limits.
+contributing/design.md, section 7.1, has the proof and its limits.
 
 There are two steps: mark the identity file, and remove the member. etcd then exits, and the fencing and joining rules
 do the rest, as for any removed member. The mark keeps the old data in the quarantine until an operator deletes it.

@@ -8,7 +8,7 @@ only with its witnesses. B still contradicts A, and D is found to differ too.
 
 A finding does not show which side has changed: an agent that starts later would see A and D outvote B. So each agent
 also remembers an `Agreement`, the voters that it has seen with the same data. A member leaves only if those contradict
-it (docs/how-it-works/design.md, section 7.1).
+it (contributing/design.md, section 7.1).
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 This is the only removal of a working voter whose instance stays. If it hit the last member with the right data, only
 wrong data would serve. So the check reads this round's revisions itself, and counts only the voters that still have
-the database with which this agent saw them agree with the member. docs/how-it-works/design.md, 7.1, has the proof.
+the database with which this agent saw them agree with the member. contributing/design.md, 7.1, has the proof.
 """
 
 from __future__ import annotations
