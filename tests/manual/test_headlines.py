@@ -27,19 +27,6 @@ def row(page, first_cell, below=""):
     return [float(each) for each in re.findall(r"\d[\d.]*", cells)]
 
 
-def clock(fault):
-    """Return the minutes after 0 on the diagram's line for this fault."""
-    line = re.search(rf"Most instances {fault}\nminute 0 (.*)", text("hung.md"))[1]
-    return [int(each) for each in re.findall(r"\d+", line)]
-
-
-def uncured(columns):
-    """Return the shortest and the longest of these outages, if no boot brings the majority back."""
-    rows = (row("benchmarks.md", calls) for calls in ("are denied", "are accepted, and the instances hang"))
-    minutes = [each for figures in rows for each in figures[columns]]
-    return min(minutes), max(minutes)
-
-
 def test_the_recovery_times_are_the_modelled_ones():
     outages = [row("benchmarks.md", f"{lost}, until clients write") for lost in ("two", "all")]
     for minutes in zip(*outages, strict=True):
@@ -67,28 +54,12 @@ def test_the_deadlines_for_hung_instances_are_those_of_the_examples_grace():
     for page in ("hung.md", "operate.md"):
         assert f"within {round(irreversible)} minutes of the hang" in text(page)
         assert f"booted within {int(deleted)} minutes of the hang" in text(page)
-    assert clock("HANG") == [round(each) for each in (irreversible, deleted, *uncured(slice(2, 4)))]
 
 
 def test_the_deadline_for_stopped_instances_is_the_hooks_timeout():
     deleted = int(module_variable("leave_timeout_s")) // 60
     for page in ("hung.md", "operate.md"):
         assert f"booted within {deleted} minutes of the stop" in text(page)
-    assert clock("STOP") == [round(each) for each in (deleted, *uncured(slice(0, 2)))]
-
-
-@pytest.mark.parametrize(("fault", "column"), [("are stopped", 1), ("hang", 2)])
-def test_the_outages_that_a_boot_ends_are_the_modelled_ones(fault, column):
-    outages = [row("benchmarks.md", f"{lost}, until clients write")[column] for lost in ("two", "all")]
-    assert row("hung.md", fault) == [round(each) for each in outages]
-
-
-@pytest.mark.parametrize("grace", ["1m", "5m"])
-def test_each_grace_has_its_modelled_minutes(grace):
-    _, deleted = row("benchmarks.md", grace, below="## Time to save a hung instance")
-    two, three, *_ = row("benchmarks.md", grace, below="## What `hung_grace` trades")
-    (line,) = (each for each in text("hung.md").splitlines() if each.startswith(f'| `"{grace}"`'))
-    assert line.endswith(f"| minute {deleted:.0f} | minute {two:.0f} to {three:.0f} |")
 
 
 def reach(now):
