@@ -38,7 +38,7 @@ nav:
           - Status: tasks/status.md
           - Everyday work: tasks/everyday.md
           - Change a cluster: tasks/change.md
-          - Versions and downgrades: tasks/upgrade.md
+          - Upgrade and go back: tasks/upgrade.md
           - Remove a cluster: tasks/remove.md
           - The way out: tasks/way-out.md
       - Recover:

@@ -171,7 +171,6 @@ def options():
     with group(kept_volumes=True) as lab:
         on = Session(lab)
         yield "volumes-list", on.agent("volumes list")
-        yield "upgrade-done", on.agent(f"upgrade plan --to {versions.default_line()}")
         yield "endpoint-health", on.agent(f"etcdctl --member {lab.instances()[0].id} endpoint health")
         yield "tls-issue", on.agent("tls issue --client app --machine web-1 --out ./app")
         yield "tls-status", on.agent("tls status")

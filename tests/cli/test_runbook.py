@@ -159,7 +159,7 @@ def test_a_slash_at_the_end_changes_nothing(name: str, capsys: Capture) -> None:
         ("AMI", "image.md"),
         ("patch OS", "change.md#patch-the-os"),
         ("how do I change the instance type", "change.md#change-the-instance-type"),
-        ("upgrade etcd", "change.md#upgrade-etcd"),
+        ("upgrade etcd", "upgrade.md#upgrade-etcd"),
         ("add a node", "change.md#add-or-remove-members"),
         ("delete the cluster", "remove.md#4-destroy-the-cluster"),
         ("k8s", "kubernetes.md"),

@@ -218,7 +218,7 @@ def test_the_example_does_not_overwrite_a_main_tf(tmp_path: Path) -> None:
 
 def test_a_change_is_watched_in_the_clusters_region() -> None:
     """The reader's shell may have another region, with a cluster of the same name."""
-    for block in blocks_to_run("change.md"):
+    for block in blocks_to_run("change.md", "upgrade.md"):
         for command in block.commands:
             assert not command.startswith(("aws ", "etcd-asg-agent ")) or " --region eu-west-1" in command
 
@@ -239,7 +239,7 @@ def test_the_update_can_be_repeated_and_takes_only_the_clones_commit(tmp_path: P
         git add .; git commit -qm cluster
         cd ~/clone; git init -q; git commit -qm new --allow-empty; git rev-parse HEAD
     """).strip()
-    _, repoints = blocks_to_run("change.md#upgrade-the-agent")
+    _, repoints = blocks_to_run("upgrade.md#upgrade-the-agent")
     main_tf = tmp_path / "infra/etcd/main.tf"
 
     assert typed(f"cd clone\n{repoints.script * 2}").count("terraform init") == 2

@@ -37,7 +37,7 @@ def users_account(tmp_path: Path) -> LabSpec:
     "change.md#change-the-instance-type",
     "change.md#if-a-disk-is-nearly-full",
     "change.md#patch-the-os",
-    "change.md#upgrade-etcd",
+    "upgrade.md#upgrade-etcd",
 )
 @pytest.mark.tier("release")
 def test_each_task_has_the_effect_that_the_page_names(blocks: Blocks, user: User) -> None:

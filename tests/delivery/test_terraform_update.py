@@ -1,4 +1,4 @@
-"""change.md's upgrade of the agent and its way back, on a cluster that the last release's own page has created.
+"""upgrade.md's upgrade of the agent and its way back, on a cluster that the last release's own page has created.
 
 To be cheap, the cluster has one member and no load balancer, and the packages are empty: the emulated AWS installs
 none. The test instead tells the lab which agent new instances run. Other tests roll three members.
@@ -29,9 +29,9 @@ pytestmark = MARKS
 
 
 @runs(
-    "change.md#upgrade-the-agent",
+    "upgrade.md#upgrade-the-agent",
     "change.md#apply-a-change",
-    "change.md#go-back",
+    "upgrade.md#go-back",
     "production.md#5-add-a-client",
 )
 @pytest.mark.tier("release")

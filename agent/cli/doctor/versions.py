@@ -51,7 +51,7 @@ SPLITS_THE_CLUSTER = (
     "with several voters, a transaction whose read fails is refused by one member and applied by the others, "
     "so their data differs, and no replay can repair that"
 )
-UPGRADE_THE_LINE = "upgrade to etcd 3.7, one minor version at a time (docs/tasks/change.md#upgrade-etcd)"
+UPGRADE_THE_LINE = "upgrade to etcd 3.7, one minor version at a time (docs/tasks/upgrade.md#upgrade-etcd)"
 
 
 @dataclass(frozen=True, slots=True)
