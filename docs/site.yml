@@ -48,7 +48,9 @@ nav:
           - A lost quorum: tasks/recovery.md
           - A stopped or hung majority: tasks/hung.md
           - A second site: tasks/second-site.md
-  - Runbook: operate.md
+  - Runbook:
+      - On call: on-call.md
+      - All alerts and symptoms: operate.md
   - Reference:
       - reference/commands.md
       - reference/settings.md

@@ -18,6 +18,8 @@ if TYPE_CHECKING:
     from markdown_it.token import Token
 
 RUNBOOK = "operate.md"
+FIRST_PAGE = "on-call.md"
+"""Where an operator begins in an incident. Every printed anchor is on the page `RUNBOOK`."""
 FOLDERS = (Path(__file__).parents[1] / "docs", Path(__file__).parents[2] / "docs")
 """Where the manual may be: `agent/docs` in an installation, or else `docs/` in a clone."""
 SUFFIXES = (".md", ".yaml", ".json")

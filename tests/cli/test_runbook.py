@@ -37,6 +37,11 @@ def test_every_alert_reason_and_blocker_has_an_entry(capsys: Capture) -> None:
         assert name in listed
 
 
+def test_the_list_ends_with_the_command_that_prints_the_first_page(capsys: Capture) -> None:
+    last_line = printed(capsys).splitlines()[-1]
+    assert printed(capsys, last_line.partition("etcd-asg-agent runbook ")[2]).startswith("On call\n")
+
+
 def agents_strings() -> list[str]:
     """Return the string constants of the agent without the lab, docstrings included: some are help texts."""
     modules = (path for path in (ROOT / "agent").rglob("*.py") if "lab" not in path.relative_to(ROOT).parts)
@@ -162,6 +167,7 @@ def test_a_slash_at_the_end_changes_nothing(name: str, capsys: Capture) -> None:
         ("upgrade etcd", "upgrade.md#upgrade-etcd"),
         ("add a node", "change.md#add-or-remove-members"),
         ("delete the cluster", "remove.md#4-destroy-the-cluster"),
+        ("keys deleted by mistake", "on-call.md#7-keys-were-deleted-by-mistake"),
         ("k8s", "kubernetes.md"),
         ("raise quota", "the-database-is-full"),  # the runbook, although a task page has both words too
     ],

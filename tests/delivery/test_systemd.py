@@ -419,7 +419,7 @@ def test_a_removal_leaves_etcd_and_the_data(machine: Booted, package: Path) -> N
     assert machine.show(AGENT, "UnitFileState") == "enabled"
 
 
-@runs("operate.md#first-look", "operate.md#an-agent-is-down-or-stuck")
+@runs("on-call.md#first-look", "operate.md#an-agent-is-down-or-stuck")
 def test_the_runbooks_commands_work_with_a_real_systemd(machine: Booted, lab: Lab, blocks: Blocks) -> None:
     """The first block needs no systemd, and its `doctor` would judge this computer's disk. The lab runs it."""
     _, reads_logs, restarts_agent = blocks

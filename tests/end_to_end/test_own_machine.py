@@ -36,7 +36,7 @@ from tests.kit.manual.pages import tokens
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 PAGES = (
-    *("operate.md", "recovery.md", "hung.md", "everyday.md", "status.md#see-what-changed"),
+    *("on-call.md#first-look", "operate.md", "recovery.md", "hung.md", "everyday.md", "status.md#see-what-changed"),
     *(f"restore.md#{begins}" for begins in ("from-a", "to-a-point", "what-the-plan", "if-", "locks")),
     *(f"rare-cases.md#{begins}" for begins in ("restore-a", "the-stop", "volumes", "all-disks", "data-restored")),
 )

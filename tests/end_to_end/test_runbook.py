@@ -83,7 +83,7 @@ def wait_value(lab: Lab, key: str) -> str:
 
 PRINTS = {
     "status.md#status": r'^Healthy.*"summary".*\nHealthy',
-    "operate.md#first-look": r"decision +no action is needed",
+    "on-call.md#first-look": r"decision +no action is needed",
     "operate.md#prometheus-reaches-no-agent": r"(is healthy.*){3}",
     "operate.md#etcd-reports-corruption": r"HASH.*IS LEADER",
     "operate.md#a-disk-is-full": r"Mounted on.*/disk/data\n",

@@ -18,7 +18,7 @@ from tests.kit.manual.pages import MANUAL
 PAGES = {
     name: MANUAL[f"{name}.md"].read_text(encoding="utf-8")
     for name in (
-        *("operate", "everyday", "change", "remove", "upgrade", "keys"),
+        *("on-call", "operate", "everyday", "change", "remove", "upgrade", "keys"),
         *("backups", "log-archive", "recovery", "restore", "rare-cases", "second-site"),
     )
 }

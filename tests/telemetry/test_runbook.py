@@ -31,6 +31,10 @@ def test_every_link_leads_to_a_served_page_and_an_anchor_on_it(route: str) -> No
     assert not re.findall(r'<a href="(?![/#]|https?://)|<script|<img|<link|&lt;a id|&lt;!--', html(route))
 
 
+def test_the_runbook_begins_with_a_link_to_the_first_page() -> None:
+    assert re.findall(r'href="(.*?)"', html("/runbook").partition("<main>")[2])[0] == "/docs/on-call"
+
+
 def test_the_runbook_has_the_anchors_that_alerts_name() -> None:
     for anchor in ("etcdmembermissing", "disk-full", "waiting-quorum", "when-it-calls-a-human"):
         assert f'id="{anchor}"' in html("/runbook")

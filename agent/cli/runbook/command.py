@@ -23,15 +23,16 @@ from agent.cli.shared import console
 from agent.cli.shared.exit_codes import EXIT_USAGE
 from agent.cli.shared.suggestions import did_you_mean
 from agent.model.faults import Refused
-from agent.telemetry.runbook_source import RUNBOOK, files
+from agent.telemetry.runbook_source import FIRST_PAGE, RUNBOOK, files
 
 WIDEST = 120  # no text is wrapped to more columns, however wide the terminal is
 MOST_MATCHES = 5  # a search prints excerpts of this many matches. It names the entries of all
 TO_PRINT = "To print one: etcd-asg-agent runbook ENTRY"
+TO_BEGIN = f"In an incident, begin with: etcd-asg-agent runbook {FIRST_PAGE.removesuffix('.md')}"
 
 DESCRIPTION = """\
 Print what an alert or a message means, and what to do. Without ENTRY, list the
-entries.
+entries. In an incident, begin with `runbook on-call`.
 
 Give ENTRY as the log, `status`, the status page or an alert shows it:
 disk-full, EtcdNoQuorum, docs/operate.md#disk-full, or a runbook_url. The
@@ -125,3 +126,4 @@ def _listing(width: int) -> Iterator[str]:
             yield ""
         yield f"{section.title} ({section.anchor})"
     yield from ("", "Pages of the manual", *wrapped("  ".join(_pages()), "  ", "  ", width), "", TO_PRINT)
+    yield TO_BEGIN  # last, because the list is longer than a screen

@@ -18,7 +18,7 @@ from typing import NamedTuple
 from agent.cli.runbook.plain_text import inline_text, wrapped
 from agent.cli.runbook.sections import Section, sections_of, slug
 from agent.cli.runbook.synonyms import SYNONYMS
-from agent.telemetry.runbook_source import RUNBOOK, files
+from agent.telemetry.runbook_source import FIRST_PAGE, RUNBOOK, files
 
 TASK_FOLDERS = ("tasks", "get-started")
 MOST_FROM_TASKS = 3  # a common word is on most of those pages, which must not crowd the runbook's entries out
@@ -64,7 +64,8 @@ class Relevance(NamedTuple):
 def search(given: str) -> list[Passage]:
     """Return the matches, the best first: all of the runbook's, and the best of the task pages'."""
     asked = _stems(given)
-    task_pages = sorted({page for page in files().values() if page.parent.name in TASK_FOLDERS})
+    in_task_folders = {page for page in files().values() if page.parent.name in TASK_FOLDERS}
+    task_pages = [files()[FIRST_PAGE], *sorted(in_task_folders)]
     passages = [*_runbook_passages(files()[RUNBOOK]), *(each for page in task_pages for each in _task_passages(page))]
 
     rated = [(_relevance(passage, asked), passage) for passage in passages]
