@@ -203,13 +203,8 @@ def migrations():
         old_cluster.start(lab, old_cluster.names(3), etcd(), "http", OLD_TIMING)
         scene.leader()
         wait_until(lambda: sum(each.agent_listens() for each in lab.instances()) == 3, 120, "three agents")
-        urls = " ".join(scene.urls)
-        yield "adopt-dry-run", on.agent(f"adopt {urls} --dry-run")
-        on.agent(f"adopt {urls} --yes")
+        on.agent(f"adopt {' '.join(scene.urls)} --yes")
         yield "adopt-status", on.agent("adopt status")
-        on.agent("adopt --finish --yes")
-        wait_verdict(lab, "healthy")
-        yield "release", scene.release(*scene.add_servers("a", "b", "c"))
 
 
 SCENES = {each.__name__: each for each in (everyday, recoveries, sites, options, migrations)}
