@@ -1,5 +1,6 @@
 """The figures that several pages quote for the production example agree with their source."""
 
+import inspect
 import re
 from datetime import timedelta
 
@@ -12,8 +13,8 @@ from tests.kit.checkout import ROOT
 from tests.kit.examples.cluster import NOW, A, record
 from tests.kit.manual.pages import PAGES
 from tests.kit.production_example import module_variable
-
-BOTH = ("README.md", "evaluate.md")
+from tools.aws_check import prices
+from tools.aws_check.__main__ import HOURS, consents
 
 
 def text(page):
@@ -25,12 +26,6 @@ def row(page, first_cell, below=""):
     rest = text(page)[text(page).index(below) :]
     cells = re.search(rf"^[| ]+{re.escape(first_cell)} \|(.*)", rest, re.MULTILINE)[1]
     return [float(each) for each in re.findall(r"\d[\d.]*", cells)]
-
-
-def test_the_recovery_times_are_the_modelled_ones():
-    outages = [row("benchmarks.md", f"{lost}, until clients write") for lost in ("two", "all")]
-    for minutes in zip(*outages, strict=True):
-        assert f" {round(min(minutes))} to {round(max(minutes))} " in text("evaluate.md")
 
 
 def test_the_readmes_table_has_the_modelled_times():
@@ -80,21 +75,23 @@ def test_the_backups_reach_as_far_as_the_pages_say():
 
     assert re.search(rf" 5 days +{days[0]} to {days[1]} days", text("backups.md"))
     assert "by default five days" in text("log-archive.md")
-    for page in ("restore.md", "concepts.md", *BOTH):
+    for page in ("restore.md", "README.md"):
         assert "the last five days" in text(page)
 
 
-@pytest.mark.parametrize("page", [*BOTH, "costs.md"])
+@pytest.mark.parametrize("page", ["README.md", "costs.md"])
 def test_the_price_is_the_examples(page):
     (fixed,) = row("costs.md", "**together**")
     assert f"about ${round(fixed, -1):.0f} a month" in text(page)
 
 
-def test_the_costs_of_snapshots_are_those_of_both_intervals():
-    totals, through_nat = [], []
-    for interval in ("5m", "30m"):
-        kept, requests, _, old_versions, nat = row("costs.md", f'`"{interval}"`')
-        totals.append(kept + requests + old_versions)
-        through_nat.append(nat)
-    assert re.search(r"adds \${:.0f}\b.* or \${:.0f} ".format(*totals), text("evaluate.md"))
-    assert "another ${:.0f}, or ${:.0f}".format(*through_nat) in text("evaluate.md")
+def test_the_readme_has_the_time_and_the_price_that_the_check_on_aws_announces():
+    (duration,) = re.findall(r"it takes (\w+ to \w+ hours)", inspect.getsource(consents))
+    assert duration in text("aws-check.md")
+    assert f"in {duration} and for about ${round(prices.total(hours=HOURS), 1):.2f}." in text("README.md")
+
+
+def test_the_readme_grows_no_longer():
+    """To add something, cut something else. The details belong in the manual."""
+    assert len(text("README.md").split()) <= 880
+    assert len(text("README.md").splitlines()) <= 110

@@ -133,7 +133,6 @@ def test_the_page_has_the_figures_of_the_function() -> None:
         assert words in page
 
 
-def test_the_settings_and_the_caveats_quote_the_archives_price() -> None:
+def test_the_settings_quote_the_archives_price() -> None:
     price = dollars(monthly(Uploads(), Uploads(86_400))[1].requests)
-    for text in (example(), (ROOT / "docs/get-started/evaluate.md").read_text()):
-        assert f"about {price} a month" in text
+    assert f"about {price} a month" in example()
