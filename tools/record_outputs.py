@@ -124,7 +124,6 @@ def everyday():
         yield "status", on.agent("status")
         yield "scraped", scraped(production)
         yield "clusters", on.agent("clusters")
-        yield "config-check", on.agent("config check")
         yield "doctor", Session(lab, credentials="").agent("doctor || true")  # its verdict depends on this computer
         on.shell("etcd-asg-agent etcdctl del --prefix /config/; etcd-asg-agent snapshot take")
         yield "deletions", on.agent("give-back --prefix /config/")
@@ -178,9 +177,8 @@ def options():
         on.agent("etcdctl role grant-permission app --prefix readwrite /app/")
         on.agent("etcdctl user add app --no-password")
         on.agent("etcdctl user grant-role app app")
-        yield "auth-enable", on.agent("auth enable --yes")
+        on.agent("auth enable --yes")
         yield "auth-status", on.agent("auth status")
-        yield "auth-disable", on.agent("auth disable --yes")
 
 
 def scraped(production):
