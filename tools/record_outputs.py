@@ -119,7 +119,6 @@ def everyday():
         yield "snapshot-drill", on.agent("snapshot drill")
         yield "snapshot-list", on.agent("snapshot list")
         yield "snapshot-save", on.agent("snapshot save backup.db")
-        yield "snapshot-get", on.agent("snapshot get /config/app")
         yield "space", on.agent("space")
         yield "status", on.agent("status")
         yield "scraped", scraped(production)

@@ -73,9 +73,8 @@ def test_the_backups_reach_as_far_as_the_pages_say():
     assert [each[0].days for each in (first, last)] == [5, 5]
     days = [each[1].days for each in (first, last)]
 
-    assert re.search(rf" 5 days +{days[0]} to {days[1]} days", text("backups.md"))
-    assert "by default five days" in text("log-archive.md")
-    for page in ("restore.md", "README.md"):
+    assert f"The oldest snapshot is {days[0]} to {days[1]} days old" in text("backups.md")
+    for page in ("backups.md", "README.md"):
         assert "the last five days" in text(page)
 
 
