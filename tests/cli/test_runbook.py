@@ -76,7 +76,7 @@ def test_every_page_that_a_message_names_can_be_printed(capsys: Capture) -> None
         ("http://10.0.0.1:9379/runbook#etcdnoquorum", "No quorum"),
         ("https://git.example/etcd/blob/main/docs/operate.md#etcdnoquorum", "No quorum"),
         ("quorum", "No quorum"),
-        ("denied", "An agent cannot read AWS, etcd or its disk"),
+        ("denied", "S3 or another service has denied a call"),
         ("when-it-calls-a-human", "When an operator is needed"),
         ("http://10.0.0.1:9379/runbook", "Runbook"),
         ("concepts", "Concepts"),
@@ -159,8 +159,8 @@ def test_a_slash_at_the_end_changes_nothing(name: str, capsys: Capture) -> None:
 @pytest.mark.parametrize(
     ("given", "best"),
     [
-        ("s3 denied", "an-agent-cannot-read-aws-etcd-or-its-disk"),
-        ("S3 403 Forbidden", "an-agent-cannot-read-aws-etcd-or-its-disk"),  # synonyms
+        ("s3 denied", "s3-or-another-service-has-denied-a-call"),
+        ("S3 403 Forbidden", "s3-or-another-service-has-denied-a-call"),  # synonyms
         ("AMI", "image.md"),
         ("patch OS", "change.md#patch-the-os"),
         ("how do I change the instance type", "change.md#change-the-instance-type"),

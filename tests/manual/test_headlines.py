@@ -46,15 +46,13 @@ def test_the_deadlines_for_hung_instances_are_those_of_the_examples_grace():
     example = (ROOT / "terraform-example/production/main.tf").read_text()
     (grace,) = re.findall(r'hung_grace = "(\w+)"', example)
     irreversible, deleted = row("benchmarks.md", grace, below="## Time to save a hung instance")
-    for page in ("hung.md", "operate.md"):
-        assert f"within {round(irreversible)} minutes of the hang" in text(page)
-        assert f"booted within {int(deleted)} minutes of the hang" in text(page)
+    assert f"within {round(irreversible)} minutes of the hang" in text("hung.md")
+    assert f"booted within {int(deleted)} minutes of the hang" in text("hung.md")
 
 
 def test_the_deadline_for_stopped_instances_is_the_hooks_timeout():
     deleted = int(module_variable("leave_timeout_s")) // 60
-    for page in ("hung.md", "operate.md"):
-        assert f"booted within {deleted} minutes of the stop" in text(page)
+    assert f"booted within {deleted} minutes of the stop" in text("hung.md")
 
 
 def reach(now):

@@ -16,7 +16,7 @@ from tests.kit.manual import messages
 from tests.kit.manual.runbook_page import DESCRIBED, PAGE, descriptions
 
 TEXT = PAGE.read_text(encoding="utf-8")
-STEP = re.compile(r"\*\*Do\*\*|\*\*If |^1\. |\| do \|", re.MULTILINE)
+STEP = re.compile(r"\*\*Do\*\*|^ *- If |^1\. |\| do \|", re.MULTILINE)
 """A step without or with a condition, a numbered one, or a table of steps."""
 
 
