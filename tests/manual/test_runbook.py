@@ -10,7 +10,7 @@ import pytest
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.known import UnknownReason
 from agent.summary.problem_kinds import Kind
-from agent.telemetry.runbook_source import ANCHOR
+from agent.telemetry.runbook_source import ANCHOR, FIRST_PAGE
 from tests.kit.checkout import ROOT
 from tests.kit.manual import messages
 from tests.kit.manual.runbook_page import DESCRIBED, PAGE, descriptions
@@ -50,6 +50,12 @@ def test_an_entry_that_lists_causes_has_a_step_for_each() -> None:
     causes = [each for each in DESCRIBED.values() if "one of these causes" in each.first_step]
     assert causes
     assert [each.name for each in causes if not STEP.search(each.item)] == []
+
+
+def test_the_first_page_is_short_and_each_trouble_has_a_first_step_and_a_check() -> None:
+    text = PAGE.with_name(FIRST_PAGE).read_text(encoding="utf-8")
+    assert len(text.split()) <= 2000
+    assert text.count("\n### ") == text.count("\n**First step**: ") == text.count("\n**It has worked** when ") == 10
 
 
 def test_each_name_is_described_once() -> None:
