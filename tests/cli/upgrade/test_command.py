@@ -73,10 +73,26 @@ def test_no_downgrade_begins_beside_a_hung_member(capsys: pytest.CaptureFixture[
     assert scripted.calls == []
 
 
-def test_the_page_shows_a_real_plan(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_plan_over_two_lines_has_each_step_with_what_is_in_its_way(capsys: pytest.CaptureFixture[str]) -> None:
     running = on_versions("3.5.27", V5, V5, extra={"experimental-memory-mlock": "true"})
     assert show_plan(running, "3.7", as_json=False) == 1
-    assert capsys.readouterr().out in PAGE.read_text()
+    assert capsys.readouterr().out.splitlines() == [
+        "i-a  etcd 3.5.27",
+        "i-b  etcd 3.5.37",
+        "i-c  etcd 3.5.37",
+        "newest snapshot: 4 min old",
+        "",
+        "From etcd 3.5 to 3.7 in 3 steps:",
+        "1. roll out etcd 3.5.32 or a later patch",
+        "2. roll out etcd 3.6.11 or a later patch",
+        "   in the way: etcd 3.6.11 needs a newer patch on i-a",
+        "          fix: first upgrade every member to etcd 3.5.32 or later",
+        "3. roll out etcd 3.7.4 or a later patch",
+        "   in the way: the settings do not fit: etcd 3.7 ignores experimental-memory-mlock in [etcd] extra",
+        "          fix: in the settings, rename it to memory-mlock, which 3.6 also accepts",
+        "",
+        "Step 1 can begin. Run this command again when it is done.",
+    ]
 
 
 def test_the_pages_table_matches_the_known_and_the_tested_lines() -> None:
