@@ -65,6 +65,6 @@ def test_a_recovery_needs_no_more_requests_than_with_one_day() -> None:
         (search_one_day, "`give-back --namespace`, for a deletion of 22 hours ago"),
     ],
 )
-def test_the_manual_has_the_requests(job, row: str) -> None:
-    page = (ROOT / "docs/reference/costs.md").read_text(encoding="utf-8")
+def test_the_page_of_bounds_has_the_requests(job, row: str) -> None:
+    page = (ROOT / "contributing/bounds.md").read_text(encoding="utf-8")
     assert f"| {row} | {requests(job, DEFAULT):,} |" in page

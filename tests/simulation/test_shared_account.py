@@ -125,5 +125,5 @@ def test_300_instances_form_repair_and_recover_on_half_of_the_quota(begin: scena
     scenarios.lose(sim, *map(InstanceId, sim.voters()[:4]))
     rates["recovering"] = reads_a_second(sim, 100)
     assert sim.formed(2)
-    print(rates)  # noqa: T201 - the figures of tests/methods.md
+    print(rates)  # noqa: T201 - tests/methods.md says that this prints them
     assert max(rates.values()) < 10
