@@ -116,8 +116,9 @@ def test_the_installed_command_fetches_etcd_and_runs_the_demo_outside_the_checko
 
 @runs("tools/bench/README.md", "tests/methods.md")
 def test_measurements_rewrite_their_pages(shell: Shell, blocks: Blocks) -> None:
+    shell("sed -i '/^| all, until clients write/d' docs/reference/benchmarks.md")
     for block in blocks:  # a page's own size would take 16 GB of memory
         shell(re.sub(r"BENCH_KEYS=\d+", f"BENCH_KEYS={SMALL_BENCHMARKS['BENCH_KEYS']}", block.script))
-    assert "docs/reference/benchmarks.md" in shell("git diff --name-only").split()
+    assert "| all, until clients write |" in shell("cat docs/reference/benchmarks.md")
     assert "## Forming" in shell("cat dist/bench/results.md")
     assert "| wipe-all |" in shell("cat dist/chaos/results.md")

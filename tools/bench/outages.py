@@ -114,12 +114,10 @@ def measure() -> tuple[Table, ...]:
     """Time is virtual, so the figures depend on no machine, and one run is enough."""
     outages = Table(
         title="Outages on AWS, modelled",
-        how="Minutes from the fault, without an operator. The real agents run in the simulation, with the production "
-        "example's settings, a small database, and the delays below. Nothing here was measured on AWS. "
-        "The survivor of two terminations recovers alone, before the group notices them. If the group notices sooner, "
+        how="Minutes from the fault, without an operator. The agents start or reboot a stopped or hung majority, and "
+        "here that cures it. The survivor of two terminations recovers alone. If the group notices them first, "
         f"the recovery waits for the replacements' boot, and takes up to {longest_outage_if_two_are_terminated():.1f} "
-        "minutes. "
-        "The agents start or reboot a stopped or hung majority, and here that cures it.",
+        "minutes.",
         columns=("instances", *Fault),
         rows=tuple((end, *(f"{outage(count, fault):.1f}" for fault in Fault)) for count, end in ENDS.items()),
     )
@@ -132,13 +130,6 @@ def measure() -> tuple[Table, ...]:
             (what, *(f"{outage(count, fault, boot=boot):.1f}" for fault, count in MAJORITIES))
             for boot, what in UNCURED.items()
         ),
-    )
-    delays = Table(
-        title="AWS's delays in that model",
-        how="Some are guesses, and any may be far off on your account. `make aws-check` reports those that it meets. "
-        "The repository's `tests/kit/aws_delays.py` has the source of each.",
-        columns=("phase", "seconds", "likely range"),
-        rows=tuple((each.what, str(each.seconds), f"{each.least}-{each.most}") for each in Delay),
     )
     graces = Table(
         title="What `hung_grace` trades, modelled",
@@ -155,7 +146,15 @@ def measure() -> tuple[Table, ...]:
         columns=("hung_grace", "the first termination cannot be undone", "the first disk is deleted"),
         rows=tuple((grace, *(f"{minutes:.1f}" for minutes in deadlines(grace))) for grace in GRACES),
     )
-    return outages, uncured, delays, graces, time_left
+    delays = Table(
+        title="AWS's delays in that model",
+        how="Some are guesses, and any may be far off on your account. "
+        "[`make aws-check`](aws-check.md) reports those that it meets. "
+        "The repository's `tests/kit/aws_delays.py` has the source of each.",
+        columns=("phase", "seconds", "likely range"),
+        rows=tuple((each.what, str(each.seconds), f"{each.least}-{each.most}") for each in Delay),
+    )
+    return outages, uncured, graces, time_left, delays
 
 
 def _row_of(grace: str) -> tuple[str, ...]:

@@ -11,6 +11,8 @@ from pathlib import Path
 from tests.kit.checkout import ROOT
 
 IN_THE_MANUAL = ("outages",)
+"""These run in virtual time and without etcd, so their tables name no machine."""
+
 RESULTS = ROOT / "dist/bench/results.md"
 """Has the other benchmarks' tables. They are not committed, because they go stale with the code that they measure."""
 
@@ -34,9 +36,9 @@ class Table:
         lines = ["  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip() for row in rows]
         return "\n".join([self.title, *lines])
 
-    def markdown(self, where: str) -> str:
-        """For the document."""
-        lines = [f"## {self.title}", "", f"{self.how} ({where})", ""]
+    def markdown(self, where: str | None) -> str:
+        """For the document. `where` is the machine, if the figures depend on it."""
+        lines = [f"## {self.title}", "", f"{self.how} ({where})" if where else self.how, ""]
         heading, *rows = (f"| {' | '.join(row)} |" for row in (self.columns, *self.rows))
         return "\n".join([*lines, heading, "|---" * len(self.columns) + "|", *rows, ""])
 
@@ -57,7 +59,8 @@ def document_of(name: str) -> Path:
 def write_section(document: Path, name: str, tables: Sequence[Table], where: str) -> None:
     """Replace this benchmark's section between its marks, or add it at the end."""
     begin, end = f"<!-- {name}: made by make bench -->", f"<!-- {name}: end -->"
-    section = f"{begin}\n" + "\n".join(each.markdown(where) for each in tables) + end
+    machine = None if name in IN_THE_MANUAL else where
+    section = f"{begin}\n" + "\n".join(each.markdown(machine) for each in tables) + end
     text = document.read_text() if document.exists() else "# Benchmarks\n"
     found = re.compile(re.escape(begin) + ".*?" + re.escape(end), re.DOTALL)
     text = found.sub(lambda _: section, text) if found.search(text) else f"{text.rstrip()}\n\n{section}\n"
