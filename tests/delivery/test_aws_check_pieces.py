@@ -20,7 +20,7 @@ from tests.kit.checkout import ROOT
 from tests.kit.production_example import module_arguments
 from tests.kit.terraform import EXAMPLE, TerraformFailed
 from tools.aws_check import prices, production
-from tools.aws_check.__main__ import HOURS, delete_kept_volumes, destroy
+from tools.aws_check.__main__ import delete_kept_volumes, destroy
 from tools.aws_check.account import Account, InstanceType, obstacles, vcpus_in_use
 from tools.aws_check.assumptions import Assumption
 from tools.aws_check.cluster import Aws
@@ -252,11 +252,6 @@ def test_a_report_keeps_the_first_reason_and_every_step() -> None:
 def test_the_page_has_the_prices_that_the_check_counts_with() -> None:
     assert prices.table() in PAGE.read_text(encoding="utf-8"), "paste what `python -m tools.aws_check.prices` prints"
     assert f"{prices.REGION}, {prices.LOOKED_UP}" in PAGE.read_text(encoding="utf-8")
-
-
-def test_the_checks_page_has_its_price() -> None:
-    page = (ROOT / "docs/reference/aws-check.md").read_text(encoding="utf-8")
-    assert f"about ${round(prices.total(hours=HOURS), 1):.2f} " in page
 
 
 def test_the_report_has_each_phase_that_was_seen_from_its_beginning_to_its_end() -> None:

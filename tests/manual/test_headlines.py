@@ -84,8 +84,9 @@ def test_the_price_is_the_examples(page):
 
 def test_the_readme_has_the_time_and_the_price_that_the_check_on_aws_announces():
     (duration,) = re.findall(r"it takes (\w+ to \w+ hours)", inspect.getsource(consents))
-    assert duration in text("aws-check.md")
-    assert f"in {duration} and for about ${round(prices.total(hours=HOURS), 1):.2f}." in text("README.md")
+    price = f"about ${round(prices.total(hours=HOURS), 1):.2f}"
+    assert f"{duration}, and costs {price} " in text("aws-check.md")
+    assert f"in {duration} and for {price}." in text("README.md")
 
 
 def test_the_readme_grows_no_longer():
