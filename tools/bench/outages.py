@@ -114,8 +114,9 @@ def measure() -> tuple[Table, ...]:
     """Time is virtual, so the figures depend on no machine, and one run is enough."""
     outages = Table(
         title="Outages on AWS, modelled",
-        how="Minutes from the fault, without an operator. The agents start or reboot a stopped or hung majority, and "
-        "here that cures it. The survivor of two terminations recovers alone. If the group notices them first, "
+        how="Minutes from the fault, without an operator. While one instance is replaced, clients are served. "
+        "The agents start or reboot a stopped or hung majority, and here that cures it. "
+        "The survivor of two terminations recovers alone. If the group notices them first, "
         f"the recovery waits for the replacements' boot, and takes up to {longest_outage_if_two_are_terminated():.1f} "
         "minutes.",
         columns=("instances", *Fault),
