@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.kit.checkout import ROOT
+from tests.kit.manual import changelog
 from tests.kit.releases import LAST_RELEASE
 
 EXAMPLE = ROOT / "terraform-example"
@@ -49,8 +50,7 @@ def test_the_example_hands_each_of_them_over() -> None:
 @pytest.mark.tier("push")
 def test_an_upgrade_step_names_the_line_that_keeps_each_changed_default(tmp_path: Path) -> None:
     LAST_RELEASE.check_out(tmp_path, EXAMPLE.name)
-    changelog = (ROOT / "CHANGELOG.md").read_text()
-    steps = changelog.partition(f"### Upgrading from {LAST_RELEASE.name}\n")[2].partition("\n##")[0]
+    steps = changelog.since_the_last_release()
 
     for module in (tmp_path / EXAMPLE.name / "modules").iterdir():
         now = variables(EXAMPLE / "modules" / module.name)
