@@ -26,7 +26,7 @@ from agent.telemetry.json_values import plain
 from agent.telemetry.status import StatusServer
 from agent.wiring.clients import Wiring
 from tests.cli.operators_machine import Desk, names
-from tests.kit.aws.moto_server import PATIENT, REAL, REGION, Gateway, client
+from tests.kit.aws.moto_server import PATIENT, REAL, REGION, Gateway, answer_of, client
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import A, B, C
 from tests.kit.http_server import EMPTY_SOURCES
@@ -88,6 +88,14 @@ class ServedCluster(Desk):
     @property
     def side(self) -> Wiring:
         return Wiring(loading.load(self.config), aws=_session(os.environ["AWS_ENDPOINT_URL"]))
+
+    def list_as_launched_long_ago(self, gateway: Gateway) -> None:
+        """S3's times are in whole seconds, so a command cannot tell whether an object is newer than a new instance."""
+        listed = client("ec2").describe_instances(InstanceIds=list(self.ids.values()))["Reservations"]
+        launch = {"LaunchTime": "2026-01-01T00:00:00Z"}
+        old = [{"Instances": [instance | launch for instance in each["Instances"]]} for each in listed]
+        answer = answer_of("ec2", "DescribeInstances", {"Reservations": old})
+        gateway.spoil("Action=DescribeInstances&", 200, answer, times=99)
 
     def publish_with(self, authorities: str, changes: dict[str, object]) -> None:
         values = published.values_of(loading.load(self.config)) | changes

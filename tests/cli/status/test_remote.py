@@ -224,13 +224,14 @@ def test_without_an_agent_it_shows_what_aws_knows(served, typed, gateway) -> Non
     served.hang(A)
     served.drop(B)
     gateway.clear()
+    served.list_as_launched_long_ago(gateway)
     code, out, err = typed("status", "--set=timing.etcd_status_timeout=1s")
     assert (code, err) == (0, "")
     assert out.startswith("Unknown: no agent answers, and AWS does not show whether there is a quorum.\n")
     for line in (
         r"Run this on i-.: .*\n\n    # as root on that instance\n    etcd-asg-agent status\n",
         r"Also: on hold by anna",
-        r"i-c +eu-west-1a +running +InService +127\.0\.\S+ +\d+ s ago",
+        r"i-c +eu-west-1a +running +InService +127\.0\.\S+ +\d+ days ago",
         r"generation  1, created \d+ days ago\n",
         r"snapshots  newest \d+ s ago",
         r"log archive  newest chunk \d+ s ago",
