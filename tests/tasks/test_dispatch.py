@@ -412,7 +412,7 @@ def test_a_flipped_bit_fails(tested: tuple[TaskRig, Manifest]) -> None:
     client("s3").put_object(Bucket=REAL, Key=key, Body=bytes(data))
     result, detail = run_restore_test(rig, manifest)
     assert result is RestoreTestResult.FAILED
-    assert str(manifest.name) in detail
+    assert detail.startswith("the snapshot is unusable: ")
 
 
 @pytest.mark.parametrize(

@@ -38,6 +38,7 @@ AWS_COMMANDS = f"""
     autoscaling attach-load-balancer-target-groups {GROUP} --target-group-arns $TARGET_GROUP
     autoscaling delete-tags --tags ResourceId=lab,ResourceType=auto-scaling-group,Key=Name
     autoscaling cancel-instance-refresh {GROUP}
+    autoscaling exit-standby {GROUP} --instance-ids $STANDBY
     autoscaling terminate-instance-in-auto-scaling-group --instance-id $LEAVING --no-should-decrement-desired-capacity
     autoscaling record-lifecycle-action-heartbeat {GROUP} --instance-id $LEAVING --lifecycle-hook-name terminating
     ec2 enable-application-status-check-suppression --instance-ids $LEAVING
@@ -155,10 +156,14 @@ def test_the_commands_of_the_aws_cli_work(make_lab: MakeLab) -> None:
     wait_until(lambda: [each.lifecycle for each in lab.instances()] == ["InService"] * 3, 60, "three instances")
     here, stopped, leaving = (each.id for each in lab.instances())
     lab.stop(stopped)
+    lab.aws("autoscaling").enter_standby(
+        AutoScalingGroupName="lab", InstanceIds=[here], ShouldDecrementDesiredCapacity=False
+    )
     lab.aws("s3").put_object(Bucket="etcd-lab", Key="archived", Body=b"", StorageClass="GLACIER")
     values = {
         "LAUNCHING": "autoscaling:EC2_INSTANCE_LAUNCHING",
         "LEAVING": leaving,
+        "STANDBY": here,
         "STOPPED": stopped,
         "TARGET_GROUP": group.a_target_group(lab),
     }
