@@ -77,7 +77,7 @@ class Evidence:
     answered_at: tuple[tuple[str, datetime], ...] = ()  # each member's last answer to this agent, by member ID
     s3_time: datetime | None = None  # what S3's clock shows at `now`
     client_certificates: ClientCertificates | None = None  # None: the cluster has no CA of its own
-    authentication: Authentication | None = None  # etcd's last answer; None: it has given none
+    authentication: Authentication | None = None  # by the local member's database; None: it was never read
     own_notice: Notice | None = None  # why this instance has no usable certificate, by this process's own rounds
     prerequisites: Prerequisites = field(default_factory=Prerequisites)  # what a new instance needs in AWS
 

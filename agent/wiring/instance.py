@@ -12,6 +12,7 @@ from __future__ import annotations
 import os
 import threading
 from functools import cached_property, partial
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from agent import __version__
@@ -27,6 +28,7 @@ from agent.bucket.chunk_store import S3ChunkStore
 from agent.bucket.notices import Notices
 from agent.bucket.publications import Publications
 from agent.bucket.recorded_changes import RecordedChanges
+from agent.etcd.files.data_directory import database_in
 from agent.etcd.files.tail import LogTail
 from agent.host.client import InstanceHost
 from agent.host.disk import DataRoot
@@ -167,6 +169,11 @@ class InstanceWiring(Wiring):
             return None
         log = LogTail(self._disk.data)
         return Shipper(self.me.instance, interval, self._background_chunks, self.etcd, log, self.clock)
+
+    @property
+    def database(self) -> Path:
+        """The local member's database, which may not exist."""
+        return database_in(self._disk.data)
 
     # ---- The clients of the background threads
     @cached_property

@@ -25,6 +25,7 @@ from tests.kit.lab.harness import (
     wait_whole,
 )
 from tests.kit.lab.observation import sample
+from tests.kit.lab.recovery import on_machine
 from tests.kit.lab.tls_files import SharedCertificates
 from tests.kit.load import Writer
 
@@ -62,6 +63,14 @@ def test_replacement_snapshots_restore_tests_and_defragmentation_work(
         with Writer(lab):  # without writes, etcd does not update its size in use
             wait_until(lambda: sample(lab, "tasks_total", task="Defragment", outcome="done"), 120, "a defragmenting")
         assert recovery.head(lab) == 1
+
+
+def test_status_shows_it_without_a_failed_login(make_lab: MakeLab, version: EtcdVersion, password_file: Path) -> None:
+    with lab_with_auth(make_lab, version, password_file) as lab:
+        instances = lab.instances()
+        wait_until(lambda: "; authentication on" in on_machine(lab, instances[0], "status").stdout, 60, "the row")
+        logs = [(instance.disk / "etcd.log").read_text() for instance in instances]
+        assert not any("invalid authentication was requested" in log for log in logs)
 
 
 def test_recovery_restores_the_users(make_lab: MakeLab, version: EtcdVersion, password_file: Path) -> None:

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from concurrent.futures import Future
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
 import pytest
 
+from agent.daemon.summary.authentication import AuthenticationCheck
 from agent.model.aws.dns import DnsNames
-from agent.model.ids import ClientUrl
+from agent.model.etcd.cluster import MemberStatus
+from agent.model.known import Unknown
 from agent.summary import wording
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import A, B, C, local_tls
@@ -20,10 +23,10 @@ CA = {"client_scheme": "https", "issues_certificates": True}
 
 
 def row(scene: Scene, *answers: bool | Exception, watched: bool = True) -> str:
-    """Return the row after a refresh in which etcd has these answers about authentication, and uses them all."""
+    """Return the row after a refresh in which the reads of the database have these results, and all are used."""
     remaining = list(answers)
 
-    def authenticates(_endpoint: ClientUrl) -> bool:
+    def authenticates() -> bool:
         if isinstance(answer := remaining.pop(), Exception):
             raise answer
         return answer
@@ -53,21 +56,32 @@ def row(scene: Scene, *answers: bool | Exception, watched: bool = True) -> str:
 def test_the_row_follows_the_settings(settings: dict[str, Any], said: str) -> None:
     scene = Scene(first_rounds=False)
     scene.plays(ex.a_healthy_three(B).with_policy(**settings))
-    assert row(scene) == f"{said}; authentication unknown"
+    assert row(scene, False) == f"{said}; authentication off"
 
 
 def test_an_agent_without_tls_sees_that_another_has_begun_a_change(scene: Scene) -> None:
     scene.quiet_round(C, tls=local_tls())
-    assert "; the TLS mode is changing;" in row(scene)
+    assert "; the TLS mode is changing;" in row(scene, False)
 
 
-def test_etcd_is_asked_only_for_an_operator_and_an_old_answer_has_its_age(scene: Scene) -> None:
-    scene.confirmed = ex.membership(*map(ex.voter, (A, B, C)))
+def test_the_database_is_read_only_for_an_operator_and_an_old_result_has_its_age(scene: Scene) -> None:
     assert row(scene, watched=False).endswith("authentication unknown")
     assert row(scene, False).endswith("authentication off")
-    scene.passes(5)
-    assert row(scene).endswith("authentication off")
-    scene.passes(10)
     assert row(scene, True).endswith("authentication on")
     scene.passes(120)
     assert row(scene, NO_ANSWER).endswith("authentication on (read 2 min ago)")
+
+
+@pytest.mark.parametrize(
+    "local", [ex.SILENT, replace(ex.status(B), is_learner=True), replace(ex.status(B), leader=None)]
+)
+def test_a_database_that_may_be_outdated_is_not_read(scene: Scene, local: MemberStatus | Unknown) -> None:
+    scene.quiet_round(B, local=local)
+    assert row(scene).endswith("authentication unknown")
+
+
+def test_a_read_that_hangs_is_not_repeated() -> None:
+    check, hanging = AuthenticationCheck(), Future[bool | Unknown]()
+    assert check.read(lambda: hanging, ex.status(B), ex.NOW) == [hanging]
+    assert check.read(Future, ex.status(B), ex.NOW) == []
+    assert check.known is None

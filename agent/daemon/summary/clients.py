@@ -16,6 +16,7 @@ from typing import Protocol, TypeVar
 from agent.aws.permissions import Feature, statements_for
 from agent.bucket.replication import S3Replication
 from agent.daemon.healing_check import HealingCheck
+from agent.daemon.summary import authentication
 from agent.daemon.summary.copy_check import CopyCheck
 from agent.daemon.summary.copy_schedule import CopySchedule
 from agent.interfaces import Bucket, ChunkStore, Cloud, Etcd
@@ -23,7 +24,6 @@ from agent.model.bucket.client_record import ClientRecords
 from agent.model.bucket.notice import Notice
 from agent.model.containment import OnException, Where, attempt, reraise
 from agent.model.faults import try_read
-from agent.model.ids import ClientUrl
 from agent.model.known import Unknown, UnknownReason, known_or
 from agent.summary.values import AgentState
 from agent.summary.views import (
@@ -66,7 +66,7 @@ class SummaryClients:
     s3_time: Callable[[], datetime | None] = lambda: None  # S3's clock, from earlier answers; it makes no request
     notices: Callable[[], tuple[Notice, ...]] | None = None  # None: the cluster uses no TLS
     client_records: Callable[[], ClientRecords] | None = None  # None: the cluster has no CA of its own
-    authenticates: Callable[[ClientUrl], bool] | None = None  # None: etcd is not asked whether authentication is on
+    authenticates: Callable[[], bool] | None = None  # by the local member's database; None: that is not read
     healing: HealingCheck | None = None  # None: a replacement's needs are not checked, as in a command's own summary
 
     def begin(self, read: Callable[[], T]) -> Future[T | Unknown]:
@@ -116,10 +116,9 @@ def summary_clients(wiring: InstanceWiring, on_exception: OnException = reraise)
     chunks = wiring.chunks if policy.archive_interval else None  # an interval of 0 switches the log archive off
     copy_check = CopyCheck(replication, wiring.bucket, chunks, policy.archive_interval)
 
-    etcd = wiring.new_etcd(NullCounter())  # its calls do not count in the metrics
     return SummaryClients(
-        etcd=etcd,
-        authenticates=etcd.authenticates,
+        etcd=wiring.new_etcd(NullCounter()),  # its calls do not count in the metrics
+        authenticates=partial(authentication.is_on_in, wiring.database),
         bucket=wiring.bucket,
         cloud=wiring.new_cloud(wiring.me),
         agent=ask_agent,

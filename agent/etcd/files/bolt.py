@@ -9,7 +9,7 @@ The database consists of bbolt's *buckets*, which are named maps from bytes to b
     auth, authUsers, authRoles  whether authentication is on, the users, and the roles
     alarm                       the active alarms
 
-`read`, `accounts`, `members` and `has_corrupt_alarm` work while etcd runs: they repeat a read that a commit has
+`read`, `accounts`, `members` and the `has_…` functions work while etcd runs: they repeat a read that a commit has
 disturbed. Most others need an *idle* database: a file that nothing writes to, such as a snapshot or the database of a
 stopped etcd. `Damage` is raised if the file's content is invalid.
 """
@@ -94,6 +94,11 @@ def read(path: Path) -> Contents:
 def accounts(path: Path) -> Accounts:
     """Return the users and roles. Raise as `read` does."""
     return _in_one_transaction(path, accounts_in)
+
+
+def has_authentication(path: Path) -> bool:
+    """Return whether authentication is on. It reads no user or password. Raise as `read` does."""
+    return _in_one_transaction(path, _has_authentication)
 
 
 def members(path: Path) -> tuple[Member, ...]:
@@ -297,9 +302,12 @@ def accounts_in(tree: Tree) -> Accounts:
         for name, user in tree.pairs(buckets.get(b"authUsers"))
     }
     roles = {_name(name): frozenset(_repeated(role, 2)) for name, role in tree.pairs(buckets.get(b"authRoles"))}
-    auth_settings = dict(tree.pairs(buckets.get(b"auth")))
-    is_enabled = auth_settings.get(b"authEnabled") == b"\x01"
-    return Accounts(is_enabled, users, roles)
+    return Accounts(_has_authentication(tree), users, roles)
+
+
+def _has_authentication(tree: Tree) -> bool:
+    auth_settings = dict(tree.pairs(tree.buckets().get(b"auth")))
+    return auth_settings.get(b"authEnabled") == b"\x01"
 
 
 def _advertised(tree: Tree) -> Iterator[Member]:
