@@ -1,7 +1,7 @@
 """Records in the history when each problem that degrades the cluster began, and when it ended.
 
-A line has only the fixed sentence of the problem's kind. The problem's own text may quote a key or an error, and
-viewers read the history.
+A line has the fixed sentence of the problem's kind. A beginning adds the problem's `specifics`, or else its instances.
+The problem's own text may quote a key or an error, and viewers read the history.
 
 The agents tell one story, because each compares its summary with the history that they share, and not with its own
 previous summary. A problem is *open* if its last line in that history is not its end:
@@ -24,6 +24,7 @@ from agent.summary.changes import SAME_WITHIN, alert_of, of_alert, shows_a_quoru
 from agent.summary.problem_kinds import Kind
 from agent.summary.values import EtcdState, Problem, Summary
 from agent.summary.views import AgentView
+from agent.summary.wording import listed
 
 TOLD_OTHERWISE = {
     Kind.ASSEMBLING: "generation 1 was created",
@@ -78,9 +79,10 @@ _TICK = timedelta(microseconds=1)
 _KINDS = {kind.label: kind for kind in Kind if kind.label is not None}
 
 
-def line(kind: Kind, turn: Turn, at: datetime) -> Change:
+def line(kind: Kind, turn: Turn, at: datetime, specifics: str = "") -> Change:
     """Return the change that records this turn of a problem."""
-    return Change(at, _subject(kind), f"{_WORDS[turn]}: {kind.phrase}", turn)
+    text = f"{_WORDS[turn]}: {kind.phrase}"
+    return Change(at, _subject(kind), f"{text} ({specifics})" if specifics else text, turn)
 
 
 def _subject(kind: Kind) -> str:
@@ -115,12 +117,12 @@ class ProblemHistory:
         shown = None if may_find_more else tuple(label for label, kind in _KINDS.items() if kind in own)
 
         # 2. The beginnings, and this agent's alert if its line is missing.
+        untold = _untold(summary, history)
         degrading_since = {
-            kind: self.degrading_since.get(kind) or _began_at(problem, now)
-            for kind, problem in _untold(summary, history).items()
+            kind: self.degrading_since.get(kind) or _began_at(problem, now) for kind, problem in untold.items()
         }
         found = [
-            _beginning(kind, since, lines.get(kind, ()))
+            _beginning(kind, untold[kind], since, lines.get(kind, ()))
             for kind, since in degrading_since.items()
             if kind not in open_kinds and (kind not in OFTEN_BRIEF or now - since >= BRIEF)
         ]
@@ -226,14 +228,15 @@ def _began_at(problem: Problem, now: datetime) -> datetime:
     return now
 
 
-def _beginning(kind: Kind, at: datetime, earlier: Sequence[Change]) -> Change:
+def _beginning(kind: Kind, problem: Problem, at: datetime, earlier: Sequence[Change]) -> Change:
     """Return the line for a problem that is not open. `earlier` has its lines so far."""
+    specifics = problem.specifics or listed(problem.instances)
     if not earlier:
-        return line(kind, Turn.BEGAN, at)
+        return line(kind, Turn.BEGAN, at, specifics)
 
     beginnings = sum(change.turn is not Turn.ENDED and at - change.at <= RECURS_WITHIN for change in earlier)
     turn = Turn.RECURS if beginnings >= MOST_BEGINNINGS else Turn.BEGAN
-    return line(kind, turn, _after(earlier[-1], at))
+    return line(kind, turn, _after(earlier[-1], at), specifics)
 
 
 def _after(last: Change, at: datetime) -> datetime:

@@ -87,6 +87,29 @@ def test_a_line_has_the_time_that_status_gives_and_nothing_of_the_problems_text(
     assert lines(degrades=False) == ()
 
 
+def test_a_beginning_says_which_agent_has_not_reached_the_quorum(scene: Scene) -> None:
+    scene.answers = {A: ex.TIMEOUT, B: ex.status(B, leader=None), C: ex.TIMEOUT}
+    for _ in range(3):
+        scene.summary(B)
+        scene.passes(10)
+        scene.quiet_round(A)
+    which = "the members have a quorum, but i-b has not reached it"
+    assert f"problem began: an agent cannot reach AWS or the quorum ({which})" in scene.history(B)
+
+
+def test_a_beginning_says_how_a_member_is_missing(scene: Scene) -> None:
+    scene.reports(C, leader=None)
+    for _ in range(3):
+        all_look(scene)
+    assert [text for _, text in story(scene)] == [f"problem began: {Kind.MEMBER_MISSING.phrase} (i-c sees no leader)"]
+
+
+def test_a_beginning_names_the_instances_and_quotes_no_error(scene: Scene) -> None:
+    problem = Kind.NEW_CLIENTS_FAIL.problem("new clients cannot connect", "/secret/ fails", instances=[A, C])
+    (began,) = ProblemHistory().after(replace(scene.summary(), problems=(problem,)), [], []).found
+    assert began.text == "problem began: requests on new connections keep failing (i-a and i-c)"
+
+
 @pytest.mark.parametrize("with_its_file", [True, False], ids=["restarted", "replaced"])
 def test_new_runs_of_all_agents_repeat_no_beginning_and_record_the_end(scene: Scene, with_its_file: bool) -> None:
     is_corrupt(scene, True)
@@ -121,7 +144,8 @@ def test_a_problem_that_one_agent_alone_sees_lasts_through_that_agents_restart(s
     assert story(scene) == [began]
 
     all_look(scene)
-    assert story(scene) == [began, (60, began[1].replace("began", "ended"))]
+    assert story(scene) == [began, (60, f"problem ended: {Kind.READ_OURS.phrase}")]
+    assert began[1].endswith(" (i-b cannot ask the etcd on i-c)")
 
 
 def test_beside_an_agent_that_does_not_tell_the_end_comes_later_but_has_its_time(scene: Scene) -> None:

@@ -101,7 +101,7 @@ def of_nearly_full(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     share = NEARLY_FULL if nearly_full else FILLING
     name = (nearly_full or filling)[0].instance
     what = f"the database on {name} is over {share:.0%} of its quota"
-    problem = Kind.DATABASE_NEARLY_FULL.problem(what, degrades=bool(nearly_full))
+    problem = Kind.DATABASE_NEARLY_FULL.problem(what, instances=[name], degrades=bool(nearly_full))
     yield problem.advising(*_to_shrink(filling, summary, evidence))
 
 

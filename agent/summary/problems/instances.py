@@ -44,7 +44,9 @@ def of_disks(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     what = f"disk space is low on {listed(list(low))}{', so etcd may stop at any write' if is_urgent else ''}"
     detail = ", ".join(f"{size(free)} free{f' on {name}' if len(low) > 1 else ''}" for name, free in low.items())
     todo = "make room on the disk of etcd.data_root: enlarge it, or remove other files. Delete nothing in data/"
-    yield Kind.DISK_LOW.problem(what, detail, degrades=is_urgent).advising(repair(todo, *low))
+    yield Kind.DISK_LOW.problem(what, detail, degrades=is_urgent, specifics=listed(list(low))).advising(
+        repair(todo, *low)
+    )
 
 
 def is_down_for_space(summary: Summary, evidence: Evidence) -> bool:

@@ -50,7 +50,7 @@ def of_move(row: Row, volume: Volume, summary: Summary, evidence: Evidence) -> P
     if awaits_hook_timeout(volume, summary) and evidence.may_be_retained(row.instance):
         advice = _if_retained(advice, row)
     what = f"the member of {row.instance} is moving with {volume.volume} {state}"
-    return Kind.VOLUME_MOVES.problem(what, since=row.silent_since).advising(*advice)
+    return Kind.VOLUME_MOVES.problem(what, instances=[row.instance], since=row.silent_since).advising(*advice)
 
 
 def _if_retained(advice: Advice, row: Row) -> Advice:

@@ -167,5 +167,7 @@ def _failures(evidence: Evidence, most_urgent: Problem) -> Iterator[Problem]:
         if (failure := view.failure) is not None:
             what = f"the agent on {view.instance} keeps failing"
             detail = f"{failure.error} ({failure.because})"
-            problem = Kind.AGENT_KEEPS_FAILING.problem(what, detail, cause_entry=most_urgent.entry)
+            problem = Kind.AGENT_KEEPS_FAILING.problem(
+                what, detail, instances=[view.instance], cause_entry=most_urgent.entry
+            )
             yield problem.advising(steps.doctor(view.instance, and_then="repair the cause"))

@@ -36,6 +36,15 @@ def test_a_replacement_that_cannot_read_the_bucket_is_not_said_to_be_joining() -
     assert summary.problems[1].todo == summary.todo, "no wait is promised"
 
 
+@pytest.mark.parametrize(("service", "name"), [("bucket", "the bucket"), ("ec2", "EC2")])
+def test_the_history_names_the_agent_and_the_service_but_not_the_error(scene: Scene, service: str, name: str) -> None:
+    scene.loses(A)
+    scene.plays(failing(ex.a_healthy_three(C), service, Unknown(UnknownReason.UNREACHABLE, "proxy.secret.example")))
+    scene.summary(B)
+    scene.passes(10)
+    assert f"problem began: an agent cannot reach AWS or the quorum (i-c cannot read {name})" in scene.history(B)
+
+
 def test_a_member_with_a_wrong_clock_is_named_and_does_not_degrade_a_whole_cluster() -> None:
     scene = Scene()
     scene.plays(failing(ex.a_healthy_three(C), "ec2", Unknown(UnknownReason.OURS, "its clock is 10 min ahead")))
