@@ -10,7 +10,7 @@ Throughout, `job` is the `Assignment` from the last round. `now` is the monotoni
 from __future__ import annotations
 
 import logging
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from functools import partial
 
@@ -408,7 +408,9 @@ class Shipper:
             leaves_a_backlog = chunk.header.end.index < status.applied_index
             if leaves_a_backlog and job.start is not None:
                 self._inherit_saved_at(job.start.at, stored_by=job.snapshot_stored_at or now)
-            self._put(chunk, now, why_new)
+            # A member without a leader may be cut off, and lack writes that the others have acknowledged.
+            is_behind = None if status.leader is None and not leaves_a_backlog else leaves_a_backlog
+            self._put(replace(chunk, header=replace(chunk.header, is_behind=is_behind)), now, why_new)
 
         # 4. Stand by if a call above has said so, or if nothing was written and the last chunk is another agent's.
         # The other agent then has one wait to ship what this member has applied.

@@ -54,7 +54,9 @@ class Replay(Generic[D]):
         """The description of this replay for a manifest."""
         at = self.base.name.taken_at if self.header is None else self.header.at
         facts = Replayed(self.base.name, self.wanted.number, at, clipped(self.stopped), self.doubt)
-        return replace(facts, is_on_start=self.base.start is not None)
+        # A header describes the end of its chunk, which a replay may not have reached.
+        was_behind = self.header.is_behind if self.header is not None and self.header.end.index == self.index else None
+        return replace(facts, is_on_start=self.base.start is not None, was_behind=was_behind)
 
 
 class Stages(Generic[D]):

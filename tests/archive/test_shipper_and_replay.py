@@ -245,8 +245,23 @@ def test_a_chunk_of_a_backlog_does_not_date_the_rest_of_it(one: ArchiveRig, vers
     state = rig.shipper.state()
     assert state.newest.end.index < rig.etcd.status(one.server.client_url).applied_index
     assert state.unsaved_since < written
-    rig.ship()
+    assert rig.end.is_behind is True
+    last = rig.ship()
     assert rig.shipper.state().saved_at > written
+    assert last.is_behind is False
+    assert rig.bucket.manifest(rig.replay(last).name).replayed.was_behind is False
+
+
+def test_a_member_without_a_leader_does_not_call_the_archive_up_to_date(one: ArchiveRig) -> None:
+    """It may be cut off from a quorum that goes on."""
+    as_it_answers = SimpleNamespace(status=one.etcd.status, membership=one.etcd.membership)
+    log, interval = LogTail(one.server.data), timedelta(seconds=1)
+    one.shipper = Shipper(one.where.instance, interval, one.chunks, as_it_answers, log, SystemClock())
+    one.begin()
+
+    write(one, "last", 1)
+    as_it_answers.status = lambda url: replace(one.etcd.status(url), leader=None)
+    assert one.ship().is_behind is None
 
 
 def test_an_entry_that_is_not_applied_here_may_be_acknowledged_and_unsaved(one: ArchiveRig) -> None:

@@ -16,10 +16,12 @@ from tests.kit.manual.pages import Blocks, runs, tokens
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 VARYING = re.compile(r"i-[0-9a-f]{17}|(\d{4}-\d\d-\d\d )?\d\d:\d\d:\d\d UTC( \(.*?\))?")
+OF_THE_LAST_CHUNK = re.compile(r"(The log archive was up to date|It is unknown whether the log archive) .*")
+"""Which of the two is said depends on whether a member still had a leader when it shipped the last chunk."""
 
 
 def lines(output: str) -> set[str]:
-    return {each.strip() for each in VARYING.sub("*", output).splitlines()} - {"..."}
+    return {each.strip() for each in VARYING.sub("*", OF_THE_LAST_CHUNK.sub("*", output)).splitlines()} - {"..."}
 
 
 @runs("tutorial.md")

@@ -130,10 +130,13 @@ def next_record(report: RecoveryReport, plan: RecoveryPlan, source: Source, requ
         snapshot = SourceSnapshot(name.manifest_key, name.revision, digest, "operator", plan.bump_revision)
         # If the snapshot is a replay, the record says how far that replay got, and any doubt about its result.
         if (replayed := source.stored.replayed) is not None:
-            doubt = replayed.doubt or None
-            cause = cause.noting(
-                Provenance(replayed_until=replayed.at, replay_stopped=replayed.stopped, replay_doubt=doubt)
+            of_replay = Provenance(
+                replayed_until=replayed.at,
+                replay_stopped=replayed.stopped,
+                replay_doubt=replayed.doubt or None,
+                archive_was_behind=replayed.was_behind,
             )
+            cause = cause.noting(of_replay)
 
     cause = cause.noting(plan.terms.provenance)
     return record_of(report.observed, report.policy, plan.generation, plan.initial_members, cause, snapshot)

@@ -68,11 +68,13 @@ def evidence(s: Situation, record: GenerationRecord, lost: Lost, source: Manifes
         passed_over = [f"the log archive: {stopped}", *passed_over]
 
     replayed = None if of_lost_generation is None else of_lost_generation.replayed
+    newest_is_behind = None if archive.header is None else archive.header.is_behind
     provenance = replace(
         of_source,
         passed_over=passed_over or None,
         replayed_until=None if replayed is None else replayed.at,
         replay_stopped=stopped,
+        archive_was_behind=newest_is_behind if replayed is None else replayed.was_behind,
     )
     return provenance.added_to({"log_archive": _reach(archive)})
 

@@ -86,6 +86,8 @@ class ChunkHeader:
     revision: int  # after its last entry, etcd's revision is at least this
     at: datetime  # etcd had applied its last entry by then, on the clock of `instance`
     instance: InstanceId  # the instance that shipped it
+    is_behind: bool | None = None
+    """Whether etcd had applied later entries by `at`, which still had to be shipped. None: unknown."""
 
     def __str__(self) -> str:
         return f"chunk {self.number} of generation {self.generation}"
@@ -109,6 +111,7 @@ class ChunkHeader:
             revision=self.revision,
             at=self.at.isoformat(),
             instance=self.instance,
+            **({} if self.is_behind is None else {"behind": self.is_behind}),
         )
 
     @classmethod
@@ -134,6 +137,7 @@ class ChunkHeader:
             revision=doc.integer("revision"),
             at=doc.time("at"),
             instance=InstanceId(doc.name("instance")),
+            is_behind=None if doc.lacks("behind") else doc.flag("behind"),
         )
 
 

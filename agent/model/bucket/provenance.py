@@ -129,6 +129,8 @@ class Provenance(_Stored):
     archive_term: int | None = _at("log_archive.term", Document.integer)  # of the newest chunk's last entry
     archive_index: int | None = _at("log_archive.index", Document.integer)
     archived_at: datetime | None = _at("log_archive.at", Document.time)  # the time of that chunk
+    # Whether the log archive had a backlog at `replayed_until`, or without a replay at `archived_at`.
+    archive_was_behind: bool | None = _at("log_archive.behind", Document.flag)
 
     # An operator's `recover`.
     by: str | None = _at("by", Document.text)

@@ -144,6 +144,7 @@ class Replayed:
     stopped: str = ""  # why it ended before its goal; "": it did not
     doubt: str = ""  # why its result may differ from the cluster's data; "": no reason is known
     is_on_start: bool = False  # `base` stands for its generation's start, and names no object (`Manifest.start`)
+    was_behind: bool | None = None  # the log archive had a backlog at the time `at`; None: unknown
 
     @property
     def base_in_words(self) -> str:
@@ -153,13 +154,16 @@ class Replayed:
         at = self.at.isoformat()
         doubt = {"doubt": self.doubt} if self.doubt else {}
         start = {"on_start": True} if self.is_on_start else {}
-        return {"snapshot": str(self.base), "chunk": self.chunk, "at": at, "stopped": self.stopped, **doubt, **start}
+        behind = {} if self.was_behind is None else {"behind": self.was_behind}
+        optional = {**doubt, **start, **behind}
+        return {"snapshot": str(self.base), "chunk": self.chunk, "at": at, "stopped": self.stopped, **optional}
 
     @classmethod
     def from_document(cls, doc: Document) -> Replayed:
         doubt = "" if doc.lacks("doubt") else doc.text("doubt")
         is_on_start = not doc.lacks("on_start") and doc.flag("on_start")
-        return cls(_name(doc), doc.integer("chunk"), doc.time("at"), doc.text("stopped"), doubt, is_on_start)
+        behind = None if doc.lacks("behind") else doc.flag("behind")
+        return cls(_name(doc), doc.integer("chunk"), doc.time("at"), doc.text("stopped"), doubt, is_on_start, behind)
 
 
 @dataclass(frozen=True, slots=True)

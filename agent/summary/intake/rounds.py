@@ -578,6 +578,7 @@ def generation_fact(head: GenerationRecord, formed: Formed | None, now: datetime
         backup_at=backup_at(head),
         outage_at=outage_at(head),
         archived_at=archived_at(head),
+        archive_was_behind=head.provenance.archive_was_behind,
     )
 
 

@@ -17,8 +17,12 @@ from agent.model.units import timestamp
 from agent.summary.views import Generation
 
 NOTHING_LOST = "No acknowledged write was lost: the recovery had the kept volume of every voter."
-BACKLOG = "If uploads to S3 were still catching up then, earlier writes are lost too"
-"""The bucket does not say whether they were, and the agents that knew may be gone."""
+BY_BACKLOG = {
+    False: "The log archive was up to date at {}",
+    True: "The log archive was behind at {}, so earlier writes may be lost too",
+    None: "It is unknown whether the log archive was behind at {}. If it was, earlier writes may be lost too",
+}
+"""What is said of a chunk's time, by `Generation.archive_was_behind`."""
 
 
 def after_recovery(head: Generation, now: datetime) -> Step | str:
@@ -52,11 +56,11 @@ def after_recovery(head: Generation, now: datetime) -> Step | str:
 
 
 def _period(head: Generation, now: datetime) -> tuple[str, list[str]]:
-    """Return the period of the loss as a phrase, and a sentence for each way in which the loss may reach beyond it."""
+    """Return the period of the loss as a phrase, and a sentence on each way in which the loss may reach beyond it."""
     # A printed time is rounded down, which would leave out the last writes.
     end = timestamp((head.created_at or now) + timedelta(microseconds=999_999), now)
 
-    # A chunk has only the time at which it was shipped, and its last write may be older.
+    # A chunk has the time at which it was shipped. If it was part of a backlog, its last write may be much older.
     # After a replay, `backup_at` is a chunk's time too.
     start = max(filter(None, (head.backup_at, head.archived_at)), default=None)
     is_of_a_chunk = head.replay is not None or start == head.archived_at
@@ -64,7 +68,7 @@ def _period(head: Generation, now: datetime) -> tuple[str, list[str]]:
         period, doubts = f"before {end}", ["How far back is unknown"]
     else:
         period = f"between {timestamp(start, now)} and {end}"
-        doubts = [BACKLOG] if is_of_a_chunk else []
+        doubts = [BY_BACKLOG[head.archive_was_behind].format(timestamp(start, now))] if is_of_a_chunk else []
 
     # Only the agents' proof shows that the old members had stopped. Any other serves until it reads the new record.
     if head.cause != "quorum-lost" or head.excluded:

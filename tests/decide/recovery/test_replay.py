@@ -96,6 +96,12 @@ def test_the_replayed_snapshot_becomes_the_source() -> None:
     }
 
 
+def test_the_record_says_whether_the_replayed_chunk_was_behind() -> None:
+    made = replay_of(header(is_behind=True))
+    example = with_newest(lost_with_archive(E), made)
+    assert next_of(example.seeing(disk=fetched(made))).provenance.archive_was_behind is True
+
+
 @for_each(
     behind_the_snapshot=lost_with_archive(last=header(850)),
     longer_in_an_older_term=lost_with_archive(last=header(term=6)),

@@ -38,7 +38,7 @@ def replay_of(last: ChunkHeader, index: int | None = None, stopped: str = "") ->
         instance=D,
         raft_term=last.end.term,
         raft_index=index,
-        replayed=Replayed(cluster.snapshot_name(), last.number, last.at, stopped),
+        replayed=Replayed(cluster.snapshot_name(), last.number, last.at, stopped, was_behind=last.is_behind),
     )
 
 

@@ -28,7 +28,7 @@ STORED = {
     "excluded": [],
     "passed_over": ["a snapshot"],
     "log_archive": {"off": True, "replayed_until": AT, "stopped": "", "doubt": "entry 9 is refused"}
-    | {"term": 2, "index": 9, "at": AT},
+    | {"term": 2, "index": 9, "at": AT, "behind": False},
     "from_a_rescue": True,
     "by": "ada",
     "why": "",
