@@ -50,6 +50,13 @@ WITHOUT_READS = (
 )
 """The doubt of a replay that `_replay_on` has repeated."""
 
+Watch = Callable[[int], AbstractContextManager[Callable[[int], None]]]
+"""Shows the progress of applying so many entries (0: unknown). Its callback takes the number applied so far."""
+
+
+def unwatched(_entries: int) -> AbstractContextManager[Callable[[int], None]]:
+    return nullcontext(lambda _: None)
+
 
 @dataclass(frozen=True, slots=True)
 class Replayer(Generic[D]):
@@ -61,8 +68,7 @@ class Replayer(Generic[D]):
     load: Callable[[Manifest], D]  # downloads and verifies a snapshot, and refuses one that needs a newer etcd
     # Reads a generation's record, which gives its start; None: it has none. `load` must be able to make a start, too.
     record: Callable[[GenerationNumber], GenerationRecord | None] = lambda _: None
-    # Shows the progress of applying so many entries (0: unknown). Its callback takes the number applied so far.
-    watch: Callable[[int], AbstractContextManager[Callable[[int], None]]] = lambda _: nullcontext(lambda _: None)
+    watch: Watch = unwatched
 
     # ---- to the archive's end ----------------------------------------------------------------------------------------
 

@@ -16,6 +16,7 @@ import logging
 from datetime import timedelta
 from pathlib import Path
 
+from agent.archive.replay import Watch, unwatched
 from agent.bucket.client import S3Bucket
 from agent.bucket.snapshot_store import SnapshotStore
 from agent.etcd.client import EtcdClient
@@ -137,9 +138,9 @@ class Tasks:
         """Take a snapshot of the running local etcd. Commands call this and `restore_test` directly, without `run`."""
         return self._snapshots.take(generation, origin, rescued, on_bytes)
 
-    def restore_test(self, name: SnapshotName, on_bytes: OnBytes) -> Manifest:
+    def restore_test(self, name: SnapshotName, on_bytes: OnBytes, watch: Watch = unwatched) -> Manifest:
         """Run a restore test of the snapshot, and store the result in the bucket."""
-        return self._restore_tests.run(name, on_bytes)
+        return self._restore_tests.run(name, on_bytes, watch=watch)
 
     # ---- source snapshots ------------------------------------------------------------------------------------------
 

@@ -33,7 +33,7 @@ from pathlib import Path
 from time import perf_counter
 from typing import IO
 
-from agent.archive.replay import Replayer
+from agent.archive.replay import Replayer, Watch, unwatched
 from agent.archive.search import archive_end, reach_finder, valid_manifests
 from agent.archive.stages import Replay
 from agent.bucket.client import S3Bucket
@@ -94,10 +94,12 @@ class RestoreTests:
         self._bucket = bucket
         self._root = root
 
-    def run(self, name: SnapshotName, on_bytes: OnBytes, differing: Collection[MemberId] = ()) -> Manifest:
+    def run(
+        self, name: SnapshotName, on_bytes: OnBytes, differing: Collection[MemberId] = (), watch: Watch = unwatched
+    ) -> Manifest:
         """Test the snapshot, store the result, and return the manifest. It is not compared with `differing` members."""
         manifest = self._manifest(name)
-        record = self.result_for(manifest, on_bytes, differing)
+        record = self.result_for(manifest, on_bytes, differing, watch)
         if record.result is RestoreTestResult.FAILED:
             # Retention may have deleted the snapshot during the test. This raises then, so no failure is recorded.
             self._manifest(name)
@@ -112,7 +114,7 @@ class RestoreTests:
         return manifest
 
     def result_for(
-        self, manifest: Manifest, on_bytes: OnBytes, differing: Collection[MemberId] = ()
+        self, manifest: Manifest, on_bytes: OnBytes, differing: Collection[MemberId] = (), watch: Watch = unwatched
     ) -> RestoreTestRecord:
         """Test the snapshot and return the result, without storing it."""
         began = perf_counter()
@@ -122,7 +124,7 @@ class RestoreTests:
         # `heap.trimming` returns the memory that the test frees to the system.
         with scratch.working_folder(self._root.scratch, NAME) as folder, heap.trimming():
             test = _Test(self._tools, manifest, folder, differing)
-            result = test.run(on_bytes)
+            result = test.run(on_bytes, watch)
 
         detail = "; ".join(test.findings)
         took = perf_counter() - began
@@ -188,7 +190,7 @@ class _Test:
         self.is_complete = False
         self.instance_at_fault = False  # the test has failed because this machine cannot restore any snapshot
 
-    def run(self, on_bytes: OnBytes) -> RestoreTestResult:
+    def run(self, on_bytes: OnBytes, watch: Watch) -> RestoreTestResult:
         """Run the steps, and return the result. `findings` then says what was compared, or why the test ended."""
         context = self._tools.context
         try:
@@ -207,7 +209,7 @@ class _Test:
                 _judging(fails="the log archive cannot be replayed: ", skips="the log archive was not replayed: "),
                 self._checking_the_instance(),
             ):
-                self._check_replay(on_bytes)
+                self._check_replay(on_bytes, watch)
 
             self._copy.unlink(missing_ok=True)  # nothing more is compared
             self._require_room()
@@ -384,7 +386,7 @@ class _Test:
 
     # ---- the log archive ---------------------------------------------------------------------------------------------
 
-    def _check_replay(self, on_bytes: OnBytes) -> None:
+    def _check_replay(self, on_bytes: OnBytes, watch: Watch) -> None:
         """Replay the log archive on the snapshot as a recovery would, and compare the result with the member."""
         archive = self._tools.archive
         manifest = self._manifest
@@ -405,7 +407,8 @@ class _Test:
             opened = ScratchDatabase.open(replace(archive.etcd, in_place=True), self._backup, manifest.etcd_version)
             return opened.with_promotions(manifest.members)
 
-        replay = None if last is None else Replayer(archive.chunks, tested, archive.manifest, load).to_end(last)
+        replayer = Replayer(archive.chunks, tested, archive.manifest, load, watch=watch)
+        replay = None if last is None else replayer.to_end(last)
         if replay is None:
             if self._tools.is_copy:  # the test of a copy always says how far its log archive leads
                 self.findings.append("the log archive adds nothing to it")

@@ -7,7 +7,7 @@ import re
 import shutil
 import socket
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, redirect_stderr
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -18,6 +18,8 @@ import pytest
 from agent.archive.chunk_maker import CHUNK_BYTES
 from agent.archive.shipper import Shipper
 from agent.bucket.chunk_store import chunk_key
+from agent.cli.shared.progress import CLEAR
+from agent.cli.snapshot.verification import restore_test
 from agent.etcd.files import wal
 from agent.etcd.files.tail import LogTail
 from agent.model.bucket.log_archive import AtRevision, AtTime, Chunk, Point, ShippingState
@@ -27,6 +29,7 @@ from agent.model.etcd.cluster import Alarm, AlarmKind
 from agent.model.faults import Refused
 from agent.model.known import UnknownReason
 from agent.system.clock import SystemClock
+from tests.cli.terminal import Terminal
 from tests.kit.archive_rig import ArchiveRig, data_in
 from tests.kit.aws.moto_server import REAL, Gateway, client, s3_error
 from tests.kit.etcd.calls import PASSWORD, add_when_settled, by_leadership, enable_auth, etcdctl
@@ -208,6 +211,15 @@ def test_a_restore_test_compares_the_replay_with_the_cluster(one: ArchiveRig) ->
     assert record is not None
     assert record.result is RestoreTestResult.PASSED
     assert record.detail.endswith(f"after the replay, all keys and values at revision {revision} are as on m1")
+
+
+def test_a_drill_shows_the_progress_of_its_replay(one: ArchiveRig) -> None:
+    name = one.begin().name
+    write(one, "k")
+    one.ship()
+    with redirect_stderr(Terminal()) as terminal:
+        assert restore_test(one.bucket, one.tasks, str(name), one.where.instance, as_json=False) == 0
+    assert f"{CLEAR}replaying  [" in terminal.getvalue()
 
 
 def test_an_idle_shipper_makes_no_request(one: ArchiveRig, gateway: Gateway) -> None:

@@ -6,7 +6,7 @@ No bar goes to standard output, which a script may be reading. Any thread may re
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from time import perf_counter
 
 from agent.cli.shared import console
@@ -62,6 +62,11 @@ def progress(
     finally:
         stream.write(CLEAR)
         stream.flush()
+
+
+def replaying(entries: int) -> AbstractContextManager[OnBytes]:
+    """Return the bar for a replay of so many entries."""
+    return progress("replaying", entries, unit=counting("entries"))
 
 
 def print_above(line: str) -> None:

@@ -13,14 +13,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from agent.archive.search import last_rollback, valid_manifests
 from agent.cli.shared import console
 from agent.cli.shared.local_programs import room_for_etcd
-from agent.cli.shared.progress import OnBytes, counting, progress
+from agent.cli.shared.progress import OnBytes, progress, replaying
 from agent.cli.snapshot import clocks
 from agent.cli.snapshot.point_argument import describe_point
 from agent.cli.snapshot.points import Reached, gap_warnings, generation_at, newest_before, oldest_hint, replay_option
@@ -64,7 +63,7 @@ def replayer_with_progress(tasks: ArchiveTasks) -> Iterator[Replayer[ScratchData
             with progress("fetching the snapshot", base.size_bytes) as move_bar:
                 return replayer.load(base)
 
-        yield replace(replayer, load=load, watch=partial(progress, "replaying", unit=counting("entries")))
+        yield replace(replayer, load=load, watch=replaying)
 
 
 @contextmanager

@@ -14,7 +14,7 @@ from agent import __version__
 from agent.cli.shared import console
 from agent.cli.shared.cluster import require_one_quorum
 from agent.cli.shared.exit_codes import EXIT_FAILED
-from agent.cli.shared.progress import progress
+from agent.cli.shared.progress import progress, replaying
 from agent.cli.shared.recording import changed
 from agent.cli.shared.snapshot_names import resolve_name
 from agent.model.bucket.snapshot import RestoreTestRecord, RestoreTestResult, SnapshotName
@@ -100,7 +100,7 @@ def restore_test(bucket: S3Bucket, tasks: Tasks, which: str, me: InstanceId, *, 
     size_bytes = 0 if manifest is None else manifest.size_bytes
     # The task may store an error for others to read. A command in that must not have this operator's options.
     with using(Options()), progress("fetching the snapshot", size_bytes) as on_bytes:
-        tasks.restore_test(name, on_bytes)
+        tasks.restore_test(name, on_bytes, replaying)
 
     # The task returns nothing, so read its result from the bucket. The bucket gives only the last test's result, which
     # may be another instance's by now, and must not be printed as this one's.
@@ -153,7 +153,7 @@ def restore_test_here(clients: Wiring, which: str, *, is_copy: bool, as_json: bo
         root = DataRoot(folder, clients.clock, boot_id="")
         tests = RestoreTests(context, bucket, clients.store, clients.etcd, root, archive, is_copy=is_copy)
         with progress("fetching the snapshot", manifest.size_bytes) as on_bytes:
-            record = tests.result_for(manifest, on_bytes)
+            record = tests.result_for(manifest, on_bytes, watch=replaying)
 
     if is_copy:
         note = "This bucket is a copy, so no member is compared, and nothing is recorded."

@@ -49,7 +49,7 @@ class FakeSnapshotTask:
         on_bytes(1)
         return self.manifest
 
-    def restore_test(self, name: SnapshotName, on_bytes: OnBytes) -> Manifest | None:
+    def restore_test(self, name: SnapshotName, on_bytes: OnBytes, watch: object) -> Manifest | None:
         self.asked.append(name)
         return self.manifest
 

@@ -111,7 +111,7 @@ def test_drill_prints_the_result(result: str, code: int, capsys: pytest.CaptureF
 
 def test_a_drills_record_has_none_of_the_operators_options() -> None:
     class Advising(FakeSnapshotTask):
-        def restore_test(self, name: SnapshotName, on_bytes: OnBytes) -> None:
+        def restore_test(self, name: SnapshotName, on_bytes: OnBytes, watch: object) -> None:
             self.asked.append(advised("iam-policy"))
 
     task = Advising(manifest(NEW))
