@@ -323,7 +323,7 @@ def _add_recoveries(
     elif readable == records:
         formed_at = {generation: times.formed for generation, times in stored.items() if times.formed is not None}
         history.outages = downtime.outages_in(readable, formed_at, changes)
-        history.entries += map(downtime.entry, history.outages)
+        history.entries += downtime.entries(history.outages)
 
     if (last := phases.last_recovered(records)) is not None:
         times = None if isinstance(stored, Unknown) else stored[last.generation]

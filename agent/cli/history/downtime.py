@@ -224,14 +224,25 @@ def _latest(*times: datetime | None) -> datetime | None:
     return max(filter(None, times), default=None)
 
 
-def entry(outage: Outage) -> Entry:
-    """Return the outage's line."""
+def entries(outages: Sequence[Outage]) -> list[Entry]:
+    """Return a line for each of these outages, which are oldest first."""
+    return list(map(entry, outages, (None, *outages)))
+
+
+def entry(outage: Outage, previous: Outage | None = None) -> Entry:
+    """Return the outage's line. `previous` is the outage before it."""
     began, ended = outage.began_after, outage.ended_by
-    since = "an unknown time" if began is None else f"{timestamp(began, outage.at)} at the earliest"
-    until = ", and no end is recorded" if ended is None else f" until {timestamp(ended, outage.at)} at the latest"
+    stopped = "at an unknown time" if began is None else f"some time after {timestamp(began, outage.at)}"
+    resumed = "no end is recorded" if ended is None else f"worked again before {timestamp(ended, outage.at)}"
     length = "" if began is None or ended is None else f" of at most {_rounded_up(ended - began)}"
     doubt = "" if outage.only_seen_by is None else f", unless only {_were(outage.only_seen_by)} cut off"
-    text = f"OUTAGE{length}: no write was possible from {since}{until}{doubt}. Lost: {outage.lost}"
+
+    # Bounds are wider than their outages, so two outages in quick succession may look like one.
+    previous_ended = None if previous is None else previous.ended_by
+    overlaps = began is not None and previous_ended is not None and began < previous_ended
+    apart = " The previous outage had ended before this one began: only their bounds overlap." if overlaps else ""
+
+    text = f"OUTAGE{length}: writes stopped {stopped}, and {resumed}{doubt}.{apart} Lost: {outage.lost}"
     return Entry(outage.at, OUTAGE, text)
 
 

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from agent.cli.history import phases
-from agent.cli.history.downtime import Outage, entry, outages_in
+from agent.cli.history.downtime import Outage, entries, entry, outages_in
 from agent.cli.history.outage import begin_of
 from agent.model.bucket.generation import Cause, GenerationRecord
 from agent.model.change import Change, Event, Turn
@@ -55,15 +55,23 @@ def test_a_quorum_that_returns_has_one_line_however_many_agents_saw_it() -> None
     lost = [seen(3, A, Event.NO_QUORUM, served_at=-1.5), seen(4, B, Event.NO_QUORUM, served_at=-0.5)]
     (outage,) = outages(leads(-500), *lost, seen(40.2, A, Event.QUORUM), seen(41, B, Event.QUORUM))
     assert entry(outage).text == (
-        "OUTAGE of at most 52 s: no write was possible from 11:59:54 UTC at the earliest until 12:00:46 UTC at the "
-        "latest. Lost: nothing that the members' disks had"
+        "OUTAGE of at most 52 s: writes stopped some time after 11:59:54 UTC, and worked again before 12:00:46 UTC. "
+        "Lost: nothing that the members' disks had"
     )
+
+
+@pytest.mark.parametrize(("served_at", "overlaps"), [(45, True), (51, False)])
+def test_a_line_says_if_its_bounds_overlap_those_of_the_previous_outage(served_at: int, overlaps: bool) -> None:
+    first = [seen(3, A, Event.NO_QUORUM, 0), seen(40, A, Event.QUORUM)]
+    earlier, later = entries(outages(*first, seen(55, A, Event.NO_QUORUM, served_at), seen(90, A, Event.QUORUM)))
+    assert "overlap" not in earlier.text
+    assert ("The previous outage had ended before this one began" in later.text) is overlaps
 
 
 def test_without_a_last_answer_the_last_sign_of_life_is_the_bound() -> None:
     began, ended = (line(Kind.NO_QUORUM, turn, second(at)) for turn, at in ((Turn.BEGAN, 3), (Turn.ENDED, 40)))
     assert bounds(outages(leads(-500), began, ended)) == [(-505, 46)]
-    assert "from an unknown time, and no end is recorded" in entry(*outages(began)).text
+    assert "writes stopped at an unknown time, and no end is recorded" in entry(*outages(began)).text
 
 
 def test_a_sign_of_life_that_is_recorded_just_after_the_loss_does_not_end_it() -> None:
