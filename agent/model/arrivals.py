@@ -76,6 +76,18 @@ def without_blockers(because: str) -> str:
     return because.partition("; recovery waits for ")[0]
 
 
+_DENIAL = re.compile(
+    r"(?:.* was denied: | *)"  # a problem's detail begins after these words
+    r"(?P<whole>(?P<advice>.+?) \((?:AccessDenied\w*|UnauthorizedOperation|403): (?:[^()]|\([^()]*\))*\))"
+)
+
+
+def denial_in(line: str) -> tuple[str, str] | None:
+    """Return the advice of the denial by AWS that this line quotes, and that advice with AWS's error. None: none."""
+    denial = _DENIAL.match(line)
+    return None if denial is None else (denial["advice"], denial["whole"])
+
+
 def awaited_at_start(body: str) -> str:
     """Return what a starting agent waits for, by the text with which its `/view` answers 503. "": it does not say."""
     return body.partition("; waiting for ")[2].strip()
