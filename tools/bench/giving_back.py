@@ -36,7 +36,7 @@ from tools.bench.report import Table, spread
 from tools.bench.resident import BUCKET, CLUSTER, FIRST, ME
 
 PREFIX, END, VALUE_BYTES = b"/app/", b"/app0", 256
-SETTINGS = (f"cluster.name={CLUSTER}", f"storage.bucket={BUCKET}", "storage.prefix=etcd")
+SETTINGS = (f"cluster.name={CLUSTER}", f"storage.bucket={BUCKET}", "storage.prefix=etcd", "storage.owner=")
 PATIENCE = timedelta(seconds=PATIENCE_S)
 
 
