@@ -14,7 +14,8 @@ another value. Keys with a lease count only if the operator has asked for them: 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from hashlib import blake2b
 from itertools import chain
 from typing import TypeVar
@@ -31,13 +32,16 @@ P = TypeVar("P")
 
 TABLES = """
 CREATE TABLE cluster (key PRIMARY KEY, digest);
-CREATE TABLE source (key PRIMARY KEY, digest);
-CREATE TABLE state (key PRIMARY KEY, counts, ended)"""
+CREATE TABLE source (key PRIMARY KEY, digest, weight, counts) WITHOUT ROWID;
+CREATE TABLE state (key PRIMARY KEY, counts, ended) WITHOUT ROWID;
+CREATE TABLE dropped (key)"""
 """The tables are on disk, and have digests in place of values.
 
 - `cluster`: the keys that were read from the running cluster so far. A missing key has no digest.
-- `source`: the keys of the source.
-- `state`: the keys that may exist after the requests so far. `counts` is 1 if the key counts, and else 0.
+- `source`: the keys of the source, each with its weight in a batch, and its first value of `state.counts`.
+- `state`: the keys that may exist after the requests so far. `counts` is 1 if the key counts, and 0 if it does not.
+  It is NULL for the source's version of a key, as long as etcd need not be asked whether that counts.
+- `dropped`: the keys that have lost such a version since the last candidate.
 
 A conditional deletion may have failed, so its key keeps its row. `ended` is then the `mod_revision` that the condition
 expected, and otherwise 0. Say a deletion expected revision 7. Version 7 of the key is gone either way: it was deleted,
@@ -60,6 +64,7 @@ class Newer:
         self._get = get
         self.overwrite = overwrite
         self._skips_leased = not with_leases
+        self._has_dropped = False  # the table `dropped` has rows
         with scratch.refusing():
             self._tables = scratch.temporary_tables()
             self._tables.executescript(TABLES)
@@ -67,10 +72,16 @@ class Newer:
     def close(self) -> None:
         self._tables.close()
 
-    def fullest(self, source: Iterable[KeyValue], later: Iterable[tuple[P, KeyRequest]]) -> P | None:
+    def fullest(
+        self,
+        source: Iterable[KeyValue],
+        later: Iterable[tuple[P, KeyRequest]],
+        untimed: Callable[[], AbstractContextManager[None]] = nullcontext,
+    ) -> P | None:
         """Return the place of the best later state, or None if no later request writes a new value that counts.
 
         `source` are the source's keys. `later` are the requests after the source, in order, each with its place.
+        The work on the source's keys runs inside `untimed`, so that the caller can leave it out of a time limit.
 
         A value is *new* if the source does not have it. The candidates are the states right after a put of a new value
         that counts. The best is the one in which the most keys count, and of several such the last. Typically that is
@@ -82,22 +93,29 @@ class Newer:
         if first is None:
             return None
 
-        # The source's keys are played first, as puts without a place.
-        start = ((None, KeyRequest(pair.key, pair.value, is_leased=bool(pair.lease))) for pair in source)
-        requests: Iterable[tuple[P | None, KeyRequest]] = chain(start, [first], later)
-
         best = None
-        keys_at_best = 0
-        keys_that_count = 0
+        gain = 0  # how many more keys count than in the best state so far
         with scratch.refusing():
-            for batch in batches(requests, lambda placed: _weight(placed[1]), MOST_OPERATIONS):
+            with untimed():
+                self._load(source)
+
+            for batch in batches(chain([first], later), lambda placed: _weight(placed[1]), MOST_OPERATIONS):
                 self._read_cluster({request.key for _, request in batch if self._may_count(request)})
                 for place, request in batch:
-                    change, is_new = self._apply(request, is_source=place is None)
-                    keys_that_count += change
-                    if is_new and keys_that_count >= keys_at_best:
+                    change, is_new = self._apply(request)
+                    gain += change
+                    if not is_new:
+                        continue
+
+                    # Only the differences between candidates matter. So etcd is asked about a key of the source only
+                    # if it was lost between two of them, and not after the last one, as in the typical large deletion.
+                    if best is not None and self._has_dropped:
+                        with untimed():
+                            gain -= self._count_dropped()
+                    self._forget_dropped()
+                    if best is None or gain >= 0:
                         best = place
-                        keys_at_best = keys_that_count
+                        gain = 0
 
         return best
 
@@ -124,11 +142,39 @@ class Newer:
 
         return counts, shown
 
-    def _apply(self, request: KeyRequest, *, is_source: bool) -> tuple[int, bool]:
+    def _load(self, source: Iterable[KeyValue]) -> None:
+        """Fill the tables `source` and `state` with the source's keys."""
+        rows = (
+            (pair.key, _digest(pair.value), _weight(pair), 0 if pair.lease and self._skips_leased else None)
+            for pair in source
+        )
+        self._tables.executemany("INSERT INTO source VALUES (?, ?, ?, ?)", rows)
+        self._tables.execute("INSERT INTO state SELECT key, counts, 0 FROM source")
+
+    def _drop(self, span: Mapping[str, bytes]) -> None:
+        """Note the source's versions in this span, which a request is about to replace or delete."""
+        added = self._tables.execute(f"INSERT INTO dropped SELECT key FROM state {IN_RANGE} AND counts IS NULL", span)  # noqa: S608
+        self._has_dropped |= added.rowcount > 0
+
+    def _count_dropped(self) -> int:
+        """Return how many of the dropped versions counted."""
+        count = 0
+        rows = self._tables.execute("SELECT key, digest, weight FROM dropped CROSS JOIN source USING (key)")
+        for batch in batches(rows, lambda row: row[2], MOST_OPERATIONS):
+            self._read_cluster({key for key, _, _ in batch})
+            count += sum(self._would_write(key, digest) for key, digest, _ in batch)
+        return count
+
+    def _forget_dropped(self) -> None:
+        if self._has_dropped:
+            self._tables.execute("DELETE FROM dropped")
+            self._has_dropped = False
+
+    def _apply(self, request: KeyRequest) -> tuple[int, bool]:
         """Play one request on the table `state`.
 
-        Return two things: by how much the number of keys that count changes, and whether the request writes a value
-        that counts and that the source does not have. `is_source` says that the request stands for a key of the source.
+        Return two things: by how much the number of keys that count changes, apart from those in `dropped`, and whether
+        the request writes a value that counts and that the source does not have.
         """
         key = request.key
         execute = self._tables.execute
@@ -143,6 +189,7 @@ class Newer:
 
         # A deletion. Even if it is conditional, its keys stop counting until they are written again.
         if request.value is None:
+            self._drop(span)
             if request.is_conditional:
                 change = "UPDATE state SET counts = 0, ended = max(ended, :ended)"
             else:
@@ -156,11 +203,10 @@ class Newer:
             return 0, False
 
         # Any other put is taken to succeed.
+        self._drop(span)
         digest = _digest(request.value)
         counts = self._may_count(request) and self._would_write(key, digest)
         execute("REPLACE INTO state VALUES (?, ?, 0)", (key, counts))
-        if is_source:
-            execute("INSERT INTO source VALUES (?, ?)", (key, digest))
 
         is_in_source = execute("SELECT 1 FROM source WHERE key = ? AND digest = ?", (key, digest)).fetchone()
         return int(counts) - counted_before, counts and not is_in_source
@@ -183,7 +229,7 @@ class Newer:
         self._tables.executemany("INSERT INTO cluster VALUES (?, ?)", zip(unread, digests, strict=True))
 
 
-def _weight(request: KeyRequest) -> float:
+def _weight(request: KeyRequest | KeyValue) -> float:
     """Return the number of keys that this request counts as in a batch, like `comparison.weight`."""
     return max(1, (len(request.key) + len(request.value or b"")) / KEY_BYTES)
 

@@ -33,7 +33,6 @@ from agent.cli.snapshot.points import at_option
 from agent.cli.snapshot.reach import has_no_chunk_between
 from agent.cli.snapshot.states import Copy
 from agent.etcd.files.key_requests import KeyRequest, key_requests
-from agent.etcd.key_value import KeyValue
 from agent.model.bucket.log_archive import ChunkHeader
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, SnapshotName
 from agent.model.faults import CallError
@@ -142,13 +141,8 @@ class NewerCheck:
         self._deadline = self.elapsed() + MOST_SECONDS
         with closing(self._requests()) as requests:
             later = takewhile(lambda placed: not self.selection.ends_with(placed[1]), requests)
-            return newer.fullest(self._source(), later)
-
-    def _source(self) -> Iterator[KeyValue]:
-        """Yield the source's keys. The time limit is for the later writes, so a large source must not use it up."""
-        # This generator stays inside the block while its caller works on each key. So that work is untimed too.
-        with self._untimed():
-            yield from self.index.pairs()
+            # The time limit is for the later writes, so a large source must not use it up.
+            return newer.fullest(self.index.pairs(), later, self._untimed)
 
     @contextmanager
     def _untimed(self) -> Iterator[None]:

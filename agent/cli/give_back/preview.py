@@ -120,11 +120,14 @@ def _leased(comparison: Comparison, choice: Choice) -> Iterator[Compared]:
 def _list(text: str, keys: Iterable[Compared], count: int, most: int | None) -> None:
     """Print `count`, which is the number of `keys`, with `text`. Then list `most` of the keys, or all if it is None."""
     console.say(f"{counted(count, 'key')} {text}")
-    for key in islice(keys, min(count, most or count)):
-        lease = f", lease {lease_text(key.lease)}" if key.lease else ""
-        console.rows([f"  {abridged(key.entry.key)}  {size(key.entry.value_bytes)}{lease}"])
+    console.rows(map(_row, islice(keys, min(count, most or count))))
     if most is not None and count > most:
         console.say(f"  and {count - most:,} more, which --dry-run lists")
+
+
+def _row(key: Compared) -> str:
+    lease = f", lease {lease_text(key.lease)}" if key.lease else ""
+    return f"  {abridged(key.entry.key)}  {size(key.entry.value_bytes)}{lease}"
 
 
 def _ask_about_leases(args: argparse.Namespace) -> Leases | None:
