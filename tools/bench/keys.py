@@ -57,7 +57,7 @@ ETCD = {
     "ETCD_MAX_TXN_OPS": str(WRITES_PER_TXN),
     "ETCD_SNAPSHOT_COUNT": "500",  # limits the raft log in memory
 }
-SETTINGS = (f"cluster.name={CLUSTER}", f"storage.bucket={BUCKET}", "storage.prefix=etcd")
+SETTINGS = (f"cluster.name={CLUSTER}", f"storage.bucket={BUCKET}", "storage.prefix=etcd", "storage.owner=")
 
 
 @dataclass(frozen=True)
