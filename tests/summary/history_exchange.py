@@ -15,7 +15,9 @@ from agent.cli.history import merging, timeline
 from agent.decide.recovery.loss import judge_loss
 from agent.host import history_file
 from agent.model.bucket.generation import Cause, GenerationRecord
+from agent.model.bucket.log_archive import ChunkHeader
 from agent.model.bucket.recorded_changes import Batch, BatchName
+from agent.model.bucket.snapshot import Manifest
 from agent.summary import changes
 from agent.summary.keeping import unsaved
 from agent.summary.values import AgentState
@@ -56,6 +58,19 @@ def write():
     return {**stored_by(scene, A), "record": record.to_json()}
 
 
+def write_outage():
+    """Return A's history after an upgrade of C's etcd, and a minute without a quorum that ends at 12:05."""
+    scene = Scene()
+    healthy = {name: ex.status(name) for name in (A, B, C)}
+    upgraded = healthy | {C: replace(ex.status(C), version="3.9.0")}
+    leaderless = {name: replace(status, leader=None) for name, status in upgraded.items()}
+    for answers in (healthy, upgraded, upgraded, leaderless, upgraded):
+        scene.passes(60)
+        scene.answers = dict(answers)
+        scene.summary(A)
+    return write() | stored_by(scene, A)
+
+
 def pass_on():
     """Return B's history after it has heard the given view of A's agent."""
     given = json.load(sys.stdin)
@@ -89,6 +104,17 @@ def read():
     }
 
 
+def read_backups():
+    """Return the times in the given chunk's header, manifest of a replay, and record."""
+    given = json.load(sys.stdin)
+    times = (
+        ChunkHeader.from_json(given["header"]).at,
+        Manifest.from_json(given["manifest"]).replayed.at,
+        GenerationRecord.from_json(given["record"]).provenance.replayed_until,
+    )
+    return [at.isoformat() for at in times]
+
+
 def understand():
     """Return what this code concludes from each of the given changes, once it has read them from a file."""
     with TemporaryDirectory() as root:
@@ -105,5 +131,6 @@ def understand():
 
 
 if __name__ == "__main__":
-    job = {"write": write, "pass-on": pass_on, "read": read, "understand": understand}[sys.argv[1]]
+    jobs = (write, write_outage, pass_on, read, read_backups, understand)
+    job = {each.__name__.replace("_", "-"): each for each in jobs}[sys.argv[1]]
     json.dump(job(), sys.stdout)

@@ -4,14 +4,24 @@ import json
 import os
 import subprocess
 import sys
+from dataclasses import replace
+from datetime import timedelta
 from pathlib import Path
 
 import pytest
 
+from agent.cli.history import downtime
 from agent.model.arrivals import decoded_summary
+from agent.model.bucket.generation import Cause
+from agent.model.bucket.provenance import Provenance
+from agent.model.bucket.recorded_changes import Batch, BatchName
+from agent.model.change import Turn
+from agent.summary.problem_history import line
+from agent.summary.problem_kinds import Kind
+from agent.summary.upgrades import Upgrades
 from agent.telemetry.json_values import plain
-from tests.kit.examples import revivals
-from tests.kit.examples.cluster import A, D
+from tests.kit.examples import log_archive, revivals
+from tests.kit.examples.cluster import NOW, A, D, next_record
 from tests.kit.releases import CHECKOUT, LAST_RELEASE
 from tests.summary.events import changes_of_each_event
 from tests.summary.history_exchange import stored_by
@@ -102,6 +112,52 @@ def test_each_passes_on_and_reads_the_others_history(released, writer_is_release
         assert read["file"] == story
         assert read["upload"] == story
         assert read["loss"].endswith("had lost its quorum; i-b, i-c were terminated; members' data was left on i-a")
+
+
+def uploaded(stored):
+    return Batch.from_json(BatchName.in_key(stored["upload"]["key"]), stored["upload"]["body"]).changes
+
+
+@pytest.mark.parametrize("writer_is_released", [True, False])
+def test_an_outage_and_an_upgrade_show_whichever_release_records_or_passes_them_on(released, writer_is_released):
+    writer, other = (released, CHECKOUT) if writer_is_released else (CHECKOUT, released)
+    written = run(writer, "write-outage", program=HISTORY)
+    for stored, reader in ((written, other), (run(other, "pass-on", written, HISTORY), writer)):
+        lines = run(reader, "read", stored, HISTORY)["upload"]
+        assert any(text.startswith("i-c now runs etcd 3.9.0") for text in lines)
+        assert {"i-a sees no quorum", "i-a sees a quorum again"} <= set(lines)
+
+        (outage,) = downtime.outages_in([], {}, uploaded(stored))
+        assert outage.began_after is None or outage.began_after <= NOW + timedelta(minutes=3)
+        assert outage.ended_by >= NOW + timedelta(minutes=5)
+
+
+def test_the_last_release_passes_on_and_reads_the_lines_that_it_never_writes(released):
+    scene = Scene()
+    healthy = scene.summary(A)
+    a, *others = healthy.members
+    upgraded = replace(healthy, members=(replace(a, agent_version="9.0.0"), *others))
+    news = [
+        *Upgrades().after(healthy).after(upgraded).found,
+        line(Kind.READ_UNREACHABLE, Turn.BEGAN, NOW, "i-a cannot read the bucket"),
+    ]
+    scene.agents[A].history += tuple(news)
+    written = run(CHECKOUT, "write", program=HISTORY) | stored_by(scene, A)
+
+    passed_on = run(released, "pass-on", written, HISTORY)
+    for stored, reader in ((written, released), (passed_on, CHECKOUT)):
+        read = run(reader, "read", stored, HISTORY)
+        assert {change.text for change in news} <= set(read["file"]) & set(read["upload"])
+
+
+def test_the_last_release_reads_the_backups_that_say_whether_the_archive_was_behind(released):
+    header = log_archive.header(is_behind=True)
+    manifest = log_archive.replay_of(header)
+    noted = Provenance(replayed_until=header.at, archive_was_behind=True, point_asked="revision 5", stopped_at=NOW)
+    record = replace(next_record(manifest), cause=Cause("operator", {}).noting(noted))
+    stored = {"header": header.to_json(), "manifest": manifest.to_json(), "record": record.to_json()}
+    assert all('"behind"' in document for document in stored.values())
+    assert run(released, "read-backups", stored, HISTORY) == [header.at.isoformat()] * 3
 
 
 def test_the_last_release_concludes_from_each_sentence_what_the_fields_say(released):
