@@ -483,6 +483,7 @@ class Lab:
         """Change the lab's `pace`, `settings`, `environment`, `agent_command`, `honours_preconditions` or `refusals`.
 
         `refusals` replaces the list of enabled refusals (see `agent.lab.refusals`).
+        `images` says which etcd each AMI has, for the instances that are launched later.
         `kept_volumes` adds a version to the launch template, so it applies to the instances that are launched later.
         """
         self._call("POST", "/lab/change", wanted)

@@ -360,7 +360,7 @@ class Cloud:
         """Apply `Lab.change`. New agent settings take effect at each machine's next boot."""
         with self.lock:
             pace = replace(self.spec.pace, **wanted.get("pace", {}))
-            named = ("settings", "environment", "agent_command", "refusals", "kept_volumes")
+            named = ("settings", "environment", "agent_command", "images", "refusals", "kept_volumes")
             refusals.read(wanted.get("refusals", ()))
             changes = {name: wanted[name] for name in named if name in wanted}
             changes |= {name: tuple(value) for name, value in changes.items() if isinstance(value, list)}

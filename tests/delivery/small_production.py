@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import subprocess
 from dataclasses import dataclass
 
 from agent.lab.client import Lab
@@ -12,6 +13,7 @@ from tests.kit.checkout import ROOT
 from tests.kit.etcd import versions
 from tests.kit.lab.harness import wait_until
 from tests.kit.manual.pages import Block
+from tests.kit.releases import LAST_RELEASE
 from tests.kit.terraform import network_of
 
 WITHIN_S = 400
@@ -27,6 +29,20 @@ def prepare(user: User) -> None:
     user.environment["TF_CLI_ARGS_apply"] = "-auto-approve -no-color"
     user.environment["PATH"] += f":{ROOT}/.venv/bin:{versions.default().folder}"
     user.types("git config --global user.name a; git config --global user.email a@example.com")
+
+
+def make_a_clone_of_the_release(user: User) -> str:
+    """Commit the user's files on top of the release, check the release out, and return the new commit."""
+    prepare(user)
+    history = subprocess.check_output(["git", "rev-parse", "--path-format=absolute", "--git-common-dir"], cwd=ROOT)
+    said = user.types(f"""
+        git init -q; git remote add origin "file://$PWD"
+        echo {history.decode().strip()}/objects >.git/objects/info/alternates
+        git rev-parse {LAST_RELEASE.commit} >.git/shallow
+        git reset -q --soft {LAST_RELEASE.commit}; git add .; git commit -qm new; new=$(git rev-parse HEAD)
+        git checkout -q {LAST_RELEASE.commit}; echo "$new"
+    """)
+    return said.split()[-1]
 
 
 def public_subnet(lab: Lab) -> str:

@@ -1,11 +1,13 @@
-"""The module's default TLS mode: a new cluster gets mutual TLS, and a cluster of 0.7.0 keeps its mode."""
+"""The module's default TLS mode: a new cluster gets mutual TLS, and a cluster of 0.7.0 keeps its mode.
+
+`test_terraform_changelog.py` upgrades a cluster that has the old default.
+"""
 
 from __future__ import annotations
 
 import json
 import re
 import shutil
-import tomllib
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -17,16 +19,13 @@ from agent.lab.client import Lab
 from agent.lab.spec import REGION
 from tests.delivery.account import strict_account
 from tests.kit.etcd import versions
-from tests.kit.lab.harness import running_lab, wait_until, wait_whole
+from tests.kit.lab.harness import running_lab, wait_until
 from tests.kit.lab.instance_role import denials
-from tests.kit.lab.mixed_fleet import Versions
 from tests.kit.lab.own_machine import own_machine
-from tests.kit.lab.recovery import RAISED_BY
 from tests.kit.lab.shell import type_on
-from tests.kit.load import Writer
 from tests.kit.manual.pages import Block, tokens
 from tests.kit.releases import LAST_RELEASE
-from tests.kit.terraform import EXAMPLE, NEWEST, OLDEST, Terraform, TerraformFailed, emulated, example_in, network_of
+from tests.kit.terraform import EXAMPLE, NEWEST, Terraform, emulated, example_in, network_of
 
 pytestmark = [
     pytest.mark.delivery,
@@ -98,50 +97,6 @@ def test_the_newest_provider_marks_a_new_bucket_too(tmp_path: Path) -> None:
         (terraform.folder / "terraform.tfvars.json").write_text(json.dumps(network_of(lab)))
         terraform("apply", *UNASKED, only_the_bucket)
         assert terraform.changes(only_the_bucket) == []
-
-
-def test_a_cluster_with_the_old_default_must_name_it_and_then_keeps_its_clients(tmp_path: Path) -> None:
-    """All instances run the release's agent, which must accept what the new module writes."""
-    LAST_RELEASE.check_out(tmp_path / "checkout", EXAMPLE.name)
-    with running_lab(replace(strict_account(), **Versions(LAST_RELEASE, tmp_path).lab), tmp_path / "lab") as lab:
-        old, new = example_in(tmp_path / "old", OLDEST, tmp_path / "checkout" / EXAMPLE.name), example_in(tmp_path)
-        variables = network_of(lab) | {"name": "prod"}
-        for terraform in (old, new):
-            (terraform.folder / "terraform.tfvars.json").write_text(json.dumps(variables))
-        old("apply", *UNASKED)
-        first_members = {member.name for member in wait_whole(lab, 3)}
-        shutil.copy(old.folder / "terraform.tfstate", new.folder)
-
-        with pytest.raises(TerraformFailed, match="This cluster was not created with") as refusal:
-            new.plan()
-        (line,) = re.findall(r"(?m)^ +(tls = .*)$", str(refusal.value))
-        (new.folder / "terraform.tfvars").write_text(f"{line}\n")
-
-        changes = new.changes()
-        assert [each["address"] for each in changes if "delete" in each["change"]["actions"]] == []
-        with Writer(lab, pause_s=0.2) as plain_client:
-            new("apply", *UNASKED)
-            wait_until(lambda: refresh_status(lab) not in ("Pending", "InProgress"), WITHIN_S, "the refresh", 1)
-            assert refresh_status(lab) == "Successful"
-            assert first_members.isdisjoint(member.name for member in wait_whole(lab, 3))
-            plain_client.grows(5)
-        plain_client.assert_nothing_lost()
-        assert plain_client.revision < RAISED_BY, "no recovery was needed"
-        assert new.outputs()["endpoint"] == old.outputs()["endpoint"]
-        assert tomllib.loads(new.outputs()["config_toml"])["tls"] == {"mode": "off"}
-
-        # The apply has not marked the bucket, also where it changes the bucket's other tags.
-        new("apply", *UNASKED, '-var=tags={team="a"}', "-target=module.etcd.aws_s3_bucket.this")
-        tags = lab.aws("s3").get_bucket_tagging(Bucket=new.outputs()["bucket"])["TagSet"]
-        assert tags == [{"Key": "team", "Value": "a"}]
-        (new.folder / "terraform.tfvars").unlink()
-        with pytest.raises(TerraformFailed, match="This cluster was not created with"):
-            new.plan()
-
-
-def refresh_status(lab: Lab) -> str:
-    (refresh,) = lab.aws("autoscaling").describe_instance_refreshes(AutoScalingGroupName="prod")["InstanceRefreshes"]
-    return refresh["Status"]
 
 
 def test_the_released_production_example_needs_no_new_line(tmp_path: Path) -> None:

@@ -41,7 +41,7 @@ def test_an_update_and_its_way_back_keep_the_login_the_debian_and_the_data(block
     lab, infra = user.lab, user.home / "infra/etcd"
     agents = Versions(LAST_RELEASE, user.home)
     lab.change(agent_command=agents.lab["agent_command"])
-    new_commit = make_a_clone_of_the_release(user)
+    new_commit = small_production.make_a_clone_of_the_release(user)
     create_by_the_released_page(user)
     old_image, old_source = running_image(lab), source_of_the_module(infra)
     assert old_source.startswith(LAST_RELEASE.commit)
@@ -89,20 +89,6 @@ def test_an_update_and_its_way_back_keep_the_login_the_debian_and_the_data(block
     assert (running_image(lab), source_of_the_module(infra)) == (old_image, old_source)
     assert_the_login(lab, built_by=builds_of(user)[0])
     assert user.types(in_the_first_shell + reads).endswith("/app/hello\nworld\n")
-
-
-def make_a_clone_of_the_release(user: User) -> str:
-    """Commit the user's files on top of the release, check the release out, and return the new commit."""
-    small_production.prepare(user)
-    history = subprocess.check_output(["git", "rev-parse", "--path-format=absolute", "--git-common-dir"], cwd=ROOT)
-    said = user.types(f"""
-        git init -q; git remote add origin "file://$PWD"
-        echo {history.decode().strip()}/objects >.git/objects/info/alternates
-        git rev-parse {LAST_RELEASE.commit} >.git/shallow
-        git reset -q --soft {LAST_RELEASE.commit}; git add .; git commit -qm new; new=$(git rev-parse HEAD)
-        git checkout -q {LAST_RELEASE.commit}; echo "$new"
-    """)
-    return said.split()[-1]
 
 
 def create_by_the_released_page(user: User) -> None:
