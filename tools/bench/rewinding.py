@@ -98,7 +98,7 @@ def _run(etcd: EtcdVersion, rig: ArchiveRig, option: str, revision: int) -> Cost
     (calls := folder / "calls").write_text("")
     a_tool_that("etcdutl", f'echo "$2" >>{calls}\nexec {etcd.etcdutl} "$@"', folder)
     binary = a_tool_that("etcd", f'exec {etcd.etcd} "$@"', folder)
-    settings = (f"cluster.name={rig.where.cluster}", f"storage.bucket={REAL}", "storage.prefix=etcd")
+    settings = (f"cluster.name={rig.where.cluster}", f"storage.bucket={REAL}", "storage.prefix=etcd", "storage.owner=")
     settings += (f"etcd.binary={binary}", f"etcd.data_root={folder}")
     command = [sys.executable, "-m", "agent.cli", "snapshot", "take", *option.split()]
     command += (f"--set={each}" for each in settings)
