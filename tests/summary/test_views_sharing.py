@@ -218,7 +218,7 @@ def test_the_history_of_a_replacement_is_the_same_everywhere(scene: Scene) -> No
         "EC2 reports i-c as stopped",
         "i-c fell silent",
         "i-c is no longer a member",
-        "problem began: the cluster has fewer voters than it wants",
+        "problem began: the cluster has fewer voters than it wants (i-c cannot join while stopped)",
         "i-d is now a learner",
         "i-d is now a voter",
         "i-b is the leader",
