@@ -17,9 +17,6 @@ NOT_SERVED = {"CHANGELOG.md", "reference/older-releases.md"}
 ONLY_IN_COMMENTS = {"docs/architecture.md", "docs/how-it-works/design.md"}
 """Its source names these contributors' pages in a docstring and a comment, and never prints them."""
 
-ONLY_IN_COMMENTS = {"docs/architecture.md", "docs/how-it-works/design.md"}
-"""Its source names these contributors' pages in a docstring and a comment, and prints neither."""
-
 
 @pytest.fixture(scope="module")
 def released(tmp_path_factory):
@@ -47,7 +44,7 @@ def test_every_page_and_file_for_users_is_served(released):
 def test_every_printed_path_is_a_page(printed):
     paths = set(re.findall(r"docs/[\w/-]+\.md", printed)) - ONLY_IN_COMMENTS
     assert "docs/tasks/tls.md" in paths
-    assert [each for each in paths - ONLY_IN_COMMENTS if not (ROOT / each).is_file()] == []
+    assert [each for each in paths if not (ROOT / each).is_file()] == []
 
 
 def test_every_printed_anchor_is_on_its_page(printed):
