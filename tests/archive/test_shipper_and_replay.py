@@ -264,16 +264,34 @@ def test_a_chunk_of_a_backlog_does_not_date_the_rest_of_it(one: ArchiveRig, vers
     assert rig.bucket.manifest(rig.replay(last).name).replayed.was_behind is False
 
 
-def test_a_member_without_a_leader_does_not_call_the_archive_up_to_date(one: ArchiveRig) -> None:
-    """It may be cut off from a quorum that goes on."""
+def test_a_member_that_may_trail_the_cluster_does_not_call_the_archive_up_to_date(one: ArchiveRig) -> None:
+    """It ships all that it has applied, but the other members may have acknowledged more."""
     as_it_answers = SimpleNamespace(status=one.etcd.status, membership=one.etcd.membership)
     log, interval = LogTail(one.server.data), timedelta(seconds=1)
     one.shipper = Shipper(one.where.instance, interval, one.chunks, as_it_answers, log, SystemClock())
     one.begin()
 
-    write(one, "last", 1)
-    as_it_answers.status = lambda url: replace(one.etcd.status(url), leader=None)
-    assert one.ship().is_behind is None
+    def said(*, is_current: bool = True, **of_status: object) -> bool | None:
+        write(one, "last", 1)
+        applied = one.etcd.status(one.server.client_url).applied_index
+        as_it_answers.status = lambda url: replace(one.etcd.status(url), **of_status)
+        one.assign()
+        one.shipper.assignment = replace(one.shipper.assignment, is_current=is_current)
+
+        def has_shipped() -> bool:
+            one.shipper.step()
+            return one.end.end.index >= applied
+
+        wait_until(has_shipped, "the archive stays behind")
+        return one.end.is_behind
+
+    found = {
+        "cut off": said(leader=None),
+        "slow to apply": said(committed_index=5000),
+        "fails linearizable reads": said(is_current=False),
+        "current": said(),
+    }
+    assert found == {"cut off": None, "slow to apply": None, "fails linearizable reads": None, "current": False}
 
 
 def test_an_entry_that_is_not_applied_here_may_be_acknowledged_and_unsaved(one: ArchiveRig) -> None:

@@ -134,6 +134,15 @@ def test_after_a_total_loss_the_last_backup_is_the_last_sign_of_life() -> None:
     assert bounds(outages(into=REPLAYED, formed=None)) == [(-15, None)]
 
 
+def test_the_time_of_a_backlogs_chunk_does_not_date_the_last_saved_write() -> None:
+    behind = recovered(log_archive={"replayed_until": second(-10).isoformat(), "behind": True})
+    assert outages(into=behind)[0].lost == "any write after revision 800, of some time before 2026-01-01 11:59:50 UTC"
+
+    # The newest chunk is not what was restored, and a snapshot has its own time.
+    (unreplayed,) = outages(into=recovered(log_archive={"behind": True}))
+    assert unreplayed.lost.startswith("any write after revision 800, of 2026-")
+
+
 def test_a_generation_that_never_formed_is_part_of_the_next_ones_outage() -> None:
     third = replace(REPLAYED, generation=3, created_at=second(400))
     found = outages_in([FIRST, REPLAYED, third], {1: second(-8990), 3: second(410)}, [seen(3, A, Event.NO_QUORUM, 0)])

@@ -58,8 +58,26 @@ def archive_up_to(term: int, index: int) -> Provenance:
     ],
 )
 def test_the_advice_follows_the_source(scene, source, noted, said):
+    assert said in todo_after(scene, source, noted)
+
+
+@pytest.mark.parametrize(
+    "noted",
+    [
+        Provenance(archive_was_off=True),
+        Provenance(replay_stopped="chunk 3 is damaged", archive_was_behind=False),
+        Provenance(replay_stopped="chunk 3 is damaged", archive_was_behind=True),
+    ],
+)
+def test_the_newest_chunk_says_nothing_of_a_snapshot_that_was_restored_without_it(scene, noted):
+    todo = todo_after(scene, "snapshot", noted)
+    assert "between 11:55:00 UTC and 12:00:00 UTC" in todo
+    assert " at 11:55:00" not in todo
+
+
+def todo_after(scene, source: str, noted: Provenance) -> str:
     seed = SourceSnapshot(f"{ex.snapshot_name(minutes_ago=5)}{MANIFEST}", 7, "0" * 64, source)
     cause = Cause("operator" if source == "operator" else "quorum-lost", {}).noting(noted)
     head = replace(ex.record(A, B, C, generation=2), created_at=NOW, seed=seed, cause=cause)
     scene.quiet_round(B, head=head, formed=ex.formed(A, B, C))
-    assert said in scene.summary(watched=False).todo
+    return scene.summary(watched=False).todo
