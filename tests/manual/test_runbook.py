@@ -46,10 +46,9 @@ def test_an_entry_has_one_sentence_on_the_effect_then_the_first_step_and_a_check
         assert any(each.startswith("**It has worked** when ") for each in rest), name
 
 
-def test_an_entry_that_lists_causes_has_a_step_for_each() -> None:
-    causes = [each for each in DESCRIBED.values() if "one of these causes" in each.first_step]
-    assert causes
-    assert [each.name for each in causes if not STEP.search(each.item)] == []
+def test_no_first_step_is_to_pick_a_cause_from_a_list() -> None:
+    """The link names the cause already. A cause with a step of its own gets an entry of its own."""
+    assert [each.name for each in DESCRIBED.values() if "one of these causes" in each.first_step] == []
 
 
 def test_the_first_page_is_short_and_each_trouble_has_a_first_step_and_a_check() -> None:
