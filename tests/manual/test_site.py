@@ -173,7 +173,7 @@ def test_the_search_ranks_the_answer_first_for_a_query_in_the_askers_words(tmp_p
 
 
 AMONG_THE_FIRST_THREE = {
-    "s3 denied": "An agent cannot read AWS, etcd or its disk",
+    "s3 denied": "S3 or another service has denied a call",
     "AMI": "The image",
     "patch the OS": "Patch the OS",
     "change instance type": "Change the instance type",
