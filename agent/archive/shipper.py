@@ -408,8 +408,9 @@ class Shipper:
             leaves_a_backlog = chunk.header.end.index < status.applied_index
             if leaves_a_backlog and job.start is not None:
                 self._inherit_saved_at(job.start.at, stored_by=job.snapshot_stored_at or now)
-            # A member without a leader may be cut off, and lack writes that the others have acknowledged.
-            is_behind = None if status.leader is None and not leaves_a_backlog else leaves_a_backlog
+            # A member that is cut off, slow or catching up may lack writes that the others have acknowledged.
+            may_trail = status.leader is None or status.has_unapplied or not job.is_current
+            is_behind = None if may_trail and not leaves_a_backlog else leaves_a_backlog
             self._put(replace(chunk, header=replace(chunk.header, is_behind=is_behind)), now, why_new)
 
         # 4. Stand by if a call above has said so, or if nothing was written and the last chunk is another agent's.

@@ -87,7 +87,7 @@ class ChunkHeader:
     at: datetime  # etcd had applied its last entry by then, on the clock of `instance`
     instance: InstanceId  # the instance that shipped it
     is_behind: bool | None = None
-    """Whether etcd had applied later entries by `at`, which still had to be shipped. None: unknown."""
+    """Whether later entries were waiting to be shipped at `at`. None: unknown, as if its member trailed the others."""
 
     def __str__(self) -> str:
         return f"chunk {self.number} of generation {self.generation}"
