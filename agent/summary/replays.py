@@ -22,6 +22,7 @@ class Replay:
 
     text: str  # a sentence for the operator
     ended_early: bool = False  # the replay failed or stopped before the archive's end, so writes may be lost
+    is_applied: bool = True  # False: the restored data is not the result of a replay
 
 
 def replay_in(record: GenerationRecord) -> Replay | None:
@@ -35,7 +36,7 @@ def replay_in(record: GenerationRecord) -> Replay | None:
 
     differs = f"MAY DIFFER from the lost cluster ({clipped(doubt, LONGEST_REASON)})"
     if replay is None:
-        return Replay(f"the data of generation {record.generation} {differs}")
+        return Replay(f"the data of generation {record.generation} {differs}", is_applied=False)
     return replace(replay, text=f"{replay.text}; its data {differs}")
 
 
@@ -44,14 +45,15 @@ def _use_of_archive(record: GenerationRecord) -> Replay | None:
     provenance = record.provenance
     subject = f"the recovery into generation {record.generation}"
     if provenance.archive_was_off:
-        return Replay(f"{subject} did not read the log archive, which was off")
+        return Replay(f"{subject} did not read the log archive, which was off", is_applied=False)
 
     # `until` is None if the restored data is not the result of a replay. `stopped` says why a replay failed or ended
     # early, and is empty if none did.
     until = provenance.replayed_until
     stopped = clipped(provenance.replay_stopped or "", LONGEST_REASON)
     if until is None:
-        return Replay(f"{subject} COULD NOT REPLAY the log archive: {stopped}", ended_early=True) if stopped else None
+        failed = f"{subject} COULD NOT REPLAY the log archive: {stopped}"
+        return Replay(failed, ended_early=True, is_applied=False) if stopped else None
     text = f"{subject} replayed the log archive up to {timestamp(until)}"
     if stopped:
         return Replay(f"{text}, and ENDED EARLY, so later writes are lost: {stopped}", ended_early=True)

@@ -191,7 +191,14 @@ def _lost_by(record: GenerationRecord) -> str:
         return "any write that the restored data lacks"
 
     saved_at = _latest(backup_at(record), archived_at(record))
-    return f"any write after revision {chosen.revision}" + (f", of {timestamp(saved_at)}" if saved_at else "")
+    later_writes = f"any write after revision {chosen.revision}"
+    if saved_at is None:
+        return later_writes
+
+    # A chunk has the time at which it was shipped. If it was part of a backlog, its last write may be much older.
+    is_of_a_chunk = saved_at in (record.provenance.replayed_until, archived_at(record))
+    is_late = is_of_a_chunk and record.provenance.archive_was_behind
+    return f"{later_writes}, of {'some time before ' if is_late else ''}{timestamp(saved_at)}"
 
 
 def _size_at(at: datetime, records: Sequence[GenerationRecord], changes: Sequence[Change]) -> int:

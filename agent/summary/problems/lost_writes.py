@@ -63,7 +63,7 @@ def _period(head: Generation, now: datetime) -> tuple[str, list[str]]:
     # A chunk has the time at which it was shipped. If it was part of a backlog, its last write may be much older.
     # After a replay, `backup_at` is a chunk's time too.
     start = max(filter(None, (head.backup_at, head.archived_at)), default=None)
-    is_of_a_chunk = head.replay is not None or start == head.archived_at
+    is_of_a_chunk = (head.replay is not None and head.replay.is_applied) or start == head.archived_at
     if start is None:
         period, doubts = f"before {end}", ["How far back is unknown"]
     else:
