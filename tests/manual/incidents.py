@@ -6,6 +6,7 @@ alert back by its age, and needs no shorter waits, whose order would depend on t
 
 from __future__ import annotations
 
+import json
 import re
 import subprocess
 from collections.abc import Iterator, Mapping, Sequence
@@ -126,9 +127,23 @@ def deliver(timelines: Mapping[str, Timeline], notified: Notified) -> dict[str, 
     """Replay the incidents side by side, each as a site of its own."""
     for minute in range(MINUTES + 1):
         alerts = [alert for site, fired in timelines.items() for alert in _as_sent(site, fired[: minute + 1])]
+        _end_inhibited_first(alerts, notified, minute)
         notified.call("POST", alerts)
-        _wait_until_sent(notified, minute)
+        _wait_until_sent(notified, f"minute {minute}")
     return {site: _delivered(site, notified) for site in timelines}
+
+
+def _end_inhibited_first(alerts: list[dict[str, object]], notified: Notified, minute: int) -> None:
+    """Alertmanager takes a batch one alert at a time, and here looks at each group ten times a second.
+
+    An alert that ends together with its inhibitor would page if the look came between the two ends.
+    """
+    inhibited = [each["labels"] for each in json.loads(notified.call("GET")) if each["status"]["inhibitedBy"]]
+    now = datetime.now(UTC)
+    ended = [each for each in alerts if each["labels"] in inhibited and datetime.fromisoformat(each["endsAt"]) <= now]
+    if ended:
+        notified.call("POST", ended)
+        _wait_until_sent(notified, f"before minute {minute}")
 
 
 def _as_sent(site: str, fired: Timeline) -> Iterator[dict[str, object]]:
@@ -145,17 +160,17 @@ def _as_sent(site: str, fired: Timeline) -> Iterator[dict[str, object]]:
         }
 
 
-def _wait_until_sent(notified: Notified, minute: int) -> None:
+def _wait_until_sent(notified: Notified, moment: str) -> None:
     """Open and resolve a further page, which takes Alertmanager as long as any change before it."""
     now = datetime.now(UTC)
     marker = {
-        "labels": {"alertname": "EtcdMarker", "severity": "critical", "job": f"minute {minute}"},
-        "annotations": {"summary": f"minute {minute}."},
+        "labels": {"alertname": "EtcdMarker", "severity": "critical", "job": moment},
+        "annotations": {"summary": f"{moment}."},
         "startsAt": (now - timedelta(hours=1)).isoformat(),
     }
 
     def texts() -> list[str]:
-        return next((page for page in notified.pages() if page[0].startswith(f"minute {minute}.")), [])
+        return next((page for page in notified.pages() if page[0].startswith(f"{moment}.")), [])
 
     notified.call("POST", [marker])
     wait_until(texts, 60, "a page", 0.02)
