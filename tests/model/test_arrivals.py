@@ -6,7 +6,14 @@ from dataclasses import replace
 
 import pytest
 
-from agent.model.arrivals import awaited_at_start, changes_in, decoded_summary, decoded_view, without_blockers
+from agent.model.arrivals import (
+    awaited_at_start,
+    changes_in,
+    decoded_summary,
+    decoded_view,
+    denial_in,
+    without_blockers,
+)
 from agent.model.change import Change, Event, Turn
 from agent.summary.views import NO_VIEW_YET, WAITS_FOR
 from tests.kit.examples.cluster import NOW, A, B
@@ -88,3 +95,9 @@ def test_the_ends_of_an_agents_reasons():
 
 def test_a_move_is_about_both_instances() -> None:
     assert {A, B} <= Change(NOW, "1f role", "", Event.TOOK_OVER, B, A).names
+
+
+def test_a_denials_advice_is_told_from_its_call_and_from_its_error() -> None:
+    whole = "allow the call (AccessDenied: i-a may not (yet) do this)"
+    assert denial_in(f"DescribeTags was denied: {whole}; an agent needs EC2") == ("allow the call", whole)
+    assert denial_in("DescribeTags failed: try again (Throttling: slow down)") is None
