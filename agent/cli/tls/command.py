@@ -614,7 +614,8 @@ def _report_only_authority(settings: Settings, number: int, *, written: bool) ->
     # present their own files during a change of mode keep their quorum, and need no help.
     needs_restarts = number > 1 and settings.tls.mode == "ca"
     outcome = "Created" if needs_restarts else "Done"
-    console.say(f"{outcome if written else DONE_BEFORE}: CA {number}. The agents now issue certificates from it.")
+    used = "Agents in the mode `ca` issue certificates from it."  # before a change of mode, none is in it yet
+    console.say(f"{outcome if written else DONE_BEFORE}: CA {number}. {used}")
     if needs_restarts:
         for line in AFTER_REPLACEMENT.splitlines():
             console.say(line)
