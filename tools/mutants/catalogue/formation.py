@@ -10,6 +10,13 @@ MUTANTS = (
         returns("RAISED", "''"),
     ),
     Mutant(
+        "plain-text-unasked",
+        "A first cluster forms without TLS, although nobody has set tls.mode.",
+        "tests/simulation/test_formation.py::test_no_first_cluster_forms_until_the_tls_mode_is_set",
+        returns("first_generation._check_tls_mode", "None"),
+        sets("check_first", "the_cluster_has_tls_or_the_settings_turn_it_off", "True"),
+    ),
+    Mutant(
         "a-restore-at-any-index",
         "An initial member restores at another raft index than its partners.",
         "tests/decide/membership/test_first_start_from_snapshot.py",
