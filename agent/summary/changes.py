@@ -90,7 +90,7 @@ def merged(changes: Iterable[Change]) -> tuple[Change, ...]:
         # compared with the last silence or answer, and not with whatever change came last.
         is_of_silence = change.event in (Event.SILENT, Event.ANSWERS)
         previous = (last_silence if is_of_silence else last).get(change.subject)
-        if previous is None or not _is_same(previous, change):
+        if previous is None or not (_is_same(previous, change) or _is_overtaken(previous, change)):
             kept.append(change)
             last[change.subject] = change
             if is_of_silence:
@@ -131,6 +131,14 @@ def _is_same(earlier: Change, later: Change) -> bool:
     # Another release may have another sentence for the same event.
     has_same_event = bool(later.event) and (earlier.event, earlier.value) == (later.event, later.value)
     return (has_same_event or earlier.text == later.text) and later.at - earlier.at <= SAME_WITHIN
+
+
+def _is_overtaken(earlier: Change, later: Change) -> bool:
+    """Return whether the later change is a slow agent's news of a role that the member has already left behind.
+
+    The subject of a role has the member's ID. Under one ID, etcd never makes a voter or a removed member a learner.
+    """
+    return later.event == Event.IS_LEARNER and earlier.event in (Event.IS_VOTER, Event.LEFT)
 
 
 def bounded(history: Sequence[Change]) -> tuple[Change, ...]:

@@ -73,6 +73,13 @@ def test_a_member_that_runs_on_another_instance_has_moved(scene: Scene, had_star
     assert [change.text for change in between(before, after)] == texts
 
 
+@pytest.mark.parametrize("next_role", [Event.IS_VOTER, Event.LEFT])
+def test_an_agent_that_notices_a_learner_late_does_not_make_it_one_again(next_role: Event) -> None:
+    noticed = [Event.IS_LEARNER, next_role, Event.IS_LEARNER, next_role]
+    changes = [Change(NOW + timedelta(seconds=n), "b role", event, event, B) for n, event in enumerate(noticed)]
+    assert list(merged(changes)) == changes[:2]
+
+
 def test_a_silence_that_agents_notice_on_both_sides_of_a_restart_is_one() -> None:
     silent, started, answers = ("silent", Event.SILENT), ("started",), ("answers", Event.ANSWERS)
     told = [silent, started, silent, answers, silent, started]
