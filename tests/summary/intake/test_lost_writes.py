@@ -38,6 +38,7 @@ def archive_up_to(term: int, index: int) -> Provenance:
             "and 12:00:00 UTC. The log archive was behind at 11:58:00 UTC, so earlier writes may be lost too.",
         ),
         ("snapshot", Provenance(from_a_rescue=True), UNKNOWN),
+        ("snapshot", Provenance(replayed_until=NOW + timedelta(hours=1)), UNKNOWN),  # the shipper's clock was ahead
         (
             "snapshot",
             Provenance(passed_over=["a disk"]),
