@@ -60,7 +60,7 @@ def _check_period(sim: Sim, summary: Summary, said: str, start: datetime | None,
 
     # The times are by the clocks of instances, which may be wrong.
     skews = [timedelta(0), sim.furthest_ahead, *(machine.skew for machine in sim.machines.values())]
-    is_too_late = start and "earlier writes are lost too" not in said and any(at < start - max(skews) for at in lost)
+    is_too_late = start and "earlier writes may be lost too" not in said and any(at < start - max(skews) for at in lost)
     is_too_early = "later writes are lost too" not in said and any(at > end - min(skews) for at in lost)
     if is_too_late or is_too_early:
         raise Broken(f"status says `{said}`, and the lost writes are from {min(lost)} to {max(lost)}")
