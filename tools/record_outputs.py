@@ -79,17 +79,10 @@ class Session:
         return self.shell(f"etcd-asg-agent {words}")
 
 
-def protect(lab):
-    """Set the module's deletion protection, or `status` soon shows a hazard."""
-    protected = {"AutoScalingGroupName": CLUSTER, "DeletionProtection": "prevent-all-deletion"}
-    lab.aws("autoscaling").update_auto_scaling_group(**protected)
-
-
 @contextmanager
 def group(**features):
     """Yield the production lab before step 5, once its cluster is healthy."""
     with TemporaryDirectory() as folder, production_account(Path(folder), etcd(), SETTINGS, **features) as lab:
-        protect(lab)
         lab.scale(3)
         wait_healthy(lab)
         yield lab
@@ -194,7 +187,6 @@ def migrations():
     """The old cluster has no TLS, so the group has none either."""
     spec = replace(example_spec(etcd()), settings=SETTINGS, hold=old_cluster.HOLD, balancer=False, enforces_iam=False)
     with TemporaryDirectory() as folder, checked_lab(spec, Path(folder) / "lab") as lab, ExitStack() as stack:
-        protect(lab)
         on = Session(lab)
         scene = Scene(lab, etcd(), stack)
         old_cluster.start(lab, old_cluster.names(3), etcd(), "http", OLD_TIMING)

@@ -69,16 +69,7 @@ def lab(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> Iterator[
         wait_until(lambda: sample(lab, "tasks_total", task="Drill", outcome="done"), 60, "the first restore test")
         for each in lab.instances():
             each.disk.chmod(0o700)  # as StateDirectoryMode= does
-        protect(lab)
         yield lab
-
-
-def protect(lab: Lab) -> None:
-    """Protect the group against deletion, as docs/tasks/terraform.md advises."""
-    for name in lab.status()["groups"]:
-        lab.aws("autoscaling").update_auto_scaling_group(
-            AutoScalingGroupName=name, DeletionProtection="prevent-all-deletion"
-        )
 
 
 def expire_old_versions(lab: Lab) -> None:
@@ -562,7 +553,6 @@ def test_certificates_of_the_agents_own_authority_are_checked(make_lab: MakeLab)
     wait_until(lambda: "generations/000001/formed.json" in keys(lab, "generations/"), 60, "a cluster")
     instance = lab.instances()[0]
     instance.disk.chmod(0o700)
-    protect(lab)
     found = doctor(instance)
     expect(found, capacity="warning", tls_authority_key="warning")
     assert (found["tls"]["level"], found["tls-key"]["level"]) == ("ok", "ok")

@@ -85,6 +85,7 @@ def create_groups(
             LaunchTemplate={"LaunchTemplateId": template, "Version": "$Latest"},
             TargetGroupARNs=target_groups,
             LifecycleHookSpecificationList=_hooks(spec),
+            DeletionProtection="prevent-all-deletion",  # without it, `status` shows a hazard after a minute
             **({"InstanceMaintenancePolicy": LAUNCH_FIRST} if spec.launches_first else {}),
             Tags=[
                 _tag(name, "etcd-cluster", spec.cluster),
