@@ -12,6 +12,8 @@ from tests.kit.lab.recovery import on_machine
 pytestmark = pytest.mark.lab
 
 NAMED = ("--cluster", "lab")
+QUOTED_DECISION = re.compile(r"^ +(decision|because)  .*(\n {20}.*)*", re.MULTILINE)
+"""An agent's own words. They stand below the row that names its instance, which they may call "this instance"."""
 
 
 def test_a_viewer_sees_what_an_instance_does_and_without_a_route_what_aws_knows(make_lab) -> None:
@@ -23,7 +25,8 @@ def test_a_viewer_sees_what_an_instance_does_and_without_a_route_what_aws_knows(
 
         def printed(on, *words):
             done = on.run(*words)
-            assert not re.search(r"this instance|\bhere\b|denied", done.stdout + done.stderr)
+            assert "denied" not in done.stdout + done.stderr
+            assert not re.search(r"this instance|\bhere\b", QUOTED_DECISION.sub("", done.stdout) + done.stderr)
             return done.stdout
 
         def stable(members):
