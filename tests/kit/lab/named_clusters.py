@@ -57,7 +57,8 @@ class Cluster:
 
     def wait_healthy(self) -> None:
         """Wait until every wanted agent says that the newest generation is healthy, has a snapshot, and is idle."""
-        generation, size = recovery.head(self.lab), self.lab.status()["groups"][self.lab.name]
+        generation = max(wait_until(lambda: recovery.generations(self.lab), WITHIN_S, "the first record", 0.5))
+        size = self.lab.status()["groups"][self.lab.name]
 
         def is_well(instance: Instance) -> bool:
             said = self.summary(instance)
