@@ -1,6 +1,6 @@
 module etcd-asg-agent/tests/raft_judge/cluster
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/coreos/go-semver v0.3.1

@@ -89,7 +89,7 @@ func addition(id uint64, url string, isLearner bool) pb.ConfChange {
 }
 
 func promotion(id uint64) pb.ConfChange {
-	context := membership.ConfigChangeContext{Member: membership.Member{ID: types.ID(id)}, IsPromote: true}
+	context := membership.ConfigChangeContext{ID: types.ID(id), IsPromote: true}
 	return pb.ConfChange{Type: pb.ConfChangeAddNode, NodeID: id, Context: must(json.Marshal(context))}
 }
 
