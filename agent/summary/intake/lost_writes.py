@@ -68,7 +68,7 @@ def backup_at(record: GenerationRecord) -> datetime | None:
     # The agents may also have chosen a stored snapshot that an earlier rescue had made.
     is_a_backup = record.seed is not None and record.seed.source == "snapshot" and not record.provenance.from_a_rescue
     source = source_snapshot_of(record) if is_a_backup else None
-    return record.provenance.replayed_until or (None if source is None else source.taken_at)
+    return _if_possible(record.provenance.replayed_until or (None if source is None else source.taken_at), record)
 
 
 def archived_at(record: GenerationRecord) -> datetime | None:
@@ -84,7 +84,12 @@ def archived_at(record: GenerationRecord) -> datetime | None:
     # Only committed entries are archived. A log with an older term may have other entries at the same indexes.
     archive_end = LogEnd(provenance.archive_term or 0, provenance.archive_index)
     has_the_archive = survivor.position.end >= archive_end and survivor.position.last_index >= archive_end.index
-    return provenance.archived_at if has_the_archive else None
+    return _if_possible(provenance.archived_at, record) if has_the_archive else None
+
+
+def _if_possible(saved_at: datetime | None, record: GenerationRecord) -> datetime | None:
+    """Return the time of a backup, or None if it is later than the record that names it: a clock was then wrong."""
+    return None if saved_at is None or saved_at > record.created_at else saved_at
 
 
 def outage_at(record: GenerationRecord) -> datetime | None:

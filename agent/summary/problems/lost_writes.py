@@ -58,15 +58,13 @@ def after_recovery(head: Generation, now: datetime) -> Step | str:
 def _period(head: Generation, now: datetime) -> tuple[str, list[str]]:
     """Return the period of the loss as a phrase, and a sentence on each way in which the loss may reach beyond it."""
     # A printed time is rounded down, which would leave out the last writes.
-    created_at = head.created_at or now
-    end = timestamp(created_at + timedelta(microseconds=999_999), now)
+    end = timestamp((head.created_at or now) + timedelta(microseconds=999_999), now)
 
     # A chunk has the time at which it was shipped. If it was part of a backlog, its last write may be much older.
     # After a replay, `backup_at` is a chunk's time too.
     start = max(filter(None, (head.backup_at, head.archived_at)), default=None)
     is_of_a_chunk = (head.replay is not None and head.replay.is_applied) or start == head.archived_at
-    # A backup cannot be newer than the record that names it. If it seems so, an instance's clock was wrong.
-    if start is None or start > created_at:
+    if start is None:
         period, doubts = f"before {end}", ["How far back is unknown"]
     else:
         period = f"between {timestamp(start, now)} and {end}"

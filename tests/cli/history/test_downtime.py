@@ -143,6 +143,11 @@ def test_the_time_of_a_backlogs_chunk_does_not_date_the_last_saved_write() -> No
     assert unreplayed.lost.startswith("any write after revision 800, of 2026-")
 
 
+def test_a_backup_that_seems_newer_than_the_recovery_has_no_time() -> None:
+    ahead = recovered(log_archive={"replayed_until": second(3590).isoformat()})
+    assert outages(into=ahead)[0].lost == "any write after revision 800"
+
+
 def test_a_generation_that_never_formed_is_part_of_the_next_ones_outage() -> None:
     third = replace(REPLAYED, generation=3, created_at=second(400))
     found = outages_in([FIRST, REPLAYED, third], {1: second(-8990), 3: second(410)}, [seen(3, A, Event.NO_QUORUM, 0)])
