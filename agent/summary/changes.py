@@ -136,9 +136,13 @@ def _is_same(earlier: Change, later: Change) -> bool:
 def _is_overtaken(earlier: Change, later: Change) -> bool:
     """Return whether the later change is a slow agent's news of a role that the member has already left behind.
 
-    The subject of a role has the member's ID. Under one ID, etcd never makes a voter or a removed member a learner.
+    The subject of a role has the member's ID. Under one ID, a member is a learner only at first, and never returns.
     """
-    return later.event == Event.IS_LEARNER and earlier.event in (Event.IS_VOTER, Event.LEFT)
+    if later.event == Event.IS_LEARNER:
+        return earlier.event in (Event.IS_VOTER, Event.TOOK_OVER, Event.LEFT)
+
+    # The limit keeps a removal that was recorded by mistake from hiding a voter for ever.
+    return (earlier.event, later.event) == (Event.LEFT, Event.IS_VOTER) and later.at - earlier.at <= SAME_WITHIN
 
 
 def bounded(history: Sequence[Change]) -> tuple[Change, ...]:

@@ -73,9 +73,17 @@ def test_a_member_that_runs_on_another_instance_has_moved(scene: Scene, had_star
     assert [change.text for change in between(before, after)] == texts
 
 
-@pytest.mark.parametrize("next_role", [Event.IS_VOTER, Event.LEFT])
-def test_an_agent_that_notices_a_learner_late_does_not_make_it_one_again(next_role: Event) -> None:
-    noticed = [Event.IS_LEARNER, next_role, Event.IS_LEARNER, next_role]
+@pytest.mark.parametrize(
+    ("role", "next_role"),
+    [
+        (Event.IS_LEARNER, Event.IS_VOTER),
+        (Event.IS_LEARNER, Event.TOOK_OVER),
+        (Event.IS_LEARNER, Event.LEFT),
+        (Event.IS_VOTER, Event.LEFT),
+    ],
+)
+def test_an_agent_that_notices_a_role_late_does_not_bring_it_back(role: Event, next_role: Event) -> None:
+    noticed = [role, next_role, role, next_role]
     changes = [Change(NOW + timedelta(seconds=n), "b role", event, event, B) for n, event in enumerate(noticed)]
     assert list(merged(changes)) == changes[:2]
 
