@@ -34,10 +34,7 @@ pytestmark = ON_THE_TREE
 
 @pytest.fixture(scope="module")
 def lab(debian: Debian, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
-    """Its group cannot be deleted, as `doctor` advises."""
     with group_of_one(tmp_path_factory.mktemp(debian.target) / "lab") as lab:
-        protected = {"AutoScalingGroupName": "lab", "DeletionProtection": "prevent-all-deletion"}
-        lab.aws("autoscaling").update_auto_scaling_group(**protected)
         yield lab
 
 
