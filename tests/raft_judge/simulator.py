@@ -21,7 +21,7 @@ from tests.raft_judge.truth import Truth
 
 SOURCE = Path(__file__).resolve().with_name("cluster")
 BINARY = ROOT / ".cache" / "raft-judge" / "cluster"
-AS_FOR_ETCD = ("-trimpath", "-ldflags=-s -w", "-gcflags=all=-dwarf=false")  # so that Go reuses that build's packages
+NO_DEBUG_INFORMATION = ("-ldflags=-s -w", "-gcflags=all=-dwarf=false")  # it would only slow the build
 MEMORY = "/dev/shm"  # etcd's packages sync each write
 
 
@@ -128,7 +128,7 @@ def binary() -> Path:
     if not shutil.which("go"):
         raise RuntimeError("the raft judge needs Go: run `make tools`, or put `go` on PATH")
     BINARY.parent.mkdir(parents=True, exist_ok=True)
-    build = ("go", "build", "-C", SOURCE, "-mod=readonly", "-buildvcs=false", *AS_FOR_ETCD, "-o", BINARY)
+    build = ("go", "build", "-C", SOURCE, "-mod=readonly", "-buildvcs=false", *NO_DEBUG_INFORMATION, "-o", BINARY)
     with BINARY.with_suffix(".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # parallel test processes share the binary
         subprocess.run(build, env=os.environ | {"CGO_ENABLED": "0"}, check=True)

@@ -14,7 +14,6 @@ from pathlib import Path
 from tools.chaos.checker import Loss
 
 SOURCE = Path(__file__).resolve().with_name("judge")
-AS_FOR_ETCD = ("-trimpath", "-gcflags=all=-dwarf=false")  # so that Go reuses the standard library of that build
 BINARY = SOURCE.parents[2] / ".cache" / "chaos-judge" / "judge"
 SEARCH_TIMEOUT_S, PROCESS_TIMEOUT_S = 120.0, 900.0
 
@@ -26,9 +25,7 @@ def binary() -> Path:
     BINARY.parent.mkdir(parents=True, exist_ok=True)
     with BINARY.with_suffix(".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # parallel test processes share the binary
-        done = _run(
-            "go", "build", "-C", str(SOURCE), "-mod=readonly", "-buildvcs=false", *AS_FOR_ETCD, "-o", str(BINARY)
-        )
+        done = _run("go", "build", "-C", str(SOURCE), "-mod=readonly", "-buildvcs=false", "-o", str(BINARY))
     assert done.returncode == 0, f"the outside judge cannot be built: {done.stderr}"
     return BINARY
 
