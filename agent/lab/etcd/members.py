@@ -16,6 +16,8 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
+from agent.system import tls_contexts
+
 CLIENT_PORT = 2379
 METRICS_PORT = 2381
 NO_LEADER = "no leader"
@@ -33,8 +35,8 @@ class ClientTls:
     @cached_property
     def context(self) -> ssl.SSLContext:
         """A context that rejects a certificate that has expired or is for another address."""
-        found = ssl.create_default_context(cafile=str(self.ca))
-        found.load_cert_chain(self.cert, self.key)
+        found = tls_contexts.verifying(self.ca)
+        tls_contexts.present(found, self.cert, self.key)
         return found
 
 
