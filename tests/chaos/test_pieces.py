@@ -163,6 +163,8 @@ def a_member(shown: Pair, authority: Authority) -> Iterator[int]:
         server.socket = context.wrap_socket(server.socket, server_side=True)
         thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.05}, daemon=True)
         thread.start()
-        yield server.server_port
-        server.shutdown()
-        thread.join(5)
+        try:
+            yield server.server_port
+        finally:
+            server.shutdown()
+            thread.join(5)
