@@ -50,6 +50,7 @@ LAYOUTS = {
 """Shell commands that change a member's data root, each with its effect. $OTHER is a folder on another filesystem."""
 
 TRIALS = """
+import glob  # pathlib imports it late, when the ordinary user may be unable to read this Python
 import json, os, pwd, subprocess, sys
 from pathlib import Path
 from agent.host import layout
