@@ -173,7 +173,7 @@ def test_two_clusters_with_their_own_cas_and_a_plain_one_are_scraped(
     make_lab: MakeLab, tmp_path: Path, blocks: Blocks
 ) -> None:
     account = make_lab(instances=1, cluster="dev", settings=SETTINGS, pace=PACE, enforces_iam=True)
-    secured = {"tls": {"mode": "ca"}, "http": {"tls": True}}
+    secured = {"tls": {"mode": "ca", "kms_key_id": "alias/aws/ssm"}, "http": {"tls": True}}
     labs = [add_cluster(account, name, secured, instances=1) for name in ("lab", "staging")]
     commands = next(blocks)
     configuration = block("scrape_configs")
