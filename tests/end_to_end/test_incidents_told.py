@@ -113,7 +113,7 @@ def terminate_all(operator: Operator) -> list[str]:
     operator.sees("Unknown: no agent answers|No quorum")  # the first lasts while the new instances boot
 
     screen = operator.sees(r"Healthy, but running on restored data \(generation 2\)")
-    assert len(re.findall(CLOCK_TIME, screen.splitlines()[1])) == 2, "the times between which writes may be lost"
+    assert re.search(f"writes were lost between {CLOCK_TIME} UTC and {CLOCK_TIME} UTC", screen.splitlines()[1]), screen
     operator.production.wait_healthy()
     assert operator.production.type("etcdctl get /app/tenant-7 --print-value-only 2>/dev/null") == "last\n"
     return names
