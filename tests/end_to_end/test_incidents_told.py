@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import re
 from dataclasses import dataclass, field, replace
-from datetime import datetime
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
@@ -67,9 +67,13 @@ class Operator:
         return wait_until(matching, within_s, f"status to say {pattern!r}", 1)
 
 
-def deny_s3_and_allow_it(operator: Operator) -> str:
-    """Return the time of day since which `status` said that the backups were denied."""
+def deny_s3_and_allow_it(operator: Operator) -> list[str]:
+    """Return each second, as a time of day, from the denial to the one since which `status` said that it lasted.
+
+    `status` has the time at which one agent noticed the denial. Another agent may have noticed it sooner.
+    """
     lab = operator.production.lab
+    refused_at = datetime.now(UTC)
     with lab.refusing("s3-denied"):
         recovery.report("(S3 denies the instances' role)")
         revision = operator.writes("while-denied")
@@ -83,7 +87,8 @@ def deny_s3_and_allow_it(operator: Operator) -> str:
     # The agents record the end once they have compared their views, which takes seconds. If an instance stopped before
     # that, they would wait 90 s for its view, and the last incident terminates them sooner.
     wait_until(lambda: DENIAL_ENDED in operator.production.type("etcd-asg-agent history"), AT_ONCE_S, "its end", 1)
-    return re.findall(CLOCK_TIME, screen)[0]
+    seconds = [f"{refused_at + timedelta(seconds=n):%H:%M:%S}" for n in range(int(WITHIN_S))]
+    return seconds[: seconds.index(re.findall(CLOCK_TIME, screen)[0]) + 1]
 
 
 def stop_an_instance_and_start_it(operator: Operator) -> str:
@@ -123,7 +128,7 @@ def test_status_is_right_at_each_step_and_history_tells_all_of_it(make_productio
     operator = Operator(make_production(pace=replace(recovery.PACE, boot_s=BOOT_S)))
     operator.sees("Healthy: .*\nNothing to do")
 
-    denied_since = deny_s3_and_allow_it(operator)
+    first_seconds_of_denial = deny_s3_and_allow_it(operator)
     stopped = stop_an_instance_and_start_it(operator)
     terminated = terminate_all(operator)
 
@@ -140,7 +145,7 @@ def test_status_is_right_at_each_step_and_history_tells_all_of_it(make_productio
     ]
     told = [change for change in history["changes"] if change["text"] in story]
     assert [change["text"] for change in told] == story
-    assert datetime.fromisoformat(told[0]["at"]).strftime("%H:%M:%S") == denied_since
+    assert datetime.fromisoformat(told[0]["at"]).strftime("%H:%M:%S") in first_seconds_of_denial
 
     texts = [change["text"] for change in history["changes"]]
     assert f"EC2 reports {stopped} as stopped" in texts
