@@ -246,8 +246,10 @@ def test_without_its_source_a_generation_risks_more_than_its_own_writes(watched)
         sim.terminate(name)
     replace_the_lost(sim, within=0)
     sim.run_until(lambda: sim.formed(2), 240)
-    assert claims.look(sim.live()[0]).backups.unsaved_seconds
+    # Only this agent is sure to know already that the members which serve are the new generation's.
+    (informed,) = (name for name in sim.live() if sim.agents[name].last.decision.rule == "write-formed")
+    assert claims.look(informed).backups.unsaved_seconds
     sim.longest_step = 1000
     sim.empty_bucket("snapshots/")
     sim.skip(unseen.A_LISTING)
-    assert claims.look(sim.live()[0]).backups.unsaved_seconds is None
+    assert claims.look(informed).backups.unsaved_seconds is None
