@@ -113,8 +113,8 @@ MUTANTS = (
     ),
     Mutant(
         "an-unpolled-standby-is-stalled",
-        "After a leader change, the standby learner is removed as silent although no agent had polled it.",
-        "test_a_standby_is_never_taken_for_stalled_when_the_leader_changes",
+        "Time counts against a standby learner although this agent has not polled it.",
+        "tests/model/memory/test_update.py",
         replaces("cluster._progress", "if status is None: ...", "if status is None: return before or Progress(0, now)"),
     ),
     Mutant(
