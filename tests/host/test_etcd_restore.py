@@ -275,8 +275,9 @@ def assert_is_refused_everywhere(version: EtcdVersion, snapshot: Path) -> None:
 
     for in_place in (True, False):
         etcd = ReplayEtcd(str(version.etcd), in_place=in_place)
-        with pytest.raises(DamagedCopy):
+        with pytest.raises(Refused) as refusal:
             ScratchDatabase.open(etcd, snapshot).with_entries(())
+        assert isinstance(refusal.value, DamagedCopy), "only that error makes a recovery try an older snapshot"
 
     assert not data.exists()
     assert snapshot.read_bytes() == content
