@@ -44,16 +44,17 @@ def test_a_client_gets_a_certificate_and_a_rotation_begins(make_production: Make
 
 @runs("clients.md#connect-a-program")
 def test_the_pages_program_reads_the_key_of_step_5(make_production: MakeProduction, blocks: Blocks) -> None:
-    """Its Go module is the one that builds the tests' etcd, and so are the flags: Go then reuses what it compiled."""
+    """Its Go module is the one that builds the tests' etcd. The lab's shell may download nothing, so build it first."""
     (block,) = blocks
     prod = make_production()
     folder = prod.operator.home / "program"
     shutil.copytree(versions.BUILDS / versions.PRODUCTION_LINE, folder)
     (folder / "main.go").write_text(text_to_save(block.section))
-    go = json.loads(subprocess.check_output(["go", "env", "-json", "GOROOT", "GOCACHE", "GOMODCACHE", "GOPROXY"]))
+    subprocess.run(["go", "build", "-o", os.devnull, "main.go"], cwd=folder, check=True)
+    go = json.loads(subprocess.check_output(["go", "env", "-json", "GOROOT", "GOCACHE", "GOMODCACHE"]))
     application = prod.operator.having(
         **go,
-        GOFLAGS="-trimpath -gcflags=all=-dwarf=false",
+        GOPROXY="off",
         PATH=os.pathsep.join([f"{go['GOROOT']}/bin", os.defpath]),
         AWS_ACCESS_KEY_ID="",
     )
