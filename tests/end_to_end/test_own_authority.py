@@ -78,6 +78,7 @@ def own_three(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> Ite
     spec = LabSpec(etcd=etcd_binary, settings=SETTINGS, pace=PACE, enforces_iam=True)
     with checked_lab(spec, tmp_path_factory.mktemp("own") / "lab") as lab:
         wait_until(lambda: all_ready(lab), 60, "three members with certificates of their own")
+        assert denials(lab) == []  # checked first: a test's `tls issue` on an instance may not record its client
         yield lab
 
 
@@ -97,7 +98,6 @@ def test_three_agents_at_once_make_one_authority_and_form_with_it(three: Lab) ->
     assert [each["Name"] for each in parameters] == ["/etcd-asg-agent/lab/000001/authority"]
     assert parameters[0]["Type"] == "SecureString"
     assert len(json.dumps(parameters[0]["Value"])) < 4096, "a standard parameter"
-    assert denials(three) == []
     assert len({shown(each) for each in three.instances()}) == 3, "each has its own"
 
 
@@ -232,7 +232,7 @@ def test_the_agents_own_port_over_tls(make_lab: MakeLab, tmp_path: Path) -> None
     with plain, context.wrap_socket(plain, server_hostname=address) as secured:
         secured.sendall(b"GET /livez HTTP/1.0\r\n\r\n")
         assert b"200 OK" in secured.recv(4096)
-    assert metrics(lab.instances()[0]) is None, "plain HTTP is not served"
+    assert fetch(lab.instances()[0], "/metrics", tls=False) is None, "plain HTTP is not served"
 
 
 # ---- recovery -------------------------------------------------------------------------------------------------------
