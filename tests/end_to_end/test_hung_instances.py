@@ -173,6 +173,8 @@ def test_a_launching_instance_makes_way_for_a_kept_volume(make_lab: MakeLab) -> 
     lab = a_lab(make_lab, kept=True, grace="0s")
     survivor, hung = hang_the_followers(lab)
     advice_with("terminate-instances", survivor)
-    (in_the_way,) = [each.id for each in lab.instances() if each.lifecycle == "Pending:Wait"]
+    (in_the_way,) = [each for each in lab.instances() if each.lifecycle == "Pending:Wait"]
+    # It makes way only if its agent has seen the volume's instance alive. Otherwise an alert asks the operator.
+    wait_until(lambda: in_the_way.log.exists() and "FileReport" in in_the_way.log.read_text(), WITHIN_S, "its report")
     lab.aws("ec2").terminate_instances(InstanceIds=hung)
-    writes_return(lab, [*hung, in_the_way])
+    writes_return(lab, [*hung, in_the_way.id])
