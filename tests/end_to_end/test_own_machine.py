@@ -259,6 +259,7 @@ NEED_ONLY_AWS = {
     "snapshot verify --all --mark": r"^valid ",
     "space": r"\(all keys\)",
     "status --json": r'"summary": \{',
+    "status -v": r"snapshots +newest",
     "volumes list": r"no kept volumes",
 }
 """Commands that leave the cluster as it is, with a pattern for what each prints."""
