@@ -160,7 +160,7 @@ docs: setup ## the manual as a site, into dist/site; a broken link is an error
 	@tools/build_site $(BIN)
 
 .PHONY: outputs
-outputs: setup promtool ## run commands in the lab, and write what they print into the manual
+outputs: setup ## run commands in the lab, and write what they print into the manual
 	@$(GET_ETCD) $(ETCD_LINE)
 	@$(BIN)/python -m tools.record_outputs
 	@$(PYTEST) -q -s tests/end_to_end/test_tutorial.py

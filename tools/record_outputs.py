@@ -15,7 +15,6 @@ from tempfile import TemporaryDirectory
 from agent.lab import old_cluster
 from agent.lab.client import Lab
 from agent.lab.spec import LabSpec
-from tests.kit import prometheus
 from tests.kit.etcd import versions
 from tests.kit.lab import recovery
 from tests.kit.lab.handover import OLD_TIMING, Scene
@@ -24,7 +23,6 @@ from tests.kit.lab.moves import from_copy, wait_ready
 from tests.kit.lab.named_clusters import succeeded
 from tests.kit.lab.observation import checked_lab
 from tests.kit.lab.production import (
-    CLUSTER,
     after_step_5,
     credentials_of,
     example_spec,
@@ -114,7 +112,6 @@ def everyday():
         yield "snapshot-save", on.agent("snapshot save backup.db")
         yield "space", on.agent("space")
         yield "status", on.agent("status")
-        yield "scraped", scraped(production)
         yield "clusters", on.agent("clusters")
         yield "doctor", Session(lab, credentials="").agent("doctor || true")  # its verdict depends on this computer
         on.shell("etcd-asg-agent etcdctl del --prefix /config/; etcd-asg-agent snapshot take")
@@ -162,7 +159,6 @@ def options():
     with group(kept_volumes=True) as lab:
         on = Session(lab)
         yield "volumes-list", on.agent("volumes list")
-        yield "endpoint-health", on.agent(f"etcdctl --member {lab.instances()[0].id} endpoint health")
         yield "tls-issue", on.agent("tls issue --client app --machine web-1 --out ./app")
         yield "tls-status", on.agent("tls status")
         on.agent("etcdctl role add app")
@@ -171,16 +167,6 @@ def options():
         on.agent("etcdctl user grant-role app app")
         on.agent("auth enable --yes")
         yield "auth-status", on.agent("auth status")
-
-
-def scraped(production):
-    """Return the answer to the monitoring page's query, from a Prometheus with that page's configuration."""
-    lab, query = production.lab, 'sum by (job) (up{job=~"prod|prod-etcd"})'
-    prometheus.write_ca_file(production.operator, lab.folder.parent, CLUSTER)
-    with prometheus.scraping(lab, prometheus.block("scrape_configs"), lab.folder.parent) as server:
-        wait_until(lambda: server.query(query, by="job") == {"prod": 3, "prod-etcd": 3}, 120, "six targets", every_s=1)
-        url = f"http://{server.host}:{prometheus.PORT}"
-        return production.type(f"{prometheus.program('promtool')} query instant {url} '{query}'")
 
 
 def migrations():
