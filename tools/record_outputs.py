@@ -117,11 +117,8 @@ def everyday():
         on.shell("etcd-asg-agent etcdctl del --prefix /config/; etcd-asg-agent snapshot take")
         yield "deletions", on.agent("give-back --prefix /config/")
         yield "give-back", on.agent("give-back --prefix /config/ --from latest@17 --yes")
-        yield "switchover", on.agent("switchover")
         wait_verdict(lab, "healthy")
-        yield "restart", on.agent("restart --yes")
-        wait_verdict(lab, "healthy")
-        yield "replace", on.agent(f"replace {lab.instances()[-1].id} --yes")
+        on.agent(f"replace {lab.instances()[-1].id} --yes")
         yield "history", on.agent("history --since 2h")
 
 
@@ -159,7 +156,7 @@ def options():
     with group(kept_volumes=True) as lab:
         on = Session(lab)
         yield "volumes-list", on.agent("volumes list")
-        yield "tls-issue", on.agent("tls issue --client app --machine web-1 --out ./app")
+        on.agent("tls issue --client app --machine web-1 --out ./app")
         yield "tls-status", on.agent("tls status")
         on.agent("etcdctl role add app")
         on.agent("etcdctl role grant-permission app --prefix readwrite /app/")
