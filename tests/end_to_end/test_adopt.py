@@ -408,8 +408,11 @@ def test_beside_one_old_member_status_names_a_way_that_loses_nothing(scenes: Sce
         adopt(scene)
     with_all_volumes_moved(scene)
     wait_until(lambda: all(map(alert_of, lab.instances())), WITHIN_S, "the alerts")
-    advice = "`etcd-asg-agent recover --exclude unmanaged`: no write is lost"
-    wait_until(lambda: advice in status_on(scene), WITHIN_S, "the advice")
+    below_step = wait_until(
+        lambda: status_on(scene).partition("Run this: no write is lost.\n\n")[2], WITHIN_S, "the advice", 1
+    )
+    _where, command, *_ = below_step.splitlines()
+    assert command.strip() == "etcd-asg-agent recover --exclude unmanaged"
     lab.on_server("old", "kill-etcd")
     scene.run("recover", "--exclude", "unmanaged", "--yes", "--replace-living-cluster")
     wait_formed(lab, 2, WITHIN_S)
@@ -420,7 +423,7 @@ def test_beside_one_old_member_status_names_a_way_that_loses_nothing(scenes: Sce
 def status_on(scene: Scene) -> str:
     command = scene.begin("status")
     command.process.wait(WITHIN_S)
-    return " ".join(command.output.read_text().split())
+    return command.output.read_text()
 
 
 def test_released_agents_and_a_new_one_adopt_together(release: Release, scenes: Scenes) -> None:
