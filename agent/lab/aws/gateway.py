@@ -10,6 +10,7 @@
 
 from __future__ import annotations
 
+import io
 import logging
 import threading
 import time
@@ -101,7 +102,6 @@ class Gateway:
         try:
             answer = self._serve(environ, call, matched)
         except NotImplementedError as error:  # a policy has an element that the lab cannot evaluate
-            _drain(environ)
             answer = xml(*_not_implemented(call, str(error)))
 
         self.calls.add(call, answer.status, matched.id if matched else "")
@@ -124,13 +124,16 @@ class Gateway:
         if matched.fault.after:
             self._execute(environ, call)
         else:
-            _drain(environ)
+            _receive_body(environ)
         if matched.fault.hang:
             matched.cleared.wait(HANG_LIMIT_S)
         status = matched.fault.status or 504
         return xml(status, error_body(call.service, status, matched.fault.code))
 
     def _execute(self, environ: Environ, call: Call) -> Answer:
+        # Before any lock: a client that is frozen in its upload would block all other calls on that object.
+        _receive_body(environ)
+
         if expects_another(environ, call):
             return _refusal(environ, call, "Access Denied")
         if call.operation == "DeleteObjects":
@@ -225,7 +228,6 @@ class Gateway:
 
 def _refusal(environ: Environ, call: Call, why: str) -> Answer:
     """Return a 403 response. As in S3, the response to a HEAD request has no body."""
-    _drain(environ)
     return xml(403, b"" if environ["REQUEST_METHOD"] == "HEAD" else error_body(call.service, 403, "", why))
 
 
@@ -246,11 +248,7 @@ def _not_implemented(call: Call, why: str) -> tuple[int, bytes]:
     return 501, error_body(call.service, 501, "NotImplemented", f"the lab cannot do this: {why}")
 
 
-def _drain(environ: Environ) -> None:
-    """Read the request body. Otherwise the client would see a broken pipe instead of the error."""
-    left = int(environ.get("CONTENT_LENGTH") or 0)
-    while left > 0:
-        chunk = environ["wsgi.input"].read(min(left, 1 << 16))
-        if not chunk:
-            return
-        left -= len(chunk)
+def _receive_body(environ: Environ) -> None:
+    """Read the request body into memory. A client whose body is not read sees a broken pipe instead of an error."""
+    if length := int(environ.get("CONTENT_LENGTH") or 0):
+        environ["wsgi.input"] = io.BytesIO(environ["wsgi.input"].read(length))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import threading
 from typing import Any
 
@@ -68,3 +69,23 @@ def test_a_second_call_to_a_service_waits_for_the_first(service: str) -> None:
     call()
     others[0].join()
     assert overlapped == [False, False]
+
+
+def test_an_upload_that_stalls_does_not_lock_its_object() -> None:
+    """A frozen or killed client leaves its upload half sent, and S3 still serves that object to others."""
+    locked_while_sending = []
+
+    class Upload(io.BytesIO):
+        def read(self, size=-1):
+            locked_while_sending.append(gateway.lock_of("s3", "/bucket/hold.json").locked())
+            return super().read(size)
+
+    def moto(environ: dict[str, Any], start: Any) -> list[bytes]:
+        assert gateway.lock_of("s3", "/bucket/hold.json").locked()
+        start("200 OK", [])
+        return [environ["wsgi.input"].read()]
+
+    gateway = Gateway(moto, control=moto, lock=threading.Lock(), settle=lambda: None, caller_of=str)
+    upload = request("PUT", "/bucket/hold.json", body="{}", service="s3") | {"wsgi.input": Upload(b"{}")}
+    assert gateway(upload, lambda *_: None) == [b"{}"]
+    assert locked_while_sending == [False]
