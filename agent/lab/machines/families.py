@@ -99,13 +99,14 @@ class _RelayHandler(BaseRequestHandler):
     def handle(self) -> None:
         """Copy data in both directions until both sides have closed."""
         with socket.create_connection(self.server.to) as upstream:
-            back = threading.Thread(target=_copy, args=(upstream, self.request), daemon=True)
+            back = threading.Thread(target=copy_until_closed, args=(upstream, self.request), daemon=True)
             back.start()
-            _copy(self.request, upstream)
+            copy_until_closed(self.request, upstream)
             back.join()
 
 
-def _copy(source: socket.socket, target: socket.socket) -> None:
+def copy_until_closed(source: socket.socket, target: socket.socket) -> None:
+    """Pass on one direction of a connection, and then its end, also if that is a reset."""
     with suppress(OSError):
         while sent := source.recv(65536):
             target.sendall(sent)

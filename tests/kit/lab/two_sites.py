@@ -25,6 +25,7 @@ from typing import Any
 
 from agent.lab.client import Lab
 from agent.lab.machines import processes, sweep
+from agent.lab.machines.families import copy_until_closed
 from agent.lab.spec import ACCOUNT, CLOUD_PORT, OPERATOR_KEY, LabSpec
 from agent.model.bucket.sites import COPY_TAG
 from agent.model.hold import UNTIL_ADOPTED
@@ -68,15 +69,8 @@ class Router(socketserver.ThreadingTCPServer):
                 return
             with socket.create_connection((lab.block.cloud, CLOUD_PORT)) as cloud:
                 cloud.sendall(head.replace(key.encode(), OPERATOR_KEY.encode(), 1) if key in self._labs else head)
-                threading.Thread(target=_pass_on, args=(request, cloud), daemon=True).start()
-                _pass_on(cloud, request)
-
-
-def _pass_on(source: socket.socket, destination: socket.socket) -> None:
-    with suppress(OSError):
-        while data := source.recv(65536):
-            destination.sendall(data)
-        destination.shutdown(socket.SHUT_WR)
+                threading.Thread(target=copy_until_closed, args=(request, cloud), daemon=True).start()
+                copy_until_closed(cloud, request)
 
 
 class InCopy(Lab):
