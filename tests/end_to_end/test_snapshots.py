@@ -329,7 +329,7 @@ def test_the_restore_test_of_a_snapshot_with_a_flipped_bit_fails(big: Lab) -> No
         wait_until(lambda: says(by, "failed"), 10, "a metric of the failed restore test")
         wait_whole(big, 3)
         assert record["result"] == "failed"
-        assert str(forged.name) in record["detail"]
+        assert record["detail"].startswith("the snapshot is unusable: ")
         wait_until(lambda: not list((by.disk / "scratch").rglob("*")), 10, "an empty scratch")
     finally:
         store.remove(forged.name)
