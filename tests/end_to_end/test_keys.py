@@ -150,6 +150,8 @@ def test_keys_are_given_back_over_tls(make_lab: MakeLab, tmp_path: Path) -> None
     lab = start(make_lab, 3, **CALM, tls={"mode": "ca"})
     files = tmp_path / "app"
     output_of(lab, lab.instances()[0], "tls", "issue", "--client", "app", "--out", str(files))
+    (record_of_client,) = denials(lab)  # the instance role may not write it
+    assert "/clients/app/" in record_of_client
     lab.tls = members.ClientTls(files / "ca.crt", files / "app.crt", files / "app.key")
     wait_whole(lab, 3)
     follower = a_follower(lab)
@@ -171,7 +173,7 @@ def test_keys_are_given_back_over_tls(make_lab: MakeLab, tmp_path: Path) -> None
         assert " at https://" in said
         assert "3 of 3 keys written" in said
         assert config_of(lab) == CONFIG
-    assert not denials(lab)
+    assert denials(lab) == [record_of_client]
 
 
 @pytest.mark.every_line
