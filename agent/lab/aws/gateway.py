@@ -16,7 +16,7 @@ import threading
 import time
 from collections import OrderedDict
 from collections.abc import Callable, Iterable
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any
@@ -249,6 +249,7 @@ def _not_implemented(call: Call, why: str) -> tuple[int, bytes]:
 
 
 def _receive_body(environ: Environ) -> None:
-    """Read the request body into memory. A client whose body is not read sees a broken pipe instead of an error."""
+    """Read a body that has a length into memory. Otherwise the client would see a broken pipe instead of an error."""
     if length := int(environ.get("CONTENT_LENGTH") or 0):
-        environ["wsgi.input"] = io.BytesIO(environ["wsgi.input"].read(length))
+        with suppress(ConnectionError):  # the call is still refused as incomplete, and logged
+            environ["wsgi.input"] = io.BytesIO(environ["wsgi.input"].read(length))
