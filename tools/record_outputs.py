@@ -118,7 +118,7 @@ def everyday():
         yield "deletions", on.agent("give-back --prefix /config/")
         yield "give-back", on.agent("give-back --prefix /config/ --from latest@17 --yes")
         wait_verdict(lab, "healthy")
-        on.agent(f"replace {lab.instances()[-1].id} --yes")
+        on.agent(f"replace {lab.instances()[-1].id} --yes")  # the history's sample ends with this
         yield "history", on.agent("history --since 2h")
 
 
@@ -156,7 +156,7 @@ def options():
     with group(kept_volumes=True) as lab:
         on = Session(lab)
         yield "volumes-list", on.agent("volumes list")
-        on.agent("tls issue --client app --machine web-1 --out ./app")
+        on.agent("tls issue --client app --machine web-1 --out ./app")  # for `tls status` to list
         yield "tls-status", on.agent("tls status")
         on.agent("etcdctl role add app")
         on.agent("etcdctl role grant-permission app --prefix readwrite /app/")
